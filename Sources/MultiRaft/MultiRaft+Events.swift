@@ -26,6 +26,13 @@ extension MultiRaft {
         expireRequests(now)
     }
 
+    /// The shell was too busy for so many ticks, and goes on without them.
+    package mutating func skippedTicks(_ count: Int) {
+        // It takes an election timeout to double again.
+        startPace.fellBehind(by: 1, at: ticks)
+        campaignPace.fellBehind(by: count, at: ticks)
+    }
+
     /// A batch, or a part of one, from another node.
     package mutating func received(_ batch: NodeMessages, from peer: NodeID) {
         let isOfThisLife = heard(from: peer, batch)

@@ -3,8 +3,9 @@ import Primitives
 
 // A node is lost: groups that it led need another leader, and groups led from here may have lost
 // their quorum; those that have one without it sleep on. They are told one after the other, within an election
-// timeout where the machine keeps up: no more campaign at once than `campaignsMax`, since whoever asks for a
-// group whose turn has not come would wait behind all that do.
+// timeout where the machine keeps up: no more campaign at once than `campaignsMax`, and fewer where it does
+// not (`Pace`), since whoever asks for a group would wait behind all that do. A group that is awake waits for no
+// turn: clients may wait for it, and its own timeout would make it campaign anyway, only later.
 //
 // For each group the survivors agree, without a word, on who is told first and so campaigns first:
 // the member of the highest priority, then one that the group's number picks. The others are told
@@ -35,6 +36,7 @@ extension MultiRaft {
         }
         wakes.sort { ($0.tick, $0.group) < ($1.tick, $1.group) }
         self.wakes.append(wakes)
+        urgentWakes.append(wakes.filter { !isAsleep($0.group) })
         return wakes.count
     }
 
@@ -57,21 +59,27 @@ extension MultiRaft {
     }
 
     /// Groups that are told of a lost node and have no leader yet, on each node.
-    private static let campaignsMax = 128
+    static let campaignsMax = 128
+    /// So many may be, though the node does not keep up: they need not be the reason.
+    static let campaignsMin = 8
 
     mutating func wakeDue() {
         campaigns.removeAll { campaign in
             guard ticks < campaign.until, let place = places[campaign.group] else { return true }
             return slots[place].outline.leader != nil
         }
-        while campaigns.count < Self.campaignsMax, let due = wakes.popFirst(at: ticks) {
-            guard let place = places[due.group], stillHolds(due.reason, place) else { continue }
-            step(at: place) { $0.woken(due.reason) }
-            guard case .nodeLost = due.reason, slots[place].outline.leader == nil else { continue }
-            // One that can elect nobody must not keep the others waiting.
-            let until = ticks + UInt64(max(1, settings.electionTimeoutTicks / 2))
-            campaigns.append((due.group, until))
-        }
+        campaignPace.keptUp(at: ticks, for: settings.signOfLifeTicks)
+        while campaigns.count < campaignPace.most, let due = wakes.popFirst(at: ticks) { tell(due) }
+        while let due = urgentWakes.popFirst(at: ticks) { tell(due) }
+    }
+
+    private mutating func tell(_ due: WakeQueue.Wake) {
+        guard let place = places[due.group], stillHolds(due.reason, place) else { return }
+        step(at: place) { $0.woken(due.reason) }
+        guard case .nodeLost = due.reason, slots[place].outline.leader == nil else { return }
+        // One that can elect nobody must not keep the others waiting.
+        let until = ticks + UInt64(max(1, settings.electionTimeoutTicks / 2))
+        campaigns.append((due.group, until))
     }
 
     private mutating func stillHolds(_ reason: WakeReason, _ place: Int) -> Bool {

@@ -5,15 +5,13 @@ import Primitives
 // would keep each other from it. So they begin in turn, in the order of their numbers, which is the same on all nodes,
 // as many at once as the node keeps up with; or as soon as anybody wants something of them.
 extension MultiRaft {
+    /// Groups that have begun in turn and have no leader yet, on a node that keeps up. Others wait.
+    static let startsMax = 4096
+
     /// The first event, once: the groups given to `init` begin.
     package mutating func started() {
         notBegun = groups.reversed()
         beginNext()
-    }
-
-    /// The shell was too busy for ticks, and goes on without them.
-    package mutating func skippedTicks() {
-        startPace.fellBehind(at: ticks)
     }
 
     mutating func beginNext() {

@@ -54,8 +54,11 @@ package struct MultiRaft: Sendable {
     var startPace: Pace
     /// Groups to be told that a node is lost.
     var wakes = WakeQueue()
+    /// Those of them that were awake, once more: they are told on time, however many wait before them there.
+    var urgentWakes = WakeQueue()
     /// Groups that have been told of a lost node and look for a leader, and for how long they count as such.
     var campaigns: [(group: GroupID, until: UInt64)] = []
+    var campaignPace = Pace(atFirst: campaignsMax, within: campaignsMin...campaignsMax)
     var deadlines = DeadlineQueue()
     /// Draws when groups are told that a node is lost.
     var generator: SeededGenerator
@@ -91,7 +94,7 @@ package struct MultiRaft: Sendable {
         self.node = node
         self.incarnation = incarnation
         self.settings = settings
-        startPace = Pace(atFirst: settings.startsAtFirst)
+        startPace = Pace(atFirst: settings.startsAtFirst, within: 1...Self.startsMax)
         generator = SeededGenerator(seed: seed)
         slots.reserveCapacity(groups.count)
         places.reserveCapacity(groups.count)

@@ -86,7 +86,7 @@ final class ConsensusLoop: TurnTaking {
         tick(atMost: Self.ticksAtOnceMax, until: now)
         if now >= tickAt {
             environment.metrics.heartbeatDelays.add(1)
-            multi.skippedTicks()
+            multi.skippedTicks(1 + Int((now - tickAt) / environment.tick))
             tickAt = monotonicNanoseconds() + environment.tick
         }
         endTurn()

@@ -82,4 +82,54 @@ import Testing
         #expect(world.hasLeaders())
         #expect(world.violations == [])
     }
+
+    /// One tick, for which the survivors were late.
+    private static func tickLate(_ world: World) {
+        for id in survivors { world.event(id, checking: false) { $0.skippedTicks(1) } }
+        world.tickAll()
+    }
+
+    @Test func nodesThatHaveNoTimeForTicksLetFewerCampaignUntilTheyHave() {
+        let world = Self.ledByOne(groups: 1_000)
+        world.crash(1)
+        for _ in 1...3 * Self.timeout { Self.tickLate(world) }
+        let led = world.groupIDs.count { world.leader(of: $0) != nil }
+        // Each survivor begins eight campaigns in a tick at most.
+        #expect((8 * Self.timeout...2 * 8 * 2 * Self.timeout).contains(led))
+        world.tickAll(3 * Self.timeout)
+        #expect(world.hasLeaders())
+        #expect(world.violations == [])
+    }
+
+    @Test func oneLongTurnIsEnoughToLetOnlyAFewCampaign() {
+        let world = Self.ledByOne(groups: 1_000)
+        world.crash(1)
+        world.tickAll(Self.timeout + 1)
+        // Nothing arrives any more, and so no campaign ends.
+        world.delay = 100
+        world.event(2) { $0.skippedTicks(30) }
+        world.tickAll(6)
+        #expect((1...16).contains(world[2].multi!.activeCount))
+        #expect(world[3].multi!.activeCount > 64)
+    }
+
+    /// Their requests wake them beside a leader that seems to live, which they then believe for up to two election
+    /// timeouts more.
+    @Test func groupsThatAreAskedForBeforeTheirLeaderIsMissedWaitForNoTurn() {
+        let world = Self.ledByOne(groups: 1_000)
+        world.crash(1)
+        world.tickAll(Self.timeout * 3 / 4)
+        let asked = Array(1...UInt64(40))
+        world.event(2) { multi in
+            for token in asked {
+                multi.read(
+                    token, of: GroupID(UInt32(token * 25)),
+                    deadline: MonotonicTime(nanoseconds: .max))
+            }
+        }
+        for _ in 0...Self.timeout * 5 / 4 { Self.tickLate(world) }
+        #expect(world[2].readsReady.sorted() == asked)
+        #expect(!world.hasLeaders(), "or there was no turn to wait for")
+        #expect(world.violations == [])
+    }
 }

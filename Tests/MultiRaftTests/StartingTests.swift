@@ -41,7 +41,7 @@ import Testing
         world.start(1)
         func begun() -> Int { world[1].multi!.activeCount }
         #expect(begun() == Self.first)
-        world.event(1) { $0.skippedTicks() }
+        world.event(1) { $0.skippedTicks(1) }
         world.tickAll(Self.timeout - 1)
         #expect(begun() == Self.first)
         // Half as many, then as many, then twice as many; and nobody waits for the first any longer.
