@@ -20,8 +20,11 @@ extension KeyLayout {
         return raw
     }
 
-    /// The session's answers up to a token, that included.
-    func answers(of id: LeaseID, through sequence: UInt64) -> RawRange {
-        RawRange(lower: answer(id, 0), upper: answer(id, sequence) + [0])
+    /// The session's answers behind one token and up to another, that included.
+    ///
+    /// - Parameter mark: the session's `answeredThrough`. Up to there the engine holds a deletion for each write that
+    ///   the session has made, until its tables are merged: a scan would step over them all.
+    func answers(of id: LeaseID, after mark: UInt64, through sequence: UInt64) -> RawRange {
+        RawRange(lower: answer(id, mark) + [0], upper: answer(id, sequence) + [0])
     }
 }

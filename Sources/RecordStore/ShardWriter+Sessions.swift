@@ -94,9 +94,9 @@ extension ShardWriter {
         _ session: inout StoredSession, of id: LeaseID, through mark: UInt64
     ) throws(RecordReadFailure) {
         guard mark > session.answeredThrough else { return }
+        let answers = layout.answers(of: id, after: session.answeredThrough, through: mark)
         session.answeredThrough = mark
-        let rows = try rows(in: layout.answers(of: id, through: mark))
-        for row in rows {
+        for row in try rows(in: answers) {
             pending.delete(row.key)
             session.answerCount -= 1
             session.answerBytes -= UInt64(row.bytes)
@@ -120,8 +120,9 @@ extension ShardWriter {
 
     /// The lease has ended: what it remembered goes with it.
     func endSession(_ id: LeaseID) throws(RecordReadFailure) {
-        guard try session(id) != nil else { return }
-        for row in try rows(in: layout.answers(of: id, through: .max)) { pending.delete(row.key) }
+        guard let session = try session(id) else { return }
+        let answers = layout.answers(of: id, after: session.answeredThrough, through: .max)
+        for row in try rows(in: answers) { pending.delete(row.key) }
         pending.delete(layout.session(id))
         store(sessionCount: try sessionCount() - 1)
         note(Effect.sessionEnded, id.rawValue)

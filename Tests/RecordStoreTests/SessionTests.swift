@@ -55,6 +55,25 @@ import Testing
         #expect(answer.timestamp == first.timestamp)
     }
 
+    /// RocksDB has a deletion there for each earlier write, and would step over them all for each further one. Here a row
+    /// that should not be there shows whether anybody has looked.
+    @Test func nobodyLooksWhereAnswersHaveBeenForgottenBefore() throws {
+        let shard = try open()
+        try shard.run(.write(batch("k", "1"), token(1)))
+        let first = try #require(try shard.rows(.sessions).last)
+        try shard.run(.write(batch("k", "2"), token(2, answeredThrough: 1)))
+        #expect(try !shard.rows(.sessions).contains(first))
+        var stray = WriteBatch()
+        stray.put(first, [])
+        try shard.engine.commit(stray)
+
+        try shard.run(.write(batch("k", "3"), token(3, answeredThrough: 1)))
+        try shard.run(.write(batch("k", "4"), token(4, answeredThrough: 2)))
+        #expect(try shard.rows(.sessions).contains(first))
+        try shard.run(.lease(.closeSession(id)))
+        #expect(try shard.rows(.sessions).dropFirst() == [first])
+    }
+
     /// A conflict is an answer like any other: a late repetition must not succeed after it.
     @Test func aConflictIsKeptToo() throws {
         let shard = try open()
