@@ -1,5 +1,6 @@
 import Primitives
 import RecordModel
+import RecordStore
 import RocksDBEngine
 import TransportSecurity
 
@@ -141,6 +142,7 @@ package struct NodeConfiguration: Sendable {
         var settings = RocksDBSettings()
         settings.cacheBytes = cacheBytes
         settings.directReads = directReads
+        settings.routineDeletionPrefixes = Set(Table.withRoutineDeletions.map(\.rawValue))
         return settings
     }
 

@@ -16,6 +16,10 @@ package enum Table: UInt8, Sendable, CaseIterable {
     case applied = 0x0A
     case removal = 0x0B
     case installation = 0x0C
+
+    /// Those of which ordinary writes delete small rows: terms that a record has no more, keys that leave their lease,
+    /// answers that a client has had.
+    package static let withRoutineDeletions: [Table] = [.index, .leaseKeys, .sessions]
 }
 
 /// Half-open bounds over keys of the engine.

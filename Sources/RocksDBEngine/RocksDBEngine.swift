@@ -313,6 +313,10 @@ extension RocksDBSettings {
             level0_compaction_trigger: Int32(level0CompactionTrigger),
             deletion_window: deletionWindow, deletion_trigger: deletionTrigger,
             deletion_share: deletionShare,
+            routine_deletion_prefixes: routineDeletionPrefixes.reduce(0) { bits, prefix in
+                precondition(prefix < 64, "routine deletions of keys that begin with \(prefix)")
+                return bits | 1 << UInt64(prefix)
+            },
             background_jobs: Int32(backgroundJobs),
             open_files_max: openFilesMax.map(Int32.init) ?? -1)
     }

@@ -47,12 +47,15 @@ package struct RocksDBSettings: Hashable, Sendable {
 
     /// A table with `deletionTrigger` deletions among any `deletionWindow` entries that follow each
     /// other is merged into the next level as soon as nothing else is due, and so on to the last,
-    /// where deletions end. Half of them deletions is far above what writes leave by themselves.
+    /// where deletions end.
     package var deletionWindow = 1024
     package var deletionTrigger = 512
     /// Deletions among all entries of a table that do the same: a few large records are soon deleted, and
     /// take as much space as many small ones.
     package var deletionShare = 0.5
+    /// First bytes, below 64, of keys that ordinary writes delete, and that take little space. Their deletions wait in
+    /// level 0 until that is merged for another reason.
+    package var routineDeletionPrefixes: Set<UInt8> = []
 
     /// Threads for flushes and compactions together.
     package var backgroundJobs = 2

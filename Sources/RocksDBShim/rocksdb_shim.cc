@@ -1,5 +1,6 @@
 #include "rocksdb_shim.h"
 
+#include "dense_deletions.h"
 #include "diagnostics_log.h"
 #include "file_checks.h"
 #include "file_room.h"
@@ -16,7 +17,6 @@
 #include <rocksdb/sst_file_reader.h>
 #include <rocksdb/sst_file_writer.h>
 #include <rocksdb/table.h>
-#include <rocksdb/utilities/table_properties_collectors.h>
 #include <rocksdb/write_buffer_manager.h>
 
 #include <algorithm>
@@ -149,13 +149,7 @@ rocksdb::Options make_options(
         rocksdb::kNoCompression, compression, compression,
         static_cast<rocksdb::CompressionType>(settings.deep_compression)};
     options.compression = compression;
-    // A table in which deletions stand close is merged downwards until they have met what they
-    // delete: space comes back, and scans stop stepping over them, without a command and without
-    // waiting for more writes.
-    options.table_properties_collector_factories.push_back(
-        rocksdb::NewCompactOnDeletionCollectorFactory(
-            settings.deletion_window, settings.deletion_trigger,
-            settings.deletion_share));
+    options.table_properties_collector_factories.push_back(make_dense_deletions_factory(settings));
     options.max_background_jobs = settings.background_jobs;
     options.max_open_files = settings.open_files_max;
     // Hands written pages to the device as a table grows: the sync at its end stays short.

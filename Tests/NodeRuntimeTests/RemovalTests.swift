@@ -34,6 +34,36 @@ import WireProtocol
         #expect(try historyRows(node, .default) == 1)
     }
 
+    /// A table of level 0 spans all keys, so that to merge it rewrites the whole next level: worth it for what removal
+    /// frees, and not for what any write deletes.
+    @Test func onlyDeletionsThatAreNoRoutineAreMergedAtOnce() async throws {
+        try await TestCluster.with(nodes: 1) { cluster in
+            let settings = try #require(cluster.running["n1"]?.node).configuration.engineSettings
+            let tablesLeft: [Table: Int] = [
+                .current: 0, .history: 0, .index: 2, .leaseKeys: 2, .sessions: 2,
+            ]
+            for (table, left) in tablesLeft {
+                let engine = try RocksDBEngine.open(
+                    directory: "\(cluster.path)/\(table)", settings: settings)
+                var (puts, deletions) = (WriteBatch(), WriteBatch())
+                for number in 0..<2 * settings.deletionWindow {
+                    let key = [table.rawValue] + Array("\(number)".utf8)
+                    puts.put(key, [1])
+                    deletions.delete(key)
+                }
+                for batch in [puts, deletions] {
+                    try engine.commit(batch)
+                    try engine.flush()
+                }
+                for _ in 0..<6_000 where engine.isCompacting {
+                    try await Task.sleep(for: .milliseconds(10))
+                }
+                #expect(engine.tables.count == left, "\(table)")
+                try engine.close()
+            }
+        }
+    }
+
     @Test func aStoppedNodeAnswersThoseWhoWait() async throws {
         let engine = MemoryEngine()
         let store = try RecordStore(

@@ -81,6 +81,8 @@ typedef struct rocksdb_shim_settings {
     size_t deletion_trigger;
     /// Deletions among all entries of a table, from 0 to 1, that do so, too.
     double deletion_share;
+    /// Bit n: entries whose keys begin with the byte n count for neither in level 0.
+    uint64_t routine_deletion_prefixes;
     /// Threads for flushes and compactions together.
     int32_t background_jobs;
     /// Table files held open; -1 is all of them.
