@@ -70,6 +70,53 @@ import Testing
         #expect(line.entriesMax(of: slow) == 1)
     }
 
+    private static let entryNanoseconds: UInt64 = 25_000
+
+    /// Rounds in which group 1 takes its turn, and group 2 one of so many nanoseconds, or none.
+    ///
+    /// - Returns: the nanoseconds of group 1's last turn.
+    private static func turn(
+        after rounds: Int, beside other: UInt64?, _ line: inout ApplyLine
+    ) throws -> UInt64 {
+        var took: UInt64 = 0
+        for _ in 0..<rounds {
+            let work = line.turn(of: GroupID(1))
+            let count = try #require(work?.range.entries?.count)
+            took = UInt64(count) * entryNanoseconds
+            line.took(took, entries: count, of: GroupID(1))
+            if let other { line.took(other, entries: 1, of: GroupID(2)) }
+        }
+        return took
+    }
+
+    @Test func aGroupThatCatchesUpTakesTurnsAsLongAsThoseOfOthers() throws {
+        var line = ApplyLine()
+        line.add(Self.work(1, 1...30_000))
+        let (short, full) = (ApplyLine.shortTurnNanoseconds, ApplyLine.turnNanoseconds)
+        // Busy others do not starve it.
+        #expect(try (full / 2...full).contains(Self.turn(after: 8, beside: full / 2, &line)))
+        #expect(try (short...2 * short).contains(Self.turn(after: 8, beside: short / 10, &line)))
+        // The next request of another may come at any time.
+        #expect(try Self.turn(after: 8, beside: nil, &line) <= 2 * short)
+        #expect(try Self.turn(after: ApplyLine.turnsUntilAlone, beside: nil, &line) >= full)
+    }
+
+    @Test func aGroupThatIsMerelyBusyKeepsItsFullTurns() throws {
+        var line = ApplyLine()
+        line.add(Self.work(1, 1...UInt64(ApplyLine.catchingUpEntries)))
+        #expect(try Self.turn(after: 4, beside: 1_000, &line) >= ApplyLine.turnNanoseconds)
+    }
+
+    @Test func aLargeHandoutComesWholeAndInOrder() {
+        var line = ApplyLine()
+        line.add(Self.work(1, 1...1_300))
+        var indexes: [UInt64] = []
+        while let entries = line.turn(of: GroupID(1))?.range.entries {
+            indexes += entries.map(\.index.rawValue)
+        }
+        #expect(indexes == Array(1...1_300))
+    }
+
     @Test func largeEntriesAreFewInATurn() {
         var line = ApplyLine()
         let half = ApplyLine.turnBytes / 2
