@@ -16,7 +16,8 @@ enum ApplyEvent: Sendable {
     /// From now on nothing is applied to the group: another state is about to take its state's place.
     /// `isHeld` is called once that is so, and must not block.
     case hold(GroupID, isHeld: @Sendable () -> Void)
-    case release(GroupID)
+    /// `restsUntil`: nanoseconds of CLOCK_MONOTONIC until which the group gives way to requests (`Replays`).
+    case release(GroupID, restsUntil: UInt64? = nil)
 }
 
 /// The thread that applies committed entries: those of a group in order, in batches, one engine write each; then it
@@ -42,6 +43,7 @@ final class Applier: Sendable {
     private let metrics: NodeMetrics
     private let watchFeed: WatchFeed
     private let stateGuard: StateGuard
+    private let board: StatusBoard
     private let fatal: @Sendable (String) -> Void
 
     /// - Parameter takeTurn: as for `GroupCommitter`.
@@ -50,7 +52,7 @@ final class Applier: Sendable {
         consensus: Mailbox<NodeEvent>, takeTurn: (@Sendable () -> Void)? = nil,
         leases: Mailbox<LeaseEvent>,
         completions: CompletionTable, remover: Remover, own: NodeID, incarnation: UInt64,
-        metrics: NodeMetrics, watchFeed: WatchFeed, stateGuard: StateGuard,
+        metrics: NodeMetrics, watchFeed: WatchFeed, stateGuard: StateGuard, board: StatusBoard,
         repairPatience: UInt64 = 60_000_000_000, fatal: @escaping @Sendable (String) -> Void
     ) {
         self.stores = stores
@@ -66,6 +68,7 @@ final class Applier: Sendable {
         self.metrics = metrics
         self.watchFeed = watchFeed
         self.stateGuard = stateGuard
+        self.board = board
         self.repairPatience = repairPatience
         self.fatal = fatal
     }
@@ -81,9 +84,14 @@ final class Applier: Sendable {
         var holding: [GroupID: @Sendable () -> Void] = [:]
         // Of groups that cannot go on, because of damage.
         var stalled = Stalled()
-        while mailbox.take(into: &events, until: line.isEmpty ? stalled.retryAt : 0)
-            || !line.isEmpty
-        {
+        var replays = Replays()
+        while true {
+            let nextTurn = line.groups.lazy.map(replays.resumesAt).min()
+            if !mailbox.take(into: &events, until: nextTurn ?? stalled.retryAt) {
+                if line.isEmpty { return }
+                // The node stops: there are no requests to give way to.
+                replays = Replays()
+            }
             for (group, works) in stalled.due(monotonicNanoseconds()) {
                 line.returned(works, of: group)
             }
@@ -98,14 +106,19 @@ final class Applier: Sendable {
                 case .hold(let group, let isHeld):
                     if held[group] == nil { held[group] = [] }
                     holding[group] = isHeld
-                case .release(let group):
+                    replays.end(group)
+                case .release(let group, let restsUntil):
                     holding[group] = nil
                     for work in held.removeValue(forKey: group) ?? [] { line.add(work) }
+                    if let restsUntil { replays.begin(group, until: restsUntil) }
                 }
             }
-            for group in line.groups {
+            let now = monotonicNanoseconds()
+            for group in line.groups where replays.resumesAt(group) <= now {
                 guard let work = line.turn(of: group) else { continue }
+                let step = replays.contains(group) ? PatientStep() : nil
                 guard apply(work, &line, &stalled) else { return }
+                if let step { replayed(work, in: step, &replays) }
             }
             for (group, isHeld) in holding where !line.contains(group) {
                 holding[group] = nil
@@ -113,6 +126,17 @@ final class Applier: Sendable {
                 isHeld()
             }
         }
+    }
+
+    private func replayed(_ work: ApplyWork, in step: PatientStep, _ replays: inout Replays) {
+        guard let entries = work.range.entries, let status = board.status(of: work.group) else {
+            return
+        }
+        let turn = Replays.Turn(
+            entries: entries.count, through: work.range.through, status: status,
+            requests: board.requests(of: work.group), restDue: step.restDue)
+        let rest = replays.took(turn, of: work.group, at: monotonicNanoseconds())
+        metrics.snapshotRestNanoseconds.add(Int(rest))
     }
 
     private struct Stalled {

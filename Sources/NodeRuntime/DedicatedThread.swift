@@ -74,6 +74,22 @@ func threadNanoseconds() -> UInt64 {
     return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
 }
 
+/// Nanoseconds for which the calling thread has been ready and waited for a processor; nil where the kernel does not say.
+func queuedNanoseconds() -> UInt64? { kernelNumber(in: "/proc/thread-self/schedstat", at: 1) }
+
+/// One of the numbers in a file of proc(5) that is a short line of them, counted from 0.
+func kernelNumber(in path: String, at position: Int) -> UInt64? {
+    let file = open(path, O_RDONLY | O_CLOEXEC)
+    guard file >= 0 else { return nil }
+    defer { close(file) }
+    var buffer = [UInt8](repeating: 0, count: 128)
+    let count = read(file, &buffer, buffer.count)
+    let text = String(decoding: buffer.prefix(max(0, count)), as: UTF8.self)
+    return text.split(whereSeparator: \.isWhitespace).dropFirst(position).first.flatMap {
+        UInt64($0)
+    }
+}
+
 /// Nanoseconds of CLOCK_BOOTTIME, for ages, leader leases and the deadlines of requests: it goes on while the
 /// machine is suspended.
 func enduringNanoseconds() -> UInt64 {

@@ -107,7 +107,7 @@ extension HTTPStatusService {
     private func readFailure(linearizable: Bool) async -> NodeError? {
         for keyspace in [KeyspaceID.default, .fhir] {
             let restore: Result<RestoreProgress, NodeError> = await node.read(
-                keyspace, linearizable: linearizable, { $0.restoreProgress })
+                keyspace, linearizable: linearizable, isProbe: true, { $0.restoreProgress })
             switch restore {
             case .failure(let error): return error
             case .success(let restore)

@@ -118,7 +118,7 @@ package struct HTTPStatusService: Sendable {
             "etcd_server_proposals_applied_total", "Index of the last applied log entry.", "gauge"
         ) { $0.appliedIndex.rawValue }
         perGroup("spine_raft_term", "The group's term.", "gauge") { $0.term.rawValue }
-        func single(_ name: String, _ help: String, _ type: String, _ value: Int) {
+        func single(_ name: String, _ help: String, _ type: String, _ value: some Numeric) {
             MetricLine(name: name, help: help, type: type, samples: [("", "\(value)")])
                 .write(into: &text)
         }
@@ -266,6 +266,10 @@ package struct HTTPStatusService: Sendable {
         single(
             "spine_network_snapshot_sent_bytes_total", "Bytes of group snapshots sent.", "counter",
             metrics.snapshotSentBytes.value)
+        single(
+            "spine_network_snapshot_rest_seconds_total",
+            "Time for which catching up by group snapshots has given way to requests.",
+            "counter", Double(metrics.snapshotRestNanoseconds.value) / 1e9)
         single(
             "etcd_network_snapshot_receive_inflights_total",
             "Group snapshots that are being received.", "gauge", metrics.snapshotsReceiving.value)

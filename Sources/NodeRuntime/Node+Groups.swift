@@ -11,6 +11,10 @@ extension Node {
     static let ticksPerHeartbeat = 5
     /// A group that has had nothing to do for so many election timeouts is put to sleep.
     private static let timeoutsUntilSleep = 1
+    /// Of a group's entries on their way to one follower, which then waits for its answers. All groups share the
+    /// connection and the follower's log: what one that catches up has under way, the others wait behind. Enough for
+    /// 400 MB a second where an answer takes 10 ms.
+    private static let inflightBytesMax = 4 << 20
     /// Groups of `NodeConfiguration.idleGroups` are numbered from here.
     static let firstIdleGroup: UInt32 = 0x1_0000
 
@@ -29,7 +33,7 @@ extension Node {
             ticksMargin: ConsensusLoop.ticksAtOnceMax + 1)
         return RaftSettings(
             electionTimeoutTicks: timeout, heartbeatTicks: ticksPerHeartbeat,
-            maxEntryBytes: NodeLimits.commandBytes,
+            maxInflightBytes: inflightBytesMax, maxEntryBytes: NodeLimits.commandBytes,
             // `LogTrimmer` says when the log is too long.
             entriesKept: .max, entriesKeptForFollowers: .max,
             hibernationTicks: timeoutsUntilSleep * timeout,

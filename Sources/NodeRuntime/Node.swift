@@ -287,7 +287,7 @@ package final class Node: Sendable {
             stores: stores, repair: repair, mailbox: applyMailbox, consensus: consensusMailbox,
             takeTurn: { [turns] in turns.take() }, leases: leaseMailbox, completions: completions,
             remover: remover, own: id, incarnation: incarnation, metrics: metrics,
-            watchFeed: watching.feed, stateGuard: stateGuard, fatal: fatal)
+            watchFeed: watching.feed, stateGuard: stateGuard, board: board, fatal: fatal)
         let pool = ReadPool(stores: stores, mailbox: readMailbox, stateGuard: stateGuard)
         let scans = ReadPool(stores: stores, mailbox: scanMailbox, stateGuard: stateGuard)
         let feedReads = ReadPool(stores: stores, mailbox: feedMailbox, stateGuard: stateGuard)
@@ -309,7 +309,8 @@ package final class Node: Sendable {
         let source = SnapshotSource(
             stores: stores, mailbox: snapshotSourceMailbox, consensus: consensusMailbox,
             metrics: metrics, send: { [transport] in transport.send($0, to: $1) },
-            stateGuard: stateGuard)
+            stateGuard: stateGuard, logBytesKept: configuration.logBytesKept,
+            logWritten: { [log] in log.writtenBytes })
         let fetcherEnvironment = SnapshotFetcher.Environment(
             stores: stores, mailbox: snapshotFetcherMailbox, apply: applyMailbox,
             consensus: consensusMailbox, leases: leaseMailbox, watchFeed: watching.feed,
@@ -519,6 +520,7 @@ package final class Node: Sendable {
         guard completions.insert(completion, sequence: sequence, bytes: command.count) else {
             return refuse(.overloaded)
         }
+        board.requested(keyspace.group)
         return NodeProposal(
             sequence: sequence, group: keyspace.group, command: command,
             deadline: MonotonicTime(nanoseconds: requestDeadline))
@@ -526,14 +528,17 @@ package final class Node: Sendable {
 
     /// Reads the keyspace; `run` is called once on a thread that may wait for the disk.
     ///
-    /// - Parameter linearizable: false reads what this node has applied, without asking anybody.
+    /// - Parameters:
+    ///   - linearizable: false reads what this node has applied, without asking anybody.
+    ///   - isProbe: only asks whether this member is ready, which is no reason for it to hurry (`Replays`).
     package func read(
-        _ keyspace: KeyspaceID, linearizable: Bool,
+        _ keyspace: KeyspaceID, linearizable: Bool, isProbe: Bool = false,
         run: @escaping @Sendable (Result<RecordReader, NodeError>) -> Void
     ) {
         guard !isStopping.load(ordering: .relaxed) else { return run(.failure(.stopping)) }
         // It would wait for the state that is to come.
         guard stores[keyspace.group]?.trust == .trusted else { return run(.failure(.untrusted)) }
+        if linearizable && !isProbe { board.requested(keyspace.group) }
         waitingReads.withLock { $0.add() }
         let waiter = ReadWaiter(deadline: requestDeadline, asked: enduringNanoseconds()) {
             [self] result in
@@ -608,11 +613,11 @@ package final class Node: Sendable {
 
     /// The value that `body` computes on a reading thread.
     package func read<Value: Sendable>(
-        _ keyspace: KeyspaceID, linearizable: Bool = true,
+        _ keyspace: KeyspaceID, linearizable: Bool = true, isProbe: Bool = false,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value
     ) async -> Result<Value, NodeError> {
         await withCheckedContinuation { continuation in
-            read(keyspace, linearizable: linearizable) { result in
+            read(keyspace, linearizable: linearizable, isProbe: isProbe) { result in
                 continuation.resume(
                     returning: result.flatMap { reader in
                         do throws(RecordReadFailure) {

@@ -77,6 +77,8 @@ final class NodeMetrics: Sendable {
     let snapshotReceivedBytes = Counter()
     let snapshotReceiveFailures = Counter()
     let snapshotReceive = Histogram()
+    /// For which giving them, taking them and applying what follows them has rested, so that requests go first.
+    let snapshotRestNanoseconds = Counter()
     // What is looked for on disk, and among the members (docs/integrity.md).
     let scrubbedBytes = Counter()
     let scrubPasses = Counter()
@@ -131,23 +133,14 @@ enum ProcessStatistics {
             MetricLine(
                 name: "process_cpu_seconds_total", help: "User and system CPU time in seconds.",
                 type: "counter", samples: [("", "\(cpu)")]))
-        if let pages = residentPages() {
+        if let pages = kernelNumber(in: "/proc/self/statm", at: 1) {
             lines.append(
                 MetricLine(
                     name: "process_resident_memory_bytes", help: "Resident memory in bytes.",
-                    type: "gauge", samples: [("", "\(pages * Int(sysconf(Int32(_SC_PAGESIZE))))")]
+                    type: "gauge",
+                    samples: [("", "\(pages * UInt64(sysconf(Int32(_SC_PAGESIZE))))")]
                 ))
         }
         return lines
-    }
-
-    private static func residentPages() -> Int? {
-        guard let file = fopen("/proc/self/statm", "r") else { return nil }
-        defer { fclose(file) }
-        var buffer = [CChar](repeating: 0, count: 128)
-        guard fgets(&buffer, Int32(buffer.count), file) != nil else { return nil }
-        let text = String(decoding: buffer.prefix { $0 != 0 }.map(UInt8.init), as: UTF8.self)
-        let fields = text.split(separator: " ")
-        return fields.count > 1 ? Int(fields[1]) : nil
     }
 }

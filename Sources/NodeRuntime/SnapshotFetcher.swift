@@ -43,6 +43,9 @@ final class SnapshotFetcher {
     private static let patience: UInt64 = 15_000_000_000
     /// Until the apply thread has come to the end of what it was doing.
     private static let holdPatience: UInt64 = 60_000_000_000
+    /// A snapshot that is fetched so soon after an urgent one is urgent from its beginning: with rests the log would
+    /// run away from it as well.
+    private static let urgencyKept: UInt64 = 600_000_000_000
 
     private struct Fetch {
         var metadata: SnapshotMetadata
@@ -60,6 +63,8 @@ final class SnapshotFetcher {
 
     private let environment: Environment
     private var fetches: [GroupID: Fetch] = [:]
+    /// Nanoseconds of CLOCK_MONOTONIC.
+    private var urgentUntil: [GroupID: UInt64] = [:]
     private var nextQuestion: UInt64
 
     /// - Parameter firstQuestion: differs between starts, so that a late part fits no other question.
@@ -145,7 +150,11 @@ final class SnapshotFetcher {
             .wanted(
                 SnapshotPartWanted(
                     id: fetch.question, group: group, snapshot: fetch.metadata.id,
-                    place: fetch.place)), fetch.source)
+                    place: fetch.place, isUrgent: isUrgent(group))), fetch.source)
+    }
+
+    private func isUrgent(_ group: GroupID) -> Bool {
+        monotonicNanoseconds() < urgentUntil[group] ?? 0
     }
 
     private func take(_ found: SnapshotPartFound, from node: NodeID) {
@@ -159,6 +168,7 @@ final class SnapshotFetcher {
             return end(group, "its source does not have it any more")
         }
         let step = PatientStep()
+        if found.isUrgent { urgentUntil[group] = monotonicNanoseconds() + Self.urgencyKept }
         fetches[group]?.heardAt = monotonicNanoseconds()
         fetches[group]?.bytes += found.part.count
         environment.metrics.snapshotReceivedBytes.add(found.part.count)
@@ -176,7 +186,11 @@ final class SnapshotFetcher {
         } catch {
             return end(group, "\(error)")
         }
-        if part.isLast { install(group) } else { step.rest() }
+        if part.isLast {
+            install(group)
+        } else if !found.isUrgent {
+            environment.metrics.snapshotRestNanoseconds.add(Int(step.rest()))
+        }
     }
 
     /// A full disk would stop the node, and with it the groups that are well: this one waits instead.
@@ -234,16 +248,18 @@ final class SnapshotFetcher {
                 AppliedReport(
                     group: group, through: store.appliedIndex, term: store.appliedTerm,
                     newestStamp: store.newestTimestamp.microseconds &+ 1)))
+        let now = monotonicNanoseconds()
+        let took = now - fetch.begunAt
         // Only now: what is applied behind the snapshot must be no news to consensus.
-        environment.apply.postRegardless(.release(group))
+        environment.apply.postRegardless(
+            .release(group, restsUntil: isUrgent(group) ? nil : now + took))
         environment.stateGuard.replaced(group)
-        let took = monotonicNanoseconds() - fetch.begunAt
         environment.metrics.snapshotReceive.observe(nanoseconds: took)
         environment.logger.notice(
             "a group snapshot is installed",
             metadata: [
                 "group": "\(group)", "index": "\(index)", "bytes": "\(fetch.bytes)",
-                "milliseconds": "\(took / 1_000_000)",
+                "milliseconds": "\(took / 1_000_000)", "urgent": "\(isUrgent(group))",
             ])
     }
 

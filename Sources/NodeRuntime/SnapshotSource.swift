@@ -37,6 +37,8 @@ final class SnapshotSource: Sendable {
         var snapshot: GroupSnapshot
         /// Nanoseconds of CLOCK_MONOTONIC.
         var askedAt: UInt64
+        /// What `logWritten` says when half of the log that a leader keeps behind the snapshot is used up.
+        var urgentAt: Int
     }
 
     private let stores: [GroupID: RecordStore]
@@ -45,11 +47,14 @@ final class SnapshotSource: Sendable {
     private let metrics: NodeMetrics
     private let send: @Sendable (SnapshotMessage, NodeID) -> Void
     private let stateGuard: StateGuard
+    private let logBytesKept: Int
+    private let logWritten: @Sendable () -> Int
 
+    /// - Parameter logWritten: `ReplicatedLog.writtenBytes`. All members' logs grow alike.
     init(
         stores: [GroupID: RecordStore], mailbox: Mailbox<Event>, consensus: Mailbox<NodeEvent>,
         metrics: NodeMetrics, send: @escaping @Sendable (SnapshotMessage, NodeID) -> Void,
-        stateGuard: StateGuard
+        stateGuard: StateGuard, logBytesKept: Int, logWritten: @escaping @Sendable () -> Int
     ) {
         self.stores = stores
         self.mailbox = mailbox
@@ -57,6 +62,8 @@ final class SnapshotSource: Sendable {
         self.metrics = metrics
         self.send = send
         self.stateGuard = stateGuard
+        self.logBytesKept = logBytesKept
+        self.logWritten = logWritten
     }
 
     /// The thread's body.
@@ -104,7 +111,8 @@ final class SnapshotSource: Sendable {
                 kept[oldest.key] = nil
             }
             kept[Name(group: group, id: id)] = Kept(
-                snapshot: snapshot, askedAt: monotonicNanoseconds())
+                snapshot: snapshot, askedAt: monotonicNanoseconds(),
+                urgentAt: logWritten() + logBytesKept * LogTrimmer.followersFactor / 2)
             consensus.postRegardless(.snapshotMade(group, id, at: snapshot.appliedIndex))
         case .wanted(let wanted, let node):
             let step = PatientStep()
@@ -112,15 +120,16 @@ final class SnapshotSource: Sendable {
             var found = SnapshotPartFound(id: wanted.id, part: [])
             // What has been given up since must not spread; the receiver asks another.
             if !isSound(kept[name]?.snapshot, wanted.group) { kept[name] = nil }
-            if let snapshot = kept[name]?.snapshot {
+            if let known = kept[name] {
                 kept[name]?.askedAt = monotonicNanoseconds()
-                let part = try snapshot.part(from: wanted.place)
+                let part = try known.snapshot.part(from: wanted.place)
                 found.part = part.encoded(of: wanted.group)
+                found.isUrgent = wanted.isUrgent || logWritten() >= known.urgentAt
                 metrics.snapshotSentBytes.add(found.part.count)
                 if part.isLast { metrics.snapshotsSent.add(1) }
             }
             send(.part(found), node)
-            step.rest()
+            if !found.isUrgent { metrics.snapshotRestNanoseconds.add(Int(step.rest())) }
         }
     }
 

@@ -1,5 +1,6 @@
 import Consensus
 import Primitives
+import RecordModel
 import Synchronization
 
 /// How a group stood at the end of consensus's last turn.
@@ -20,6 +21,14 @@ package struct GroupStatus: Hashable, Sendable {
 final class StatusBoard: Sendable {
     let freshness = FreshnessBoard()
     private let groups = Mutex<[GroupID: GroupStatus]>([:])
+    private let requests = Dictionary(
+        uniqueKeysWithValues: KeyspaceID.all.map { ($0.group, Counter()) })
+
+    /// A client of this member waits until the group has applied all that is committed.
+    func requested(_ group: GroupID) { requests[group]?.add() }
+
+    /// How many have done so since the start.
+    func requests(of group: GroupID) -> Int { requests[group]?.value ?? 0 }
 
     func update(_ status: GroupStatus, of group: GroupID) {
         groups.withLock { $0[group] = status }

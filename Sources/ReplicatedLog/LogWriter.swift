@@ -30,6 +30,8 @@ struct LogWriter: Sendable {
     var removableBelow: SegmentNumber?
     /// Sizes of segments in bytes, where they are not those of the settings.
     var oddSizes: [SegmentNumber: Int] = [:]
+    /// Of all segments that this writer has begun.
+    private(set) var writtenBytes = 0
 
     var segment: SegmentNumber { segments[segments.count - 1] }
 
@@ -179,6 +181,7 @@ struct LogWriter: Sendable {
     private mutating func go(to header: SegmentHeader) {
         segments.append(header.number)
         noteSize(of: header)
+        writtenBytes += header.bytes
         dataEnd = 1
         identifiersStart = UInt32(header.bytes / Sector.size)
     }

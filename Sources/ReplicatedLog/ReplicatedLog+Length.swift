@@ -7,6 +7,9 @@ extension ReplicatedLog {
     /// Bytes that the segments take on the device.
     package var deviceBytes: Int { writer.withLock { $0.deviceBytes } }
 
+    /// Rises by the size of each segment that is begun: only differences mean anything. Never waits.
+    package var writtenBytes: Int { written.load(ordering: .relaxed) }
+
     /// What stands before the newest segments that have this many bytes together: of each group the last
     /// entry there. Groups without one are left out. The segment that is written counts first, whatever
     /// its size. Once no group needs these entries, their segments go.

@@ -12,6 +12,8 @@ import Synchronization
 package final class ReplicatedLog: Sendable {
     let writer: Mutex<LogWriter>
     let index: Mutex<GroupTable>
+    /// `LogWriter.writtenBytes` after the latest append.
+    let written: Atomic<Int>
     private let reader: SegmentReader
 
     init(
@@ -21,6 +23,7 @@ package final class ReplicatedLog: Sendable {
         reader = SegmentReader(device: writer.device, identity: writer.identity)
         index = Mutex(
             GroupTable(groups, mayLackGroups: writer.mayLackGroups, cleared: cleared))
+        written = Atomic(writer.writtenBytes)
         self.writer = Mutex(writer)
     }
 
@@ -61,6 +64,7 @@ package final class ReplicatedLog: Sendable {
                 try self.makeRoom(for: 0, &writer)
             }
             if !writer.encoder.isEmpty { try self.writeBatch(&writer) }
+            self.written.store(writer.writtenBytes, ordering: .relaxed)
             if batch.contains(where: \.mayFreeSegments) {
                 writer.removableBelow = self.index.withLock { $0.oldestSegment } ?? writer.segment
             }

@@ -41,7 +41,7 @@ package struct PeerHello: Hashable, Sendable {
 extension PeerFrame {
     /// Raised when the layout of a frame changes, or of a command (docs/formats/command.md): a node that cannot
     /// read one would do nothing where the others do it. A node refuses a hello of another version.
-    package static let version: UInt16 = 9
+    package static let version: UInt16 = 10
     package static let headerBytes = 9
     /// A frame's bytes after the header. Larger than the largest append message.
     package static let bodyBytesMax = 192 << 20

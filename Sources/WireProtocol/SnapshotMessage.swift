@@ -15,12 +15,17 @@ package struct SnapshotPartWanted: Hashable, Sendable {
     package var snapshot: SnapshotID
     /// Where the part begins, as the part before said; empty for the first one.
     package var place: Bytes
+    /// The asker's last snapshot has not brought it back to the log: the part is to be urgent.
+    package var isUrgent: Bool
 
-    package init(id: UInt64, group: GroupID, snapshot: SnapshotID, place: Bytes) {
+    package init(
+        id: UInt64, group: GroupID, snapshot: SnapshotID, place: Bytes, isUrgent: Bool = false
+    ) {
         self.id = id
         self.group = group
         self.snapshot = snapshot
         self.place = place
+        self.isUrgent = isUrgent
     }
 }
 
@@ -28,10 +33,13 @@ package struct SnapshotPartFound: Hashable, Sendable {
     package var id: UInt64
     /// As `RecordStore` encodes it; empty: the snapshot is not there, or not any more.
     package var part: Bytes
+    /// The log will not reach back to the snapshot for much longer: nobody is to rest between parts.
+    package var isUrgent: Bool
 
-    package init(id: UInt64, part: Bytes) {
+    package init(id: UInt64, part: Bytes, isUrgent: Bool = false) {
         self.id = id
         self.part = part
+        self.isUrgent = isUrgent
     }
 }
 
@@ -46,10 +54,12 @@ extension SnapshotMessage {
             writer.write(wanted.snapshot.incarnation)
             writer.write(wanted.snapshot.sequence)
             writer.writeLengthPrefixed(wanted.place)
+            writer.write(wanted.isUrgent)
         case .part(let found):
             writer.write(UInt8(2))
             writer.write(found.id)
             writer.writeLengthPrefixed(found.part)
+            writer.write(found.isUrgent)
         }
     }
 
@@ -64,12 +74,14 @@ extension SnapshotMessage {
                         source: ReplicaID(try reader.read("source")),
                         incarnation: try reader.read("incarnation"),
                         sequence: try reader.read("sequence")),
-                    place: Bytes(try reader.readLengthPrefixed("place"))))
+                    place: Bytes(try reader.readLengthPrefixed("place")),
+                    isUrgent: try reader.readBool("urgent")))
         case 2:
             self = .part(
                 SnapshotPartFound(
                     id: try reader.read("id"),
-                    part: Bytes(try reader.readLengthPrefixed("part"))))
+                    part: Bytes(try reader.readLengthPrefixed("part")),
+                    isUrgent: try reader.readBool("urgent")))
         default: throw .invalid(field: "snapshot.kind", offset: at)
         }
     }

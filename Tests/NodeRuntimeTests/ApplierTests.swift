@@ -1,4 +1,5 @@
 import Consensus
+import Glibc
 import Logging
 import MultiRaft
 import Primitives
@@ -19,6 +20,8 @@ import Testing
         let mailbox = Mailbox<ApplyEvent>(capacity: 10)
         let store: RecordStore
         let applier: Applier
+        let board = StatusBoard()
+        let metrics = NodeMetrics()
         /// What consensus has been told.
         let told: Mailbox<LogIndex>
 
@@ -31,7 +34,6 @@ import Testing
                 settings: LogSettings(segmentBytes: 64 << 10)
             ).log
             let logger = Logger(label: "apply") { _ in SwiftLogNoOpLogHandler() }
-            let metrics = NodeMetrics()
             let fatal: @Sendable (String) -> Void = { Issue.record("\($0)") }
             let engine = MemoryEngine()
             store = try RecordStore(engine: engine, group: group, keyspace: .default)
@@ -49,13 +51,15 @@ import Testing
                     log: log, consensus: consensus, metrics: metrics, logger: logger),
                 mailbox: mailbox, consensus: consensus,
                 takeTurn: {
+                    // Each turn has waited for something.
+                    usleep(1_000)
                     var events: [NodeEvent] = []
                     _ = consensus.take(into: &events, until: 0)
                     for case .applied(let report) in events { told.postRegardless(report.through) }
                 }, leases: Mailbox<LeaseEvent>(capacity: 10), completions: CompletionTable(),
                 remover: Remover(stores: stores, engine: engine, metrics: metrics, fatal: fatal),
                 own: NodeID(2), incarnation: 1, metrics: metrics, watchFeed: WatchFeed {},
-                stateGuard: stateGuard, fatal: fatal)
+                stateGuard: stateGuard, board: board, fatal: fatal)
         }
 
         func post(_ indexes: ClosedRange<UInt64>) {
@@ -76,6 +80,32 @@ import Testing
             parts.mailbox.close()
             parts.applier.run()
             #expect(parts.told.takeAll() == [LogIndex(1)])
+        }
+    }
+
+    /// Nothing but the end of a rest wakes the thread.
+    @Test(arguments: [Role.follower, .leader])
+    func behindASnapshotAFollowerRestsAndGoesOnByItself(role: Role) throws {
+        try withTemporaryDirectory { path in
+            let parts = try Parts(path: path)
+            let last = LogIndex(UInt64(2 * ApplyLine.catchingUpEntries))
+            parts.board.update(
+                GroupStatus(
+                    role: role, term: Term(1), leader: ReplicaID(1), isLearner: false,
+                    commitIndex: last, lastIndex: last, appliedIndex: .zero), of: Self.group)
+            parts.mailbox.postRegardless(.release(Self.group, restsUntil: .max))
+            parts.post(1...last.rawValue)
+            let applier = parts.applier
+            let thread = DedicatedThread(name: "apply") { applier.run() }
+            let patience = monotonicNanoseconds() + 120_000_000_000
+            var told: [LogIndex] = []
+            repeat {
+                _ = parts.told.take(into: &told, until: patience)
+            } while !told.isEmpty && told.last != last
+            #expect(told.last == last)
+            parts.mailbox.close()
+            thread.join()
+            #expect((parts.metrics.snapshotRestNanoseconds.value > 0) == (role == .follower))
         }
     }
 

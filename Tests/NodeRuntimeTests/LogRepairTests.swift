@@ -262,7 +262,8 @@ import Testing
             remover: Remover(
                 stores: [:], engine: MemoryEngine(), metrics: NodeMetrics(), fatal: fatal),
             own: NodeID(2), incarnation: 1, metrics: NodeMetrics(), watchFeed: WatchFeed {},
-            stateGuard: try stateGuard(in: path, fatal: fatal), repairPatience: repairPatience,
+            stateGuard: try stateGuard(in: path, fatal: fatal), board: StatusBoard(),
+            repairPatience: repairPatience,
             fatal: fatal)
     }
 

@@ -43,6 +43,17 @@ import Testing
         #expect(one[GroupID(1)].map { $0 < LogIndex(100) } ?? true)
     }
 
+    @Test func whatIsWrittenIsCountedWhateverIsCutOff() throws {
+        let (log, _, _) = try Fixture.open(MemoryLogDevice())
+        let (written, taken) = (log.writtenBytes, log.deviceBytes)
+        try fill(log, 1...60)
+        let grown = log.deviceBytes - taken
+        #expect(grown > 0 && log.writtenBytes - written == grown)
+        try log.truncateLog(of: GroupID(1), through: LogIndex(60))
+        try fill(log, 61...61)
+        #expect(log.deviceBytes < grown && log.writtenBytes - written >= grown)
+    }
+
     /// The truncation is durable, and the process ends before the segments are gone.
     @Test func whatACrashLeftOfFreeSegmentsGoes() throws {
         let device = MemoryLogDevice()

@@ -258,8 +258,8 @@ import WireProtocol
                     SnapshotPartWanted(
                         id: 5, group: GroupID(2),
                         snapshot: SnapshotID(source: ReplicaID(1), incarnation: 2, sequence: 3),
-                        place: [1, 0, 9]))),
-            .snapshot(.part(SnapshotPartFound(id: 5, part: [1, 2, 3]))),
+                        place: [1, 0, 9], isUrgent: true))),
+            .snapshot(.part(SnapshotPartFound(id: 5, part: [1, 2, 3], isUrgent: true))),
             .snapshot(.part(SnapshotPartFound(id: 6, part: []))),
             .integrity([1, 2, 3]), .integrity([]),
             .hello(

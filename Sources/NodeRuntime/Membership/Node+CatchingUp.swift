@@ -11,7 +11,7 @@ extension Node {
         var lastSaid = ContinuousClock.now
         for keyspace in KeyspaceID.all {
             while keeper.mayWait {
-                let read = await read(keyspace) { _ throws(RecordReadFailure) in }
+                let read = await read(keyspace, isProbe: true) { _ throws(RecordReadFailure) in }
                 if case .success = read { break }
                 if ContinuousClock.now - lastSaid > .seconds(5) {
                     lastSaid = .now
