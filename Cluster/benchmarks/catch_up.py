@@ -1,5 +1,7 @@
 """What clients notice while a member catches up that is further behind than the log reaches."""
 
+import itertools
+import re
 import shutil
 import time
 
@@ -24,10 +26,16 @@ COPIED = "default"
 # Its group is led by the member that was away, also while that one is given the records of the other keyspace.
 LED = "fhir"
 LED_KEYS = 10_000
+# Records that clients put to. Each is put once beforehand: its first put takes away its terms and moves four times
+# the bytes, so that the load would be lighter in every phase than in the one before.
+WRITTEN_KEYS = 100_000
 PATIENCE = 1800
 LEARNER = "a new learner"
 RETURNING = "a member that was away"
-SHARED = ("quick", "seconds", "rounds")
+PIECE_SECONDS = 5
+SHARED = ("quick",)
+# Each piece puts to other keys than the one before.
+seeds = itertools.count(1)
 
 
 def add_options(parser):
@@ -37,7 +45,7 @@ def add_options(parser):
 
 def run(options, results):
     records = options.records or (QUICK_RECORDS if options.quick else RECORDS)
-    keys = {COPIED: records, LED: LED_KEYS}
+    keys = {COPIED: min(records, WRITTEN_KEYS), LED: LED_KEYS}
     folder = options.dir / "catch-up"
     shutil.rmtree(folder, ignore_errors=True)
     cluster = GrowingCluster(folder, options.bin / "spined", free_base_port(4), flags=options.flags.split())
@@ -52,33 +60,38 @@ def run(options, results):
         cluster.kill([away])
         print(f"Loading {records:,} records while {away.name} is away", flush=True)
         fill(options, leader, "load-records", keys=records, value_bytes=RECORD_BYTES)
+        fill(options, leader, "load", keys=keys[COPIED], value_bytes=load.VALUE_BYTES)
+        # What loading has left to merge is no cost of catching up.
+        stores.cpu_at_rest([node for node in cluster.nodes if node is not away], "the cluster")
 
         cluster.start([away])
         hand_over(cluster, LED, away, member)
         phases[RETURNING] = until_caught_up(options, cluster, away, keys)
-        phases["all caught up"] = steady(options, cluster, keys)
+        phases["all caught up"] = steady(options, cluster, keys, len(phases[RETURNING]))
         if leader_of(cluster, LED) is not away:
             raise ClusterError(f"{away.name} has lost the lead of keyspace {LED}, which it was to have throughout")
+        stores.cpu_at_rest(cluster.nodes, "the cluster")
         learner = cluster.new_node()
         cluster.add(learner, "--learner")
         cluster.start([learner])
         phases[LEARNER] = until_caught_up(options, cluster, learner, keys)
-        phases["all caught up, again"] = steady(options, cluster, keys)
+        phases["all caught up, again"] = steady(options, cluster, keys, len(phases[LEARNER]))
     finally:
         cluster.stop()
         cluster.delete()
     rows, lines = [], {}
-    for name, phase in phases.items():
-        for keyspace, figures in phase.items():
-            line = lines[name, keyspace] = told(figures)
+    for name, pieces in phases.items():
+        for keyspace in keys:
+            line = lines[name, keyspace] = told(joined([piece[keyspace] for piece in pieces]))
             results.add(name, keyspace=keyspace, **line)
-            rows.append([name, keyspace, line["seconds"], line["rate"], line["corrected_p50_us"] / 1000,
-                         line["corrected_p99_us"] / 1000])
+            rows.append([name, keyspace, line["seconds"], line["rate"], min(line["rates"]),
+                         line["corrected_p50_us"] / 1000, line["corrected_p99_us"] / 1000])
     results.print_context()
     print(f"Puts of {load.VALUE_BYTES} bytes to two keyspaces at once, by {CLIENTS} clients at the leader of each: "
           f"{COPIED} has {records:,} records of {RECORD_BYTES} bytes, {LED} is led by the member that was away. "
           "Latencies without coordinated omission.\n")
-    table(["while there is", "keyspace", "seconds", "puts a second", "p50 ms", "p99 ms"], rows)
+    table(["while there is", "keyspace", "seconds", "puts a second", f"in the slowest {PIECE_SECONDS} s", "p50 ms",
+           "p99 ms"], rows)
     bars = []
     for name, rest in ((RETURNING, "all caught up"), (LEARNER, "all caught up, again")):
         for keyspace in keys:
@@ -122,32 +135,34 @@ def until_caught_up(options, cluster, node, keys):
     """Puts in pieces, until the node has all that there was when the last one began. It is given its copy of the
     state meanwhile, neither before nor not at all."""
     begun = time.monotonic()
-    if has_copy(node):
+    if copy_of(node):
         raise ClusterError(f"{node.name} had its copy before anything was measured: load more --records")
     pieces = []
     while True:
         there = {keyspace: applied(leader_of(cluster, keyspace), keyspace) for keyspace in keys}
-        pieces.append(put(options, cluster, keys, min(options.seconds, 3)))
+        pieces.append(put(options, cluster, keys))
         if has_applied(node, there):
             break
         if time.monotonic() - begun > PATIENCE:
             raise ClusterError(f"{node.name} has not caught up after {PATIENCE} s")
-    if not has_copy(node):
+    if not copy_of(node):
         raise ClusterError(f"{node.name} caught up from the log, without a copy of the state: load more --records")
-    return together(pieces, time.monotonic() - begun)
+    print(f"{node.name} has caught up after {time.monotonic() - begun:.0f} s: {copy_of(node)}", flush=True)
+    return pieces
 
 
-def steady(options, cluster, keys):
-    """What the others are held against: not before the tables that a member was given are merged."""
+def steady(options, cluster, keys, pieces):
+    """What the others are held against: from rest as they are, and for as long. Tables are merged once in a minute or
+    so, and a shorter time would leave out what the load itself costs there."""
     stores.cpu_at_rest(cluster.nodes, "the cluster")
-    return together([put(options, cluster, keys, options.seconds) for _ in range(options.rounds)])
+    return [put(options, cluster, keys) for _ in range(pieces)]
 
 
-def put(options, cluster, keys, seconds):
-    """Puts to all keyspaces at once. Figures by keyspace."""
+def put(options, cluster, keys):
+    """One piece: puts to all keyspaces at once. Figures by keyspace."""
     commands = {keyspace: load.words(
         options.tools, [leader_of(cluster, keyspace).endpoint], "put", CLIENTS, keyspace=keyspace, keys=count,
-        value_bytes=load.VALUE_BYTES, seconds=seconds) for keyspace, count in keys.items()}
+        value_bytes=load.VALUE_BYTES, seconds=PIECE_SECONDS, seed=next(seeds)) for keyspace, count in keys.items()}
     others = load.Others(lambda: stores.cpu(cluster.nodes))
     running = {keyspace: load.start(command) for keyspace, command in commands.items()}
     figures = {keyspace: load.finish(process, f"put, {keyspace}") for keyspace, process in running.items()}
@@ -155,23 +170,20 @@ def put(options, cluster, keys, seconds):
     return {keyspace: one | {"cores_used_by_others": used} for keyspace, one in figures.items()}
 
 
-def together(pieces, seconds=None):
-    """Figures of all pieces by keyspace. seconds: until a member had caught up."""
-    return {keyspace: joined([piece[keyspace] for piece in pieces], seconds) for keyspace in pieces[0]}
-
-
-def joined(pieces, seconds):
+def joined(pieces):
     sums = {name: sum(one[name] for one in pieces)
             for name in ("operations", "operations_in_time", "seconds", "seconds_until_answered")}
-    return {"clients": CLIENTS, "seconds": seconds, "rate": load.rate(sums, sums["operations"]),
+    return {"clients": CLIENTS, "seconds": round(sums["seconds"]), "rate": load.rate(sums, sums["operations"]),
+            "rates": [round(load.rate(one, one["operations"])) for one in pieces],
+            "longest_gaps_ms": [round(one["longest_gap_ms"]) for one in pieces],
             "cores_used_by_others": max(one["cores_used_by_others"] for one in pieces),
             "histogram": sum((Histogram(one["histograms"]["put"]) for one in pieces), Histogram())}
 
 
-def has_copy(node):
-    """Whether a member has installed another one's records of keyspace `default`, whose group is 1."""
+def copy_of(node):
+    """What a member says of another one's records of keyspace `default` (group 1) once it has installed them."""
     log = (node.folder / "log").read_text(errors="replace")
-    return any(" group=1 " in line and "a group snapshot is installed" in line for line in log.splitlines())
+    return "; ".join(re.findall(r"(bytes=\d+ group=1 .*) \[\w+\] a group snapshot is installed", log))
 
 
 def has_applied(node, there):
