@@ -28,7 +28,7 @@ extension MultiRaft {
 
     /// The shell was too busy for so many ticks, and goes on without them.
     package mutating func skippedTicks(_ count: Int) {
-        // It takes an election timeout to double again.
+        // Gently: a start takes an election timeout or two, where a campaign takes a few ticks.
         startPace.fellBehind(by: 1, at: ticks)
         campaignPace.fellBehind(by: count, at: ticks)
     }

@@ -68,7 +68,8 @@ extension MultiRaft {
             guard ticks < campaign.until, let place = places[campaign.group] else { return true }
             return slots[place].outline.leader != nil
         }
-        campaignPace.keptUp(at: ticks, for: settings.signOfLifeTicks)
+        // No sooner: most of what a campaign costs comes after it, until its group sleeps again.
+        campaignPace.keptUp(at: ticks, for: settings.electionTimeoutTicks)
         while campaigns.count < campaignPace.most, let due = wakes.popFirst(at: ticks) { tell(due) }
         while let due = urgentWakes.popFirst(at: ticks) { tell(due) }
     }
