@@ -293,3 +293,11 @@ if Context.environment["SPINE_PART"] == "computing" {
     package.targets.removeAll { computing.contains($0.name) }
     package.products.removeAll { $0.name == "simulate" }
 }
+
+// SPINE_TESTS=RPCTests,PrimitivesTests keeps only these test targets, so that trying one does not compile all.
+if let names = Context.environment["SPINE_TESTS"]?.split(separator: ",").map(String.init) {
+    for name in names where !package.targets.contains(where: { $0.isTest && $0.name == name }) {
+        fatalError("SPINE_TESTS names '\(name)', which is not a test target")
+    }
+    package.targets.removeAll { $0.isTest && !names.contains($0.name) }
+}
