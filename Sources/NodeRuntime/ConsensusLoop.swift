@@ -25,6 +25,7 @@ final class ConsensusLoop: TurnTaking {
         var metrics: NodeMetrics
         var logger: Logger
         var stateGuard: StateGuard
+        var clock: ClusterClock
         /// Nanoseconds between two ticks.
         var tick: UInt64
         /// Groups that clients know, whose state goes to the board.
@@ -175,7 +176,7 @@ final class ConsensusLoop: TurnTaking {
     }
 
     private func endTurn() {
-        perform(multi.endTurn(now: Self.now, wallClock: wallClockMicroseconds()))
+        perform(multi.endTurn(now: Self.now, wallClock: environment.clock.now()))
     }
 
     /// Others elect a leader while this machine is suspended: its lease must run out meanwhile.

@@ -1,5 +1,6 @@
 import Glibc
 import Primitives
+import RecordModel
 import Synchronization
 
 /// A node's place on disk (docs/formats/data-directory.md):
@@ -24,8 +25,6 @@ import Synchronization
 /// `identity` is written whole to another name, synced and renamed, so a crash leaves the old one
 /// or the new one.
 final class DataDirectory: Sendable {
-    static let formatVersion = 1
-
     struct Identity: Equatable, Sendable {
         var cluster: ClusterID
         var node: NodeID
@@ -36,6 +35,8 @@ final class DataDirectory: Sendable {
         var incarnation: UInt64
         /// Log and state have been made: from then on a missing one is a loss, not a beginning.
         var isInitialized: Bool
+        /// The format version of the directory: a release that does not support the level refuses it.
+        var level = ClusterLevel.one
     }
 
     let path: String
@@ -43,6 +44,8 @@ final class DataDirectory: Sendable {
     /// What this start and those before it have drawn, this one first (`StartNumbers`).
     let starts: [UInt64]
     private let lock: Int32
+    /// Held while `persist` writes.
+    private let isReleased = Mutex(false)
     /// Has a lock of its own.
     private let log = Mutex<FileLogDevice?>(nil)
 
@@ -117,6 +120,7 @@ final class DataDirectory: Sendable {
     /// Another process, or another node of this one, may take the directory from now on: nothing is
     /// written to it any more.
     func release() {
+        isReleased.withLock { $0 = true }
         log.withLock { log in
             log?.release()
             log = nil
@@ -193,6 +197,16 @@ final class DataDirectory: Sendable {
         try Self.writeIdentity(marked, path: path)
     }
 
+    /// Records a higher cluster level; durable when it returns. To be called after `markInitialized`.
+    func persist(_ level: ClusterLevel) throws(ConfigurationError) {
+        try isReleased.withLock { isReleased throws(ConfigurationError) in
+            guard !isReleased else { throw ConfigurationError("the node has stopped") }
+            var raised = identity
+            (raised.level, raised.isInitialized) = (level, true)
+            try Self.writeIdentity(raised, path: path)
+        }
+    }
+
     private static func parse(_ text: String, path: String) throws(ConfigurationError) -> Identity {
         var fields: [Substring: Substring] = [:]
         for line in text.split(separator: "\n") {
@@ -201,10 +215,10 @@ final class DataDirectory: Sendable {
             fields[parts[0]] = parts[1]
         }
         guard let version = fields["version"].flatMap({ Int($0) }) else { throw damaged(path) }
-        guard version == formatVersion else {
+        guard (1...Int(ClusterLevel.latest.rawValue)).contains(version) else {
             throw ConfigurationError(
-                "--data-dir \(path) has format version \(version); this program reads version "
-                    + "\(formatVersion); start the version of spined that wrote it")
+                "--data-dir \(path) has format version \(version); this program reads versions "
+                    + "1 to \(ClusterLevel.latest); start the version of spined that wrote it")
         }
         guard let cluster = fields["cluster"].flatMap({ UInt64($0, radix: 16) }),
             let node = fields["member"].flatMap({ UInt64($0, radix: 16) }),
@@ -216,7 +230,7 @@ final class DataDirectory: Sendable {
         let identity = Identity(
             cluster: ClusterID(cluster), node: NodeID(node), directory: directory,
             incarnation: incarnation,
-            isInitialized: initialized == 1)
+            isInitialized: initialized == 1, level: ClusterLevel(UInt16(version)))
         guard CRC32C.checksum(Array(body(identity).utf8)) == checksum else { throw damaged(path) }
         return identity
     }
@@ -229,7 +243,7 @@ final class DataDirectory: Sendable {
 
     private static func body(_ identity: Identity) -> String {
         """
-        version \(formatVersion)
+        version \(identity.level)
         cluster \(identity.cluster)
         member \(identity.node)
         directory \(String(identity.directory, radix: 16))

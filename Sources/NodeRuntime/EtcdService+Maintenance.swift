@@ -40,7 +40,7 @@ extension EtcdService {
         response.raftAppliedIndex = status.appliedIndex.rawValue
         response.isLearner = status.isLearner
         if status.leader == nil { response.errors = ["etcdserver: no leader"] }
-        response.errors += node.knownAlarms.map(\.text)
+        response.errors += node.knownAlarms.map(\.text) + node.clockAlarmTexts
         call.succeed(response)
     }
 

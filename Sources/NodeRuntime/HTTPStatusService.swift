@@ -244,9 +244,9 @@ package struct HTTPStatusService: Sendable {
             name: "etcd_debugging_server_alarms", help: "Alarms that are active.", type: "gauge",
             samples: node.knownAlarms.map {
                 ("server_id=\"\($0.member)\",alarm_type=\"\($0.kind.name)\"", "1")
-            }
+            } + node.clockAlarmSamples
         ).write(into: &text)
-        for line in zoneMetrics { line.write(into: &text) }
+        for line in zoneMetrics + node.probeMetrics { line.write(into: &text) }
         single(
             "etcd_mvcc_db_total_size_in_bytes", "Bytes of the state on disk and in memory.",
             "gauge", node.stateBytes)

@@ -16,7 +16,7 @@ extension Node {
         while (try? await Task.sleep(for: Self.retentionInterval)) != nil {
             for keyspace in KeyspaceID.all where keyspace != .system {
                 guard board.status(of: keyspace.group)?.role == .leader else { continue }
-                let now = wallClockMicroseconds()
+                let now = clock.now()
                 let mayGo = await read(keyspace, linearizable: false) {
                     reader throws(RecordReadFailure) in try reader.wouldLetGo(at: now)
                 }

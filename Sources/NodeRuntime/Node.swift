@@ -38,6 +38,8 @@ package final class Node: Sendable {
     let origin: ClusterOrigin
     let roster: PeerRoster
     let keeper = MembershipKeeper()
+    let levels: LevelTracker
+    let clock: ClusterClock
     let pipelines = PipelineBoard()
     /// What this node has last heard of the cluster's alarms.
     let alarmBoard = Mutex(AlarmRecord())
@@ -156,6 +158,9 @@ package final class Node: Sendable {
         let roster = PeerRoster(
             records.membership ?? Membership(members: members), revision: records.revision)
         self.roster = roster
+        levels = LevelTracker(directory.identity.level)
+        clock = ClusterClock(own: origin.node)
+        clock.update(roster.current.membership)
         // Some of the parts are made before the node that they call.
         let callee = Callee()
         let stateGuard = StateGuard(
@@ -225,7 +230,8 @@ package final class Node: Sendable {
             forgotten: { callee.node?.stopAsForgotten() }, roster: roster,
             membership: { callee.node?.received($0, from: $1) },
             stranger: { _ in callee.node?.askAround() },
-            answer: { callee.node?.clusterRoster() })
+            answer: { callee.node?.clusterRoster() }, levels: levels,
+            probe: { callee.node?.probe() }, probed: { callee.node?.received($0, from: $1) })
         transport = PeerTransport(
             own: seat, cluster: origin.cluster,
             peers: roster.current.membership.members.compactMap(PeerTransport.Peer.init),
@@ -298,7 +304,7 @@ package final class Node: Sendable {
             leases: leaseMailbox, snapshotSource: snapshotSourceMailbox,
             snapshotFetcher: snapshotFetcherMailbox, transport: transport,
             completions: completions, board: board,
-            metrics: metrics, logger: logger, stateGuard: stateGuard,
+            metrics: metrics, logger: logger, stateGuard: stateGuard, clock: clock,
             tick: Self.tickNanoseconds(configuration),
             served: Set(Self.groupIDs), membershipChanged: { [keeper] in keeper.wake() },
             fatal: fatal)
@@ -368,7 +374,7 @@ package final class Node: Sendable {
             $0 = [
                 Task { await watchSpace() }, Task { await watchIntegrity() },
                 Task { await compactRegularly() }, Task { await letGoRegularly() },
-                Task { await watchZones() },
+                Task { await watchZones() }, Task { await probePeers() },
             ]
         }
     }

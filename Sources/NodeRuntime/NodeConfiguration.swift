@@ -96,6 +96,8 @@ package struct NodeConfiguration: Sendable {
     /// Groups without records beside those of the keyspaces, for measuring what idle groups cost.
     /// Part of the cluster's identity: given at the first start of all members, alike, or never.
     package var idleGroups = 0
+    /// The highest cluster level that this member offers: `--max-cluster-level`.
+    package var levelMax = ClusterLevel.latest
     /// Bytes of log segments that are kept for members that are behind. Those further behind get a group
     /// snapshot.
     package var logBytesKept = 512 << 20

@@ -2,6 +2,7 @@ import Logging
 import MultiRaft
 import NIOCore
 import Primitives
+import RecordModel
 import TransportSecurity
 import WireProtocol
 
@@ -20,6 +21,8 @@ final class PeerInboundHandler: ChannelInboundHandler {
     private let receiveIntegrity: @Sendable (Bytes, NodeID) -> Void
     private var buffer = ByteBuffer()
     private var peer: NodeID?
+    /// From the peer's probe; nil: it has sent none, as release 0.1.0 does.
+    private var supported: ClusterLevel?
     /// The peer's votes keep this member's leader leases.
     private var keepsLeases = false
     /// Frames wait in `buffer` meanwhile.
@@ -66,13 +69,20 @@ final class PeerInboundHandler: ChannelInboundHandler {
             }
         }
         buffer.discardReadBytes()
+        if let peer, supported == nil { own.levels.offered(.one, by: peer) }
+    }
+
+    func channelInactive(context: ChannelHandlerContext) {
+        if let peer { own.levels.offered(nil, by: peer) }
+        context.fireChannelInactive()
     }
 
     private func unreadable(_ error: DecodingFailure) -> String {
         switch error {
         case .unsupportedVersion(let version):
-            "it speaks version \(version) of the peer protocol and this member version "
-                + "\(PeerFrame.version): all members must run versions of spined that agree"
+            "it speaks version \(version) of the peer protocol and this member versions "
+                + "\(PeerFrame.versions.lowerBound) to \(PeerFrame.versions.upperBound): run a release of "
+                + "spined that supports the cluster's level"
         default: "a frame that cannot be read: \(error)"
         }
     }
@@ -114,8 +124,17 @@ final class PeerInboundHandler: ChannelInboundHandler {
             return say(.roster(roster), context)
         }
         guard let peer else { return refuse(context, "a frame before the hello") }
+        if case .probe(let probe) = frame { supported = probe.supported }
+        let level = supported ?? .one
+        guard level >= .latest || level >= own.levels.committed else {
+            return refuse(
+                context,
+                "member \(peer) supports cluster level \(level), and the cluster is at level "
+                    + "\(own.levels.committed): upgrade that member")
+        }
         switch frame {
         case .hello: break
+        case .probe(let probe): own.probed(probe, peer)
         case .batch(var batch):
             // Its groups are told by Raft that they have been left, unless they were away meanwhile.
             if case .removed = own.roster.standing(of: peer) {

@@ -28,6 +28,8 @@ final class PeerLink: Sendable {
     private let queuedFrames = Atomic(0)
     private let peer: PeerTransport.Peer
     private let hello: @Sendable () -> PeerHello
+    /// Follows the hello in the same write: the peer learns this member's level before anything else.
+    private let probe: @Sendable () -> PeerProbe?
     private let security: ClientSecurity?
     /// Why the peer hangs up, in its own words.
     private let told: @Sendable (MembershipTraffic) -> Void
@@ -38,12 +40,14 @@ final class PeerLink: Sendable {
 
     init(
         peer: PeerTransport.Peer, hello: @escaping @Sendable () -> PeerHello,
+        probe: @escaping @Sendable () -> PeerProbe? = { nil },
         told: @escaping @Sendable (MembershipTraffic) -> Void, security: ClientSecurity?,
         loop: any EventLoop, logger: Logger, metrics: NodeMetrics, silence: Duration
     ) {
         self.silence = silence
         self.peer = peer
         self.hello = hello
+        self.probe = probe
         self.security = security
         self.told = told
         self.loop = loop
@@ -91,7 +95,8 @@ final class PeerLink: Sendable {
     }
 
     private func connected(_ channel: any Channel) {
-        let bytes = PeerFrame.hello(hello()).encoded()
+        var bytes = PeerFrame.hello(hello()).encoded()
+        if let probe = probe() { bytes += PeerFrame.probe(probe).encoded() }
         channel.writeAndFlush(ByteBuffer(bytes: bytes), promise: nil)
         pendingBytes.store(0, ordering: .relaxed)
         let wanted = state.withLock { state in

@@ -35,6 +35,11 @@ final class PeerTransport: Sendable {
         var stranger: @Sendable (NodeID) -> Void
         /// What is told to whoever asks who belongs to the cluster; nil: nothing yet.
         var answer: @Sendable () -> ClusterRoster?
+        var levels: LevelTracker
+        /// Makes the probe that opens a connection.
+        var probe: @Sendable () -> PeerProbe?
+        /// Called on an event loop for each probe; must not block.
+        var probed: @Sendable (PeerProbe, NodeID) -> Void
     }
 
     struct Peer: Hashable, Sendable {
@@ -132,8 +137,8 @@ final class PeerTransport: Sendable {
                     cluster: cluster, from: own.id, to: peer.id,
                     fromDirectory: own.directory,
                     toDirectory: own.directories.directory(of: peer.id) ?? 0,
-                    promise: own.promise)
-            },
+                    promise: own.promise, level: own.levels.committed)
+            }, probe: own.probe,
             told: { [own] traffic in own.membership(traffic, peer.id) },
             security: security?.client, loop: group.next(), logger: logger, metrics: metrics,
             silence: silence)
@@ -214,6 +219,14 @@ final class PeerTransport: Sendable {
     /// May be lost, too.
     func send(_ traffic: MembershipTraffic, to node: NodeID) {
         _ = dialled.withLock { $0.links[node] }?.urgent.send(.membership(traffic))
+    }
+
+    /// May be lost: probes are repeated.
+    func send(_ probe: PeerProbe, to node: NodeID) {
+        guard let link = dialled.withLock({ $0.links[node] })?.urgent, link.isConnected else {
+            return
+        }
+        _ = link.send(.probe(probe))
     }
 
     /// May be lost: whoever fetches asks again.

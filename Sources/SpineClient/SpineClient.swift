@@ -341,6 +341,28 @@ public final class SpineClient: Sendable {
         }
     }
 
+    /// An idempotent call that older members, which a rolling upgrade leaves among the endpoints, do not
+    /// implement.
+    ///
+    /// - Returns: nil when no reachable endpoint implements it.
+    func callWhereImplemented<Response: SwiftProtobuf.Message>(
+        _ path: String, _ request: some SwiftProtobuf.Message, _ type: Response.Type
+    ) async throws(SpineError) -> Response? {
+        do throws(SpineError) {
+            return try await call(path, request, type, repetition: .harmless)
+        } catch {
+            guard error.isUnimplemented else { throw error }
+        }
+        for index in connections.indices {
+            do throws(SpineError) {
+                return try await call(endpoint: index, path, request, type)
+            } catch {
+                guard error.isUnimplemented || error.code == .unavailable else { throw error }
+            }
+        }
+        return nil
+    }
+
     func connection(_ index: Int) -> Connection { connections[index] }
 
     private func attempt(

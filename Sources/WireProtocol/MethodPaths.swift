@@ -80,6 +80,16 @@ package enum MethodPath {
         package static let override = "/spine.v1.Zones/Override"
     }
 
+    package enum Upgrade {
+        package static let status = "/spine.v1.Upgrade/Status"
+        package static let hold = "/spine.v1.Upgrade/Hold"
+        package static let finalize = "/spine.v1.Upgrade/Finalize"
+    }
+
+    package enum Clocks {
+        package static let get = "/spine.v1.Clocks/Get"
+    }
+
     package enum Recovery {
         package static let createSnapshot = "/spine.v1.Recovery/CreateSnapshot"
         package static let beginRestore = "/spine.v1.Recovery/BeginRestore"

@@ -1,5 +1,6 @@
 import MultiRaft
 import Primitives
+import RecordModel
 
 /// What nodes say to each other over a peer connection (docs/formats/peer-protocol.md). A
 /// connection carries frames one way: from the node that dialled.
@@ -13,6 +14,7 @@ package enum PeerFrame: Hashable, Sendable {
     case membership(MembershipTraffic)
     /// What replicas compare, as `RecordStore` encodes it (`IntegrityMessage`).
     case integrity(Bytes)
+    case probe(PeerProbe)
 }
 
 package struct PeerHello: Hashable, Sendable {
@@ -25,10 +27,13 @@ package struct PeerHello: Hashable, Sendable {
     package var toDirectory: UInt64
     /// What leader leases of the receiver may count on (`RaftSettings.promiseNanoseconds`).
     package var promise: UInt64
+    /// The cluster level that the sender knows, sent as the protocol version.
+    package var level: ClusterLevel
     package init(
         cluster: ClusterID, from: NodeID, to: NodeID, fromDirectory: UInt64, toDirectory: UInt64,
-        promise: UInt64
+        promise: UInt64, level: ClusterLevel = .one
     ) {
+        self.level = level
         self.cluster = cluster
         self.from = from
         self.to = to
@@ -39,9 +44,11 @@ package struct PeerHello: Hashable, Sendable {
 }
 
 extension PeerFrame {
-    /// Raised when the layout of a frame changes, or of a command (docs/formats/command.md): a node that cannot
-    /// read one would do nothing where the others do it. A node refuses a hello of another version.
+    /// The protocol version at cluster level 1. Each further level adds one, so a release that does not
+    /// support the cluster's level refuses the members' hellos.
     package static let version: UInt16 = 10
+    /// The versions that this program accepts in a hello.
+    package static let versions = version...(version + ClusterLevel.latest.rawValue - 1)
     package static let headerBytes = 9
     /// A frame's bytes after the header. Larger than the largest append message.
     package static let bodyBytesMax = 192 << 20
@@ -70,19 +77,26 @@ extension PeerFrame {
         switch kind {
         case 1:
             // First in every version, so that one can always be told from another.
-            let version = UInt64(try reader.read(UInt16.self, "version"))
-            guard version == UInt64(Self.version) else { throw .unsupportedVersion(version) }
+            let version = try reader.read(UInt16.self, "version")
+            guard Self.versions.contains(version) else {
+                throw .unsupportedVersion(UInt64(version))
+            }
             self = .hello(
                 PeerHello(
                     cluster: ClusterID(try reader.read("cluster")),
                     from: NodeID(try reader.read("from")), to: NodeID(try reader.read("to")),
                     fromDirectory: try reader.read("fromDirectory"),
                     toDirectory: try reader.read("toDirectory"),
-                    promise: try reader.read("promise")))
+                    promise: try reader.read("promise"),
+                    level: ClusterLevel(version - Self.version + 1)))
         case 2: self = .batch(try NodeMessages(from: &reader))
         case 3: self = .leases(try LeaseTraffic(from: &reader))
         case 4: self = .snapshot(try SnapshotMessage(from: &reader))
-        case 5: self = .integrity(Bytes(try reader.readLengthPrefixed("integrity")))
+        case 5:
+            let message = Bytes(try reader.readLengthPrefixed("integrity"))
+            self =
+                message.first == PeerProbe.kind
+                ? .probe(try PeerProbe(decoding: message)) : .integrity(message)
         case 16: self = .membership(try MembershipTraffic(from: &reader))
         default:
             throw .invalid(field: "kind", offset: 0)
@@ -93,7 +107,7 @@ extension PeerFrame {
     /// It carries entries or commands, and may be large.
     package var isBulk: Bool {
         switch self {
-        case .hello, .leases, .membership, .integrity: false
+        case .hello, .leases, .membership, .integrity, .probe: false
         case .batch(let batch): batch.isBulk
         case .snapshot: true
         }
@@ -105,14 +119,14 @@ extension PeerFrame {
         case .batch: 2
         case .leases: 3
         case .snapshot: 4
-        case .integrity: 5
+        case .integrity, .probe: 5
         case .membership: 16
         }
     }
 
     private var estimatedBytes: Int {
         switch self {
-        case .hello, .membership: return 64
+        case .hello, .membership, .probe: return 64
         case .batch(let batch): return batch.estimatedBytes
         case .leases(let traffic): return traffic.estimatedBytes
         case .snapshot(let message): return message.estimatedBytes
@@ -123,7 +137,7 @@ extension PeerFrame {
     private func encodeBody(into writer: inout ByteWriter) {
         switch self {
         case .hello(let hello):
-            writer.write(Self.version)
+            writer.write(Self.version + hello.level.rawValue - 1)
             writer.write(hello.cluster.rawValue)
             writer.write(hello.from.rawValue)
             writer.write(hello.to.rawValue)
@@ -134,6 +148,7 @@ extension PeerFrame {
         case .leases(let traffic): traffic.encode(into: &writer)
         case .snapshot(let message): message.encode(into: &writer)
         case .integrity(let message): writer.writeLengthPrefixed(message)
+        case .probe(let probe): writer.writeLengthPrefixed(probe.encoded())
         case .membership(let traffic): traffic.encode(into: &writer)
         }
     }

@@ -4,7 +4,7 @@ import SpineClient
 /// What stops writes, and its end: docs/space.md. RPC: `etcdserverpb.Maintenance/Alarm`.
 struct AlarmCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "alarm", abstract: "Prints and ends the alarms that stop writes.",
+        commandName: "alarm", abstract: "Prints and ends alarms.",
         subcommands: [AlarmListCommand.self, AlarmDisarmCommand.self])
 
     struct Row: Encodable {
@@ -15,10 +15,19 @@ struct AlarmCommand: AsyncParsableCommand {
             member = hexadecimal(alarm.member)
             self.alarm = alarm.kind.rawValue
         }
+
+        init(_ clock: MemberClock) {
+            member = hexadecimal(clock.member)
+            alarm = "CLOCK"
+        }
     }
 
-    static func print(_ alarms: [ClusterAlarm], _ output: OutputOptions) throws {
-        let rows = alarms.map(Row.init)
+    /// CLOCK is not one of etcd's alarms, because etcdctl calls every member unhealthy during one.
+    static func clockAlarms(_ client: SpineClient) async throws -> [Row] {
+        (try await client.clocks() ?? []).filter(\.hasAlarm).map(Row.init)
+    }
+
+    static func print(_ rows: [Row], _ output: OutputOptions) throws {
         try output.print(
             columns: ["MEMBER", "ALARM"], rows: rows.map { [$0.member, $0.alarm] }, json: rows)
     }
@@ -33,7 +42,8 @@ struct AlarmListCommand: AsyncParsableCommand {
 
     func run() async throws {
         try await connection.run { client in
-            try AlarmCommand.print(try await client.alarms(), output)
+            let alarms = try await client.alarms().map(AlarmCommand.Row.init)
+            try AlarmCommand.print(alarms + (try await AlarmCommand.clockAlarms(client)), output)
         }
     }
 }
@@ -50,7 +60,10 @@ struct AlarmDisarmCommand: AsyncParsableCommand {
         try await connection.run { client in
             let alarms = try await client.alarms()
             for alarm in alarms { try await client.endAlarm(alarm) }
-            try AlarmCommand.print(alarms, output)
+            try AlarmCommand.print(alarms.map(AlarmCommand.Row.init), output)
+            for row in try await AlarmCommand.clockAlarms(client) {
+                complain("alarm CLOCK of member \(row.member) stays until its clock is corrected")
+            }
         }
     }
 }

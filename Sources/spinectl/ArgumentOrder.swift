@@ -6,7 +6,7 @@ enum ArgumentOrder {
     ]
     /// Verbs whose own verbs follow.
     private static let families: Set<String> = [
-        "snapshot", "member", "zones", "alarm", "retention", "hold",
+        "snapshot", "member", "zones", "alarm", "retention", "hold", "upgrade",
     ]
 
     static func verbFirst(_ arguments: [String]) -> [String] {

@@ -22,7 +22,8 @@ struct ClientListeners {
         let methods = [
             EtcdService(node: node).methods, recovery.methods, RecordsService(node: node).methods,
             ZoneService(node: node).methods, LockService(client: local).methods,
-            ElectionService(client: local).methods,
+            ElectionService(client: local).methods, UpgradeService(node: node).methods,
+            ClockService(node: node).methods,
         ].reduce([:]) { $0.merging($1) { first, _ in first } }
         var settings = RPCServerSettings()
         // A row of a recovery point holds one version of one record, whatever its size.

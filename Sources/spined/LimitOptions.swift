@@ -1,5 +1,6 @@
 import ArgumentParser
 import NodeRuntime
+import RecordModel
 
 /// What requests and the disk may hold, and what is compacted without being asked for; etcd's flags where
 /// the meaning is the same.
@@ -45,7 +46,15 @@ struct LimitOptions: ParsableArguments {
     @Option(help: "Bytes that this reads in a second at most, on average; 0 reads nothing.")
     var scrubBytesPerSecond = 16 << 20
 
+    @Option(
+        help:
+            "Keeps the cluster level from rising above this one, so that a rollback stays possible (see spinectl upgrade)."
+    )
+    var maxClusterLevel = Int(ClusterLevel.latest.rawValue)
+
     func apply(to configuration: inout NodeConfiguration) throws(ConfigurationError) {
+        try check("--max-cluster-level", maxClusterLevel, in: 1...Int(ClusterLevel.latest.rawValue))
+        configuration.levelMax = ClusterLevel(UInt16(maxClusterLevel))
         try check("--max-txn-ops", maxTxnOps, in: 1...NodeConfiguration.txnOperationsLimit)
         try check("--max-request-bytes", maxRequestBytes, in: 1...NodeConfiguration.recordBytesMax)
         try check("--disk-reserve-bytes", diskReserveBytes, in: 0...(1 << 50))

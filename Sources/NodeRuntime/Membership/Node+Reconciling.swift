@@ -13,7 +13,8 @@ extension Node {
     func keepMembership() async {
         for await _ in keeper.changes {
             let isWanting = await followAlarms()
-            guard await lookAtMembership() || isWanting else { continue }
+            let isRaising = await followLevel()
+            guard await lookAtMembership() || isWanting || isRaising else { continue }
             Task { [keeper] in
                 try? await Task.sleep(for: MembershipKeeper.pause)
                 keeper.wake()
@@ -46,6 +47,7 @@ extension Node {
     /// What group 0, or another member, says of the members is newer than what was known.
     func learn(_ membership: Membership, at revision: UInt64) {
         guard roster.learn(membership, revision: revision) else { return }
+        clock.update(membership)
         transport.update(membership.members.compactMap(PeerTransport.Peer.init))
         let gone = membership.removed.filter { directories.directory(of: $0) != nil }
         _ = DedicatedThread(name: "spine-roster") { [self] in
@@ -114,8 +116,8 @@ extension Node {
     }
 
     func carryOut(_ order: GroupOrder) async {
-        let outcome = await withGroups {
-            $0.carryOut(order, wallClock: wallClockMicroseconds())
+        let outcome = await withGroups { [clock] in
+            $0.carryOut(order, wallClock: clock.now())
         }
         guard let outcome, outcome != .void else { return }
         logger.debug(

@@ -1,0 +1,86 @@
+import Logging
+import MultiRaft
+import Primitives
+import RecordModel
+import WireProtocol
+
+/// The exchange of probes, which carry each member's cluster level and clock.
+extension Node {
+    private static let probeInterval: Duration = .seconds(1)
+
+    /// Until the task is cancelled.
+    func probePeers() async {
+        repeat {
+            let membership = roster.current.membership
+            clock.update(membership)
+            for member in membership.members where member.node != id {
+                transport.send(probe(), to: member.node)
+            }
+            logClockAlarms()
+            // Repeats a write of the data directory that failed.
+            adopt(levels.committed)
+        } while (try? await Task.sleep(for: Self.probeInterval)) != nil
+    }
+
+    /// A request, or the response to `request`.
+    func probe(respondingTo request: PeerProbe? = nil) -> PeerProbe {
+        PeerProbe(
+            supported: .latest, offered: configuration.levelMax, level: levels.committed,
+            wallClock: wallClockMicroseconds(), isResponse: request != nil,
+            incarnation: request?.incarnation ?? incarnation,
+            requestedAt: request?.requestedAt ?? ClusterClock.monotonic)
+    }
+
+    /// Called on an event loop.
+    func received(_ probe: PeerProbe, from peer: NodeID) {
+        if !probe.isResponse { transport.send(self.probe(respondingTo: probe), to: peer) }
+        // A response to an earlier start may quote another boot's monotonic clock.
+        if !probe.isResponse || probe.incarnation == incarnation {
+            clock.received(probe, from: peer)
+        }
+        if levels.offered(probe.offered, by: peer) { keeper.wake() }
+        adopt(probe.level)
+    }
+
+    private func logClockAlarms() {
+        let (raised, cleared) = clock.checkAlarms()
+        for alarm in raised {
+            logger.error(
+                "alarm CLOCK: a member's clock disagrees with the quorum's; check its time synchronisation",
+                metadata: ["member": "\(alarm.member)", "offset_seconds": "\(alarm.seconds)"])
+        }
+        for member in cleared {
+            logger.notice("alarm CLOCK ended", metadata: ["member": "\(member)"])
+        }
+    }
+
+    /// As Status lists them among a member's errors.
+    var clockAlarmTexts: [String] {
+        clock.alarms.map { "memberID:\($0.member.rawValue) alarm:CLOCK " }
+    }
+
+    var clockAlarmSamples: [(labels: String, value: String)] {
+        clock.alarms.map { ("server_id=\"\($0.member)\",alarm_type=\"CLOCK\"", "1") }
+    }
+
+    var probeMetrics: [MetricLine] {
+        [
+            MetricLine(
+                name: "spine_cluster_level", help: "The cluster level that this member uses.",
+                type: "gauge", samples: [("", "\(clusterLevel)")]),
+            MetricLine(
+                name: "spine_cluster_level_supported",
+                help: "The highest cluster level that this member supports.", type: "gauge",
+                samples: [("", "\(ClusterLevel.latest)")]),
+            MetricLine(
+                name: "spine_clock_offset_seconds",
+                help: "A member's wall clock minus the other voters', as measured by this member.",
+                type: "gauge",
+                samples: clock.reports.map { ("server_id=\"\($0.member)\"", "\($0.seconds)") }),
+        ]
+    }
+}
+
+extension QuorumClock.Report {
+    fileprivate var seconds: Double { Double(offset) / 1e6 }
+}

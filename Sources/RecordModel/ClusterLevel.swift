@@ -1,0 +1,18 @@
+/// The set of peer messages, log commands and row formats that a cluster may use (docs/upgrades.md).
+/// It rises once every member supports the next one, and never falls.
+package struct ClusterLevel: Hashable, Comparable, Sendable, CustomStringConvertible {
+    package var rawValue: UInt16
+
+    package init(_ rawValue: UInt16) { self.rawValue = rawValue }
+
+    /// The formats of release 0.1.0, which has no notion of levels.
+    package static let one = ClusterLevel(1)
+    /// Adds restores that skip a range of revisions.
+    package static let two = ClusterLevel(2)
+    /// The highest level that this program supports.
+    package static let latest = two
+
+    package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
+
+    package var description: String { "\(rawValue)" }
+}

@@ -1,0 +1,61 @@
+import Primitives
+import RecordModel
+
+/// A member's cluster level and wall clock (docs/formats/peer-protocol.md, "Probes").
+///
+/// Levels are negotiated with it, so it is sent at every level. It travels as an integrity message of
+/// a kind that release 0.1.0 does not know and discards.
+package struct PeerProbe: Hashable, Sendable {
+    /// The highest level that the sender can follow.
+    package var supported: ClusterLevel
+    /// The highest level to which the sender agrees to raise the cluster (`--max-cluster-level`).
+    package var offered: ClusterLevel
+    /// The highest level that the sender knows to be committed.
+    package var level: ClusterLevel
+    /// Microseconds since 1970 on the sender's own wall clock.
+    package var wallClock: UInt64
+    package var isResponse: Bool
+    /// The requester's incarnation and monotonic time in microseconds; a response repeats them.
+    package var incarnation: UInt64
+    package var requestedAt: UInt64
+
+    package init(
+        supported: ClusterLevel, offered: ClusterLevel, level: ClusterLevel, wallClock: UInt64,
+        isResponse: Bool, incarnation: UInt64, requestedAt: UInt64
+    ) {
+        self.supported = supported
+        self.offered = offered
+        self.level = level
+        self.wallClock = wallClock
+        self.isResponse = isResponse
+        self.incarnation = incarnation
+        self.requestedAt = requestedAt
+    }
+
+    /// The first byte of the integrity message.
+    static let kind: UInt8 = 0x80
+
+    func encoded() -> Bytes {
+        var writer = ByteWriter(reserving: 32)
+        writer.write(Self.kind)
+        for level in [supported, offered, level] { writer.write(level.rawValue) }
+        writer.write(wallClock)
+        writer.write(isResponse)
+        writer.write(incarnation)
+        writer.write(requestedAt)
+        return writer.bytes
+    }
+
+    /// Later releases may append fields, which are skipped.
+    init(decoding bytes: Bytes) throws(DecodingFailure) {
+        var reader = ByteReader(bytes)
+        _ = try reader.read(UInt8.self, "kind")
+        supported = ClusterLevel(try reader.read("supported"))
+        offered = ClusterLevel(try reader.read("offered"))
+        level = ClusterLevel(try reader.read("level"))
+        wallClock = try reader.read("wallClock")
+        isResponse = try reader.readBool("isResponse")
+        incarnation = try reader.read("incarnation")
+        requestedAt = try reader.read("requestedAt")
+    }
+}

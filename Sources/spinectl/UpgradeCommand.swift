@@ -1,0 +1,85 @@
+import ArgumentParser
+import SpineClient
+
+/// The cluster level: docs/upgrades.md.
+struct UpgradeCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "upgrade",
+        abstract: "Shows and controls the cluster level during a rolling upgrade.",
+        subcommands: [
+            UpgradeStatusCommand.self, UpgradeHoldCommand.self, UpgradeFinalizeCommand.self,
+        ],
+        defaultSubcommand: UpgradeStatusCommand.self)
+
+    private struct Report: Encodable {
+        struct Member: Encodable {
+            var id: String
+            var name: String
+            var supportedLevel: Int?
+        }
+
+        var level: Int
+        var held: Bool
+        var members: [Member]
+    }
+
+    static func print(_ status: UpgradeStatus, _ output: OutputOptions) throws {
+        let members = status.members.map {
+            Report.Member(id: hexadecimal($0.id), name: $0.name, supportedLevel: $0.supportedLevel)
+        }
+        let rows = members.map {
+            [$0.id, $0.name, $0.supportedLevel.map(String.init) ?? "unreachable"]
+        }
+        let hold = status.isHeld ? ", held until \"spinectl upgrade finalize\"" : ""
+        try output.print(
+            columns: ["ID", "NAME", "SUPPORTED LEVEL"],
+            rows: rows + [["cluster level \(status.level)\(hold)"]],
+            json: Report(level: status.level, held: status.isHeld, members: members))
+    }
+}
+
+/// RPC: `spine.v1.Upgrade/Status`.
+struct UpgradeStatusCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "status",
+        abstract: "Prints the cluster level and the highest level that each member supports.")
+
+    @OptionGroup var connection: ConnectionOptions
+    @OptionGroup var output: OutputOptions
+
+    func run() async throws {
+        try await connection.run { try UpgradeCommand.print(try await $0.upgradeStatus(), output) }
+    }
+}
+
+/// RPC: `spine.v1.Upgrade/Hold`.
+struct UpgradeHoldCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "hold",
+        abstract: "Keeps the cluster level from rising, so that members can be rolled back.")
+
+    @OptionGroup var connection: ConnectionOptions
+    @OptionGroup var output: OutputOptions
+
+    func run() async throws {
+        try await connection.run { try UpgradeCommand.print(try await $0.holdUpgrade(), output) }
+    }
+}
+
+/// RPC: `spine.v1.Upgrade/Finalize`.
+struct UpgradeFinalizeCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "finalize",
+        abstract:
+            "Ends a hold and raises the cluster level. No member can be rolled back afterwards."
+    )
+
+    @OptionGroup var connection: ConnectionOptions
+    @OptionGroup var output: OutputOptions
+
+    func run() async throws {
+        try await connection.run {
+            try UpgradeCommand.print(try await $0.finalizeUpgrade(), output)
+        }
+    }
+}
