@@ -1,4 +1,11 @@
+# shellcheck shell=bash disable=SC2034
 # Builds the two programs once per change. Sourced by run and test.sh; sets BIN.
+
+# shellcheck source=Cluster/progress.sh
+. "$(dirname "${BASH_SOURCE[0]}")/progress.sh"
+
+# For one product. The first release build of spined takes about 15 minutes on two cores.
+PRODUCT_BUILD_SECONDS=3600
 
 # What makes the simulator the one with the planted bugs, apart from everything else.
 PLANTED_PLACE="$ROOT/.build/planted"
@@ -7,6 +14,19 @@ PLANTED_OPTIONS=(--traits PlantedBugs --scratch-path "$PLANTED_PLACE")
 COMPUTING_PLACE="$ROOT/.build/computing"
 COMPUTING_OPTIONS=(--scratch-path "$COMPUTING_PLACE"
     -Xswiftc -enable-testing -Xswiftc -DDEBUG -Xswiftc -assert-config -Xswiftc Debug)
+
+# build_product LOG PRODUCT OPTION...: runs `swift build`, showing progress, and the end of LOG if it fails.
+build_product() {
+    local log="$1" product="$2" code=0 outcome=failed
+    shift 2
+    (cd "$ROOT" && with_progress "$log" timeout --kill-after=10 "$PRODUCT_BUILD_SECONDS" \
+        swift build --product "$product" "$@") || code=$?
+    [ "$code" -ne 0 ] || return 0
+    [ "$code" -ne 124 ] || outcome="did not finish within $PRODUCT_BUILD_SECONDS s"
+    tail -n 40 "$log" >&2
+    echo "The build of $product $outcome; the whole output is in $log" >&2
+    return 1
+}
 
 # A build that changed nothing still costs SwiftPM seconds, so a stamp remembers when the last
 # one began: whatever is newer (files, and directories that gained or lost one) asks for another.
@@ -32,12 +52,7 @@ build_binaries() {
     touch "$stamp.begun"
     log="$ROOT/.build/build-$configuration.log"
     for product in spined spinectl; do
-        if ! (cd "$ROOT" && timeout --kill-after=10 1500 \
-            swift build -c "$configuration" --product "$product" </dev/null >"$log" 2>&1); then
-            tail -n 40 "$log" >&2
-            echo "The build of $product failed; the whole output is in $log" >&2
-            return 1
-        fi
+        build_product "$log" "$product" -c "$configuration" || return 1
     done
     mv "$stamp.begun" "$stamp"
 }
@@ -70,12 +85,7 @@ build_simulator() {
     if is_built "$SIMULATOR"; then return 0; fi
     echo "Building simulate (release); the first time takes minutes" >&2
     mkdir -p "$ROOT/.build"
-    if ! (cd "$ROOT" && SPINE_PART="$part" timeout --kill-after=10 1500 \
-        swift build -c release --product simulate "${options[@]}" </dev/null >"$log" 2>&1); then
-        tail -n 40 "$log" >&2
-        echo "The build of simulate failed; the whole output is in $log" >&2
-        return 1
-    fi
+    SPINE_PART="$part" build_product "$log" simulate -c release "${options[@]}" || return 1
     touch "$SIMULATOR"
 }
 
@@ -91,12 +101,7 @@ build_benchmarks() {
     mkdir -p "$ROOT/.build"
     touch "$stamp.begun"
     for product in loadgenerator floor microbench; do
-        if ! (cd "$ROOT" && timeout --kill-after=10 1500 \
-            swift build -c release --product "$product" </dev/null >"$log" 2>&1); then
-            tail -n 40 "$log" >&2
-            echo "The build of $product failed; the whole output is in $log" >&2
-            return 1
-        fi
+        build_product "$log" "$product" -c release || return 1
     done
     mv "$stamp.begun" "$stamp"
 }

@@ -1,9 +1,13 @@
+# shellcheck shell=bash disable=SC2034
 # Debian packages that the verbs need. Sourced by run and test.sh.
+
+# shellcheck source=Cluster/progress.sh
+. "$(dirname "${BASH_SOURCE[0]}")/progress.sh"
 
 # The system's interpreter: Debian's python3-grpcio belongs to it and to no other.
 PYTHON=/usr/bin/python3
 
-BUILD_PACKAGES=(librocksdb-dev libjemalloc-dev libssl-dev libzstd-dev pkg-config g++ python3)
+BUILD_PACKAGES=(librocksdb-dev libjemalloc-dev libssl-dev libzstd-dev zlib1g-dev pkg-config g++ python3)
 CLIENT_PACKAGES=(python3-grpcio)
 POWER_PACKAGES=(fuse3 libfuse3-dev gcc libc6-dev)
 BENCHMARK_PACKAGES=(etcd-server nghttp2-client rocksdb-tools fio valgrind)
@@ -20,26 +24,38 @@ missing_packages() {
     done
 }
 
-# Installs what is missing, or ends with the command that would.
+# Installs what is missing, or ends with the command that would. apt-get's output is shown only if it fails.
 install_packages() {
-    local missing become=()
-    missing="$(missing_packages "$@" | tr '\n' ' ')"
-    [ -n "$missing" ] || return 0
+    local missing apt log code=0 become=()
+    mapfile -t missing < <(missing_packages "$@")
+    [ "${#missing[@]}" -gt 0 ] || return 0
+    local install="apt-get install -y --no-install-recommends ${missing[*]}"
     if [ "$(id -u)" -ne 0 ]; then
         if sudo -n true 2>/dev/null </dev/null; then
             become=(sudo -n)
         else
-            echo "Missing packages. Run: sudo apt-get install -y --no-install-recommends $missing" >&2
+            echo "Missing packages. Run: sudo apt-get update && sudo $install" >&2
             return 1
         fi
     fi
-    echo "Installing $missing"
-    # shellcheck disable=SC2086
-    if ! "${become[@]}" env DEBIAN_FRONTEND=noninteractive \
-        timeout 600 sh -c "{ apt-get install -qq -y --no-install-recommends $missing ||
-            { apt-get update -qq && apt-get install -qq -y --no-install-recommends $missing; }; }" \
-        </dev/null >/dev/null; then
-        echo "Could not install. Run: apt-get update && apt-get install -y --no-install-recommends $missing" >&2
-        return 1
+    apt=("${become[@]}" env DEBIAN_FRONTEND=noninteractive timeout 900 apt-get -q -o DPkg::Lock::Timeout=120)
+    log="$(mktemp -d)"
+    if [ -z "${PACKAGE_LISTS_UPDATED:-}" ]; then
+        echo "Updating the package lists"
+        # One unreachable repository fails the update, although the others may have all the packages.
+        if with_progress "$log/update" "${apt[@]}" update; then
+            PACKAGE_LISTS_UPDATED=1
+        else
+            echo "apt-get update failed; trying the existing package lists" >&2
+        fi
     fi
+    echo "Installing ${missing[*]}"
+    if ! with_progress "$log/install" "${apt[@]}" install -y --no-install-recommends "${missing[@]}"; then
+        [ -n "${PACKAGE_LISTS_UPDATED:-}" ] || tail -n 10 "$log/update" >&2
+        tail -n 20 "$log/install" >&2
+        echo "Could not install. Run: apt-get update && $install" >&2
+        code=1
+    fi
+    rm -r "$log"
+    return "$code"
 }

@@ -1,0 +1,27 @@
+# shellcheck shell=bash
+# Progress of long commands, with or without a terminal. Sourced by install.sh and build.sh.
+
+# with_progress LOG COMMAND...: runs the command with its output in LOG and returns its exit code. Every
+# SPINE_PROGRESS_SECONDS (default 10), prints the elapsed time and the last line of LOG to standard error.
+with_progress() {
+    local log="$1"
+    shift
+    : >"$log"
+    # Nothing is written to the pipe: it closes when the command ends.
+    (
+        "$@" </dev/null >>"$log" 2>&1
+        exit
+    ) | report_progress "$log" >&2
+    return "${PIPESTATUS[0]}"
+}
+
+# Reports on the log until standard input is closed.
+report_progress() {
+    local begun="$SECONDS" elapsed line
+    # read returns more than 128 on a timeout, and 1 at the end of input.
+    while read -r -t "${SPINE_PROGRESS_SECONDS:-10}" || [ $? -gt 128 ]; do
+        elapsed=$((SECONDS - begun))
+        line="$(tail -c 4096 "$1" | tr '\r' '\n' | awk 'NF && !/^[EW]: / { last = $0 } END { print last }')"
+        printf '  %2d:%02d  %.100s\n' $((elapsed / 60)) $((elapsed % 60)) "$line"
+    done
+}
