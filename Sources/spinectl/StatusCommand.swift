@@ -1,7 +1,8 @@
 import ArgumentParser
 import SpineClient
 
-/// RPC: `etcdserverpb.Maintenance/Status`, at every endpoint. Exits with 1 when one did not answer.
+/// RPC: `etcdserverpb.Maintenance/Status`, at every endpoint, then one linearizable read. Exits with 1
+/// when an endpoint does not respond or has no leader, or when the keyspace has no quorum.
 struct StatusCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "status", abstract: "Prints how every endpoint stands.")
@@ -26,7 +27,8 @@ struct StatusCommand: AsyncParsableCommand {
     func run() async throws {
         try await connection.run { client in
             var rows: [Row] = []
-            for (endpoint, status) in await client.status() {
+            let statuses = await client.status()
+            for (endpoint, status) in statuses {
                 switch status {
                 case .success(let node):
                     rows.append(
@@ -54,7 +56,33 @@ struct StatusCommand: AsyncParsableCommand {
                         "\(row.bytes ?? 0)",
                     ]
                 }, json: rows)
-            if rows.contains(where: { $0.error != nil }) { throw ExitCode(1) }
+            let nodes = statuses.compactMap { try? $0.status.get() }
+            if let problem = await Self.quorumProblem(nodes, client) {
+                complain(problem)
+                throw ExitCode(1)
+            }
+            if nodes.count < statuses.count { throw ExitCode(1) }
+        }
+    }
+
+    /// - Parameter nodes: the endpoints that responded.
+    private static func quorumProblem(_ nodes: [NodeStatus], _ client: SpineClient) async -> String?
+    {
+        guard !nodes.isEmpty else { return nil }
+        let leaderless = nodes.filter { $0.leader == 0 }.map(\.endpoint)
+        guard leaderless.isEmpty else {
+            return "no leader is known at \(leaderless.joined(separator: ", ")): "
+                + "no quorum is reachable from there, or an election is in progress"
+        }
+        // Members keep naming a leader for an election timeout after the quorum is lost.
+        var options = GetOptions()
+        options.countOnly = true
+        do throws(SpineError) {
+            _ = try await client.get(.key("health"), options)
+            return nil
+        } catch {
+            // A refusal, such as during a restore, says nothing against the quorum.
+            return error.code == .refused ? nil : "no quorum confirmed a read: \(error)"
         }
     }
 }
