@@ -1,9 +1,10 @@
-import struct Foundation.Data
 import NIOCore
 import RPC
 import SwiftProtobuf
 import Synchronization
+import TransportSecurity
 import WireProtocol
+import struct Foundation.Data
 
 /// This node's own client: what is built of calls that any client could make goes this way, so that it
 /// means the same and needs no way of its own (`JSONGateway`, `LockService`, `ElectionService`).
@@ -148,7 +149,7 @@ extension LocalClient {
         case let error as RPCStatus: error
         case let error as EtcdError: RPCStatus(error)
         case is CancellationError: RPCStatus(.cancelled, "cancelled by the client")
-        default: RPCStatus(.internalError, "spine: \(error)")
+        default: RPCStatus(.internalError, "spine: \(ErrorText.describe(error))")
         }
     }
 }

@@ -4,6 +4,7 @@ import Primitives
 import RecordModel
 import RecordStore
 import ReplicatedLog
+import TransportSecurity
 
 /// The Raft groups of a node, as its disk has them.
 extension Node {
@@ -76,7 +77,8 @@ extension Node {
                         seed: generator.next()))
             } catch {
                 throw ConfigurationError(
-                    "group \(group): this node's log and state contradict each other: \(error). "
+                    "group \(group): this node's log and state contradict each other: "
+                        + "\(ErrorText.describe(error)). "
                         + "It must neither vote nor serve: move \(directory.path) aside and look "
                         + "at the disk")
             }

@@ -1,5 +1,6 @@
 import Glibc
 import NIOCore
+import TransportSecurity
 
 /// Takes every address once before anything is written: a first start that is going to fail for a
 /// port must not leave a data directory behind that remembers the wrong addresses.
@@ -15,7 +16,8 @@ package enum PortCheck {
             do {
                 address = try SocketAddress.makeAddressResolvingHost(url.host, port: url.port)
             } catch {
-                throw ConfigurationError("\(flag): cannot listen on \(url): \(error)")
+                throw ConfigurationError(
+                    "\(flag): cannot listen on \(url): \(ErrorText.describe(error))")
             }
             guard let code = bindOnce(address) else { continue }
             let advice =

@@ -3,6 +3,7 @@ import NIOCore
 import NIOHTTP2
 import NIOPosix
 import Synchronization
+import TransportSecurity
 
 /// The part of a client that lives on its event loop: the connection, the calls that wait for it,
 /// and their deadlines. Other threads reach it by `submit` only, which is what makes the class safe
@@ -247,7 +248,7 @@ final class ClientCore: @unchecked Sendable {
             self.connectsUnderWay -= 1
             switch result {
             case .success(let channel): self.connected(channel)
-            case .failure(let error): self.connectFailed("\(error)")
+            case .failure(let error): self.connectFailed(ErrorText.describe(error))
             }
         }
     }

@@ -61,7 +61,7 @@ package struct CertificateFiles: Hashable, Sendable {
     private static func describe(_ error: any Error) -> String {
         switch error {
         case let error as NIOSSLError where error == .noSuchFilesystemObject: "no such file"
-        default: "\(error)"
+        default: ErrorText.describe(error)
         }
     }
 }

@@ -19,10 +19,11 @@ package enum HandshakeFailure {
         switch error {
         case NIOSSLError.uncleanShutdown, NIOSSLError.writeDuringTLSShutdown: return nil
         case is NIOSSLExtraError:
-            return "the server's certificate does not name this host: \(error)"
+            return "the server's certificate does not name this host: \(ErrorText.describe(error))"
         case is NIOSSLError, is BoringSSLError:
             let text = "\(error)"
-            return meanings.first { text.contains($0.name) }?.meaning ?? "TLS failed: \(text)"
+            return meanings.first { text.contains($0.name) }?.meaning
+                ?? "TLS failed: \(ErrorText.describe(error))"
         default: return nil
         }
     }

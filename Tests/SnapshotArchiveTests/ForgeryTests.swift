@@ -213,7 +213,7 @@ import Testing
         // Sealed packs are of a later version.
         #expect(
             try headerProblems { $0[12] = 1 }.map(\.reason)
-                == ["pack header: invalid(field: sealing, offset: 12)"])
+                == ["pack header: invalid sealing at byte 12"])
         #expect(try headerProblems { $0[13] = 2 }.map(\.kind) == [.malformed])
         #expect(try headerProblems { $0[14] += 1 }.map(\.kind) == [.malformed])
         #expect(try headerProblems { $0[40] += 1 }.map(\.kind) == [.malformed])
@@ -264,7 +264,7 @@ import Testing
         })
         #expect(
             found.map(\.reason)
-                == ["pack header: invalid(field: uncompressed bytes, offset: 32)"])
+                == ["pack header: invalid uncompressed bytes at byte 32"])
     }
 
     @Test func manifestsThatTheFormatDoesNotHaveAreNamed() throws {

@@ -2,6 +2,7 @@ import MultiRaft
 import Primitives
 import RecordModel
 import RecordStore
+import TransportSecurity
 
 /// What group 0 says of the members (docs/formats/system-records.md): who is to belong to the cluster,
 /// and what each has said of itself.
@@ -76,7 +77,8 @@ extension Node {
         do {
             return try MembershipRecords.read(try store.makeReader(unproven: true)).get()
         } catch {
-            throw ConfigurationError("group 0: the members cannot be read: \(error)")
+            throw ConfigurationError(
+                "group 0: the members cannot be read: \(ErrorText.describe(error))")
         }
     }
 }
