@@ -135,7 +135,7 @@ def kill_and_wait(cluster, victim, groups, seed):
     used = sum(processes.cpu_seconds(n.pid) for n in survivors)
     os.kill(victim.pid, signal.SIGKILL)
     killed = time.monotonic()
-    reader = threading.Thread(target=reads.run, args=[killed])
+    reader = threading.Thread(target=reads.run, args=[killed], daemon=True)
     reader.start()
     half = None
     while True:
@@ -150,8 +150,9 @@ def kill_and_wait(cluster, victim, groups, seed):
         time.sleep(SAMPLE_SECONDS)
     used = sum(processes.cpu_seconds(n.pid) for n in survivors) - used
     reads.ended.set()
-    reader.join()
-    victim.process.wait()
+    if processes.join_all([reader], 120):
+        sys.exit("the readers did not end within 120 s")
+    victim.process.wait(30)
     waited = max(reads.waits)
     print(f"{victim.name} led {led:.0f} groups: half of them had a leader after {half:.2f} s, the "
           f"last after {seconds:.2f} s ({seconds / ELECTION_TIMEOUT:.2f} election timeouts); the "

@@ -51,6 +51,6 @@ class Authority:
 
 def _openssl(*words):
     result = subprocess.run(["openssl", *map(str, words)], capture_output=True, text=True,
-                            stdin=subprocess.DEVNULL)
+                            stdin=subprocess.DEVNULL, timeout=120)
     if result.returncode != 0:
         raise OSError(f"openssl {words[0]}: {result.stderr.strip()}")

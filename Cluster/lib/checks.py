@@ -6,6 +6,11 @@ import time
 import traceback
 from contextlib import contextmanager
 
+from . import watchdog
+
+# The limit of one check in `Cluster/run test`. A script that is run alone may be asked for any amount of work.
+CHECK_SECONDS = 600
+
 
 class Checks:
     """Counts what passed, failed and was skipped.
@@ -40,9 +45,12 @@ class Checks:
 
     @contextmanager
     def check(self, name):
-        """A check that fails when its block raises."""
+        """A check that fails when its block raises or, in the test run, exceeds CHECK_SECONDS."""
         try:
-            yield
+            with watchdog.limit(CHECK_SECONDS if os.environ.get("SPINE_TALLY") else None):
+                yield
+        except watchdog.Expired as error:
+            self.fail(name, error)
         except AssertionError as error:
             self.fail(name, str(error) or traceback.format_exc())
         except Exception:

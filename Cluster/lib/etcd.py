@@ -110,6 +110,8 @@ METHODS = {
     "MoveLeader": ("Maintenance", "MoveLeaderRequest"),
     "MemberList": ("Cluster", "MemberListRequest")}
 
+STREAM_SECONDS = 900  # the default deadline of a stream
+
 EQUAL, GREATER, LESS, NOT_EQUAL = 0, 1, 2, 3
 VERSION, CREATE, MOD, VALUE, LEASE = 0, 1, 2, 3, 4
 
@@ -235,7 +237,7 @@ class Client:
                 response_deserializer=lambda data: decode(response, data))
         return self.calls[method].future(fields, timeout=timeout, metadata=self.metadata)
 
-    def stream(self, method, requests, timeout=None):
+    def stream(self, method, requests, timeout=STREAM_SECONDS):
         """Opens a bidirectional stream; `requests` is an iterator of dicts."""
         request, response = METHODS[method][1], response_of(method)
         return self.channel.stream_stream(

@@ -63,7 +63,7 @@ def demangled(found):
     if not names or shutil.which("swift") is None:
         return found
     answer = subprocess.run(["swift", "demangle", "--simplified"], input="\n".join(names) + "\n",
-                            capture_output=True, text=True, check=True)
+                            capture_output=True, text=True, check=True, timeout=300)
     readable = dict(zip(names, answer.stdout.splitlines(), strict=True))
     return [[(readable.get(function, function), library) for function, library in stack] for stack in found]
 

@@ -1,13 +1,16 @@
 """Starting and ending processes: always by pid, never by name."""
 
 import atexit
+import faulthandler
 import glob
 import os
 import signal
 import subprocess
 import sys
 import tempfile
+import threading
 import time
+from collections.abc import Sequence
 from contextlib import contextmanager
 
 _owned = []
@@ -81,6 +84,8 @@ def exit_on_signals():
     """Turns SIGTERM, SIGINT and SIGHUP into an orderly exit, which ends what was started."""
 
     def leave(number, _frame):
+        if number == signal.SIGTERM and os.environ.get("SPINE_TALLY"):
+            faulthandler.dump_traceback()  # the test run's time limit: show where the script waits
         end_all()  # before temporary directories are removed beneath them
         sys.exit(128 + number)
 
@@ -123,6 +128,14 @@ def starved_seconds(pid):
         except OSError:
             pass  # ended meanwhile
     return longest
+
+
+def join_all(threads: Sequence[threading.Thread], seconds: float) -> list[str]:
+    """Waits `seconds` in total for started threads; returns the names of those still running."""
+    deadline = time.monotonic() + seconds
+    for thread in threads:
+        thread.join(max(0, deadline - time.monotonic()))
+    return [thread.name for thread in threads if thread.is_alive()]
 
 
 def wait_until(what, condition, seconds, pause=0.05):

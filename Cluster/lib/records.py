@@ -133,7 +133,7 @@ class Client(etcd.Client):
             if not continuation:
                 return found
 
-    def feed(self, timeout=None, **fields):
+    def feed(self, timeout=etcd.STREAM_SECONDS, **fields):
         """The messages of a feed, as they come."""
         return self.channel.unary_stream(
             "/spine.v1.Records/Feed",
@@ -141,7 +141,7 @@ class Client(etcd.Client):
             response_deserializer=lambda data: etcd.decode("FeedResponse", data),
         )(fields, metadata=self.metadata, timeout=timeout)
 
-    def pipeline(self, timeout=None):
+    def pipeline(self, timeout=etcd.STREAM_SECONDS):
         return Pipeline(self, timeout)
 
     def open_session(self, seconds=0, timeout=10):

@@ -64,7 +64,8 @@ def follower(cluster):
 
 
 def ldb(node, *words):
-    run = subprocess.run(["ldb", f"--db={node.data / 'state'}", *words], capture_output=True, text=True)
+    run = subprocess.run(["ldb", f"--db={node.data / 'state'}", *words], capture_output=True, text=True,
+                         timeout=120)
     assert run.returncode == 0, run.stdout + run.stderr
 
 

@@ -199,7 +199,8 @@ def check_stream(checks, cluster):
         client = etcd.Client(node.endpoint)
         asked = [(41, 60) if i % 3 else (42, 0) for i in range(700)]
         with checks.check(f"{node.name} answers 700 keep-alives of one stream in their order"):
-            call = client.stream("LeaseKeepAlive", iter([{"ID": lease} for lease, _ in asked]))
+            call = client.stream("LeaseKeepAlive", iter([{"ID": lease} for lease, _ in asked]),
+                                 timeout=120)
             answers = [(answer["ID"], answer["TTL"]) for answer in call]
             assert answers == asked, answers[:10]
         client.close()

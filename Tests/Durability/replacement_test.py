@@ -17,7 +17,7 @@ import time
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, processes  # noqa: E402
+from lib import etcd, processes, watchdog  # noqa: E402
 from lib.checks import Checks  # noqa: E402
 from lib.cluster import free_base_port, http_get  # noqa: E402
 from lib.growing import PATIENCE, GrowingCluster  # noqa: E402
@@ -35,7 +35,7 @@ def replace(cluster, victim):
     # The answer may come too late under load; the removal goes on.
     cluster.ctl("member", "remove", cluster.id_of(victim), at=others, code=None)
     processes.wait_until(f"the end of {victim.name}", lambda: not victim.running(), PATIENCE)
-    victim.process.wait()
+    victim.process.wait(PATIENCE)
     cluster.nodes.remove(victim)
     node = cluster.new_node(like=victim)
     cluster.add(node)
@@ -71,7 +71,8 @@ def main():
         load = subprocess.Popen(
             [binaries / "clientload", "--endpoints", ",".join(node.endpoint for node in cluster.nodes)],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        assert load.stdout.readline() == "ready\n"
+        with watchdog.limit(PATIENCE):
+            assert load.stdout.readline() == "ready\n"
         begun = time.monotonic()
         time.sleep(QUIET_SECONDS)
         took, received, led = [], [], 0
@@ -85,7 +86,7 @@ def main():
                 received.append(snapshots_received(cluster.nodes[-1]))
             assert min(received) > RECORDS * VALUE_BYTES, received
         changed = time.monotonic() - begun
-        figures = json.loads(load.communicate()[0].splitlines()[-1])
+        figures = json.loads(load.communicate(timeout=PATIENCE)[0].splitlines()[-1])
         with checks.check("a service that writes and reads through SpineClient sees no error"):
             assert not figures["wrong"], f"{len(figures['wrong'])}: {figures['wrong'][:5]}"
             assert figures["reads"] == sum(figures["writes"]) > 100, figures

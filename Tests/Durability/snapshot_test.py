@@ -146,7 +146,7 @@ def events(node, first, last, key=b"\0", range_end=b"\0"):
                                   "prev_kv": 1}}
         ended.wait()
 
-    for answer in client.stream("Watch", requests()):
+    for answer in client.stream("Watch", requests(), timeout=180):
         assert not answer["canceled"], answer
         found += answer["events"]
         if found and found[-1]["kv"]["mod_revision"] >= last:

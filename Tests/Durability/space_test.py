@@ -122,7 +122,7 @@ def check_disk(checks, binaries, folder):
     disk = folder / "disk"
     disk.mkdir()
     mounted = subprocess.run(
-        ["mount", "-t", "tmpfs", "-o", f"size={DISK}", "tmpfs", disk], capture_output=True)
+        ["mount", "-t", "tmpfs", "-o", f"size={DISK}", "tmpfs", disk], capture_output=True, timeout=60)
     if mounted.returncode != 0:
         return checks.skip("a full disk", "file systems cannot be mounted here", 8)
     cluster = LocalCluster(
@@ -167,7 +167,7 @@ def check_disk(checks, binaries, folder):
             assert len(list(first.all(b"filler/", b"filler0", page=20))) == written
     finally:
         cluster.stop()
-        subprocess.run(["umount", "-l", disk], check=False)
+        subprocess.run(["umount", "-l", disk], check=False, timeout=60)
 
 
 def check_no_byte_free(checks, cluster, disk, ballast):

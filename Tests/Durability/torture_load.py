@@ -6,7 +6,7 @@ import time
 
 import grpc
 
-from lib import etcd, records
+from lib import etcd, processes, records
 from torture_history import COUNTER, count_of
 
 CALL_SECONDS = 2
@@ -45,9 +45,7 @@ class Load:
     def stop(self):
         self.stopped.set()
         self.going.set()
-        for client in self.clients:
-            client.join(CLIENT_END_SECONDS)
-        return [client.name for client in self.clients if client.is_alive()]
+        return processes.join_all(self.clients, CLIENT_END_SECONDS)
 
 
 class Client(threading.Thread):
