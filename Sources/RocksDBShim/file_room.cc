@@ -86,8 +86,8 @@ constexpr size_t name_bytes = 4096;
 
 class RoomyFileSystem final : public rocksdb::FileSystemWrapper {
    public:
-    explicit RoomyFileSystem(std::shared_ptr<FileRoom> room)
-        : FileSystemWrapper(rocksdb::FileSystem::Default()), room_(std::move(room)) {}
+    RoomyFileSystem(std::shared_ptr<rocksdb::FileSystem> files, std::shared_ptr<FileRoom> room)
+        : FileSystemWrapper(std::move(files)), room_(std::move(room)) {}
 
     static const char *kClassName() { return "RoomyFileSystem"; }
     const char *Name() const override { return kClassName(); }
@@ -141,6 +141,7 @@ class RoomyFileSystem final : public rocksdb::FileSystemWrapper {
 
 }  // namespace
 
-std::unique_ptr<rocksdb::Env> make_env(std::shared_ptr<FileRoom> room) {
-    return rocksdb::NewCompositeEnv(std::make_shared<RoomyFileSystem>(std::move(room)));
+std::shared_ptr<rocksdb::FileSystem> make_roomy_file_system(
+    std::shared_ptr<rocksdb::FileSystem> files, std::shared_ptr<FileRoom> room) {
+    return std::make_shared<RoomyFileSystem>(std::move(files), std::move(room));
 }

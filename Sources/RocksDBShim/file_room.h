@@ -55,5 +55,6 @@ class FileRoom {
     std::atomic<int> waiting_{0};
 };
 
-/// The default environment, with files that get their room from there.
-std::unique_ptr<rocksdb::Env> make_env(std::shared_ptr<FileRoom> room);
+/// Wraps `files` so that a write which finds the disk full asks `room` for free space.
+std::shared_ptr<rocksdb::FileSystem> make_roomy_file_system(
+    std::shared_ptr<rocksdb::FileSystem> files, std::shared_ptr<FileRoom> room);

@@ -4,7 +4,10 @@
 #include "diagnostics_log.h"
 #include "file_checks.h"
 #include "file_room.h"
+#include "guarded_cache.h"
+#include "guarded_files.h"
 #include "memtable.h"
+#include "scan_guard.h"
 
 #include <rocksdb/cache.h>
 #include <rocksdb/convenience.h>
@@ -23,8 +26,10 @@
 #include <chrono>
 #include <cstdlib>
 #include <cstring>
+#include <limits>
 #include <memory>
 #include <mutex>
+#include <shared_mutex>
 #include <string>
 #include <thread>
 #include <unordered_set>
@@ -111,7 +116,8 @@ rocksdb::Options make_options(
     table.format_version = settings.table_format_version;
     table.checksum = rocksdb::kXXH3;
     table.block_size = settings.block_bytes;
-    table.block_cache = rocksdb::NewLRUCache(settings.cache_bytes);
+    const auto cache = rocksdb::NewLRUCache(settings.cache_bytes);
+    table.block_cache = make_guarded_cache(cache);
     // Indexes and filters count against the cache, so that memory does not grow with the data.
     table.cache_index_and_filter_blocks = true;
     table.cache_index_and_filter_blocks_with_high_priority = true;
@@ -133,8 +139,7 @@ rocksdb::Options make_options(
     options.memtable_factory = make_memtable_factory();
     options.allow_concurrent_memtable_write = false;
     // Memtables count against the cache, too. They have no limit of their own beside their number.
-    options.write_buffer_manager =
-        std::make_shared<rocksdb::WriteBufferManager>(0, table.block_cache);
+    options.write_buffer_manager = std::make_shared<rocksdb::WriteBufferManager>(0, cache);
     options.use_direct_reads = settings.direct_reads;
     options.write_buffer_size = settings.memtable_bytes;
     options.max_write_buffer_number = settings.memtable_count;
@@ -142,6 +147,9 @@ rocksdb::Options make_options(
     // Writes are slowed and stopped by a backlog of level 0 a fixed distance above the trigger.
     options.level0_slowdown_writes_trigger = settings.level0_compaction_trigger + 16;
     options.level0_stop_writes_trigger = settings.level0_compaction_trigger + 32;
+    // No write stop on the estimate of pending compaction bytes: before 8.7 it can last forever, with no
+    // compaction scheduled (facebook/rocksdb#10257). The slowdown and the limits on level 0 remain.
+    options.hard_pending_compaction_bytes_limit = 0;
     options.level_compaction_dynamic_level_bytes = true;
     // From level 0 on, which is merged soon, into the next that is in use: how many there are depends on the size.
     const auto compression = static_cast<rocksdb::CompressionType>(settings.compression);
@@ -150,7 +158,13 @@ rocksdb::Options make_options(
         static_cast<rocksdb::CompressionType>(settings.deep_compression)};
     options.compression = compression;
     options.table_properties_collector_factories.push_back(make_dense_deletions_factory(settings));
-    options.max_background_jobs = settings.background_jobs;
+    // One flush at a time: before 8.7 a failed flush can delete the output of a concurrent one
+    // (facebook/rocksdb#11865).
+    options.max_background_flushes = 1;
+    options.max_background_compactions = std::max(1, settings.background_jobs - 1);
+    // Only a start creates a new MANIFEST: before 9.5 a write error while switching to one can delete the
+    // MANIFEST in use (facebook/rocksdb#12865).
+    options.max_manifest_file_size = std::numeric_limits<uint64_t>::max();
     options.max_open_files = settings.open_files_max;
     // Hands written pages to the device as a table grows: the sync at its end stays short.
     options.bytes_per_sync = 1 << 20;
@@ -197,6 +211,15 @@ Status make_directory(rocksdb::Env *env, const std::string &path) {
     return status.ok() ? directory->Fsync() : status;
 }
 
+/// Reads every block of a table file and compares its checksum.
+Status verify_table(const std::string &path, bool direct_reads) {
+    rocksdb::Options options;
+    options.use_direct_reads = direct_reads;
+    rocksdb::SstFileReader reader(options);
+    Status status = reader.Open(path);
+    return status.ok() ? reader.VerifyChecksum(rocksdb::ReadOptions()) : status;
+}
+
 }  // namespace
 
 struct rocksdb_shim_db {
@@ -205,6 +228,8 @@ struct rocksdb_shim_db {
     std::unique_ptr<rocksdb::Env> env;
     std::unique_ptr<rocksdb::DB> db;
     std::shared_ptr<BackgroundErrors> errors;
+    /// Shared by writes and flushes, which can switch memtables; exclusive during an ingestion.
+    std::shared_mutex memtable_switch;
     /// What `close` must release, guarded by the mutex.
     std::mutex mutex;
     std::unordered_set<rocksdb_shim_view *> views;
@@ -233,6 +258,8 @@ struct rocksdb_shim_iterator {
     Slice lower_slice, upper_slice;
     /// Null once the database is closed.
     std::unique_ptr<rocksdb::Iterator> iterator;
+    /// Every operation that moves `iterator` runs through it.
+    ScanGuard guard;
 };
 
 namespace {
@@ -296,19 +323,20 @@ rocksdb_shim_status rocksdb_shim_open(
     rocksdb::Options options = make_options(*settings, errors);
     options.info_log = std::make_shared<DiagnosticsLog>(path);
     std::shared_ptr<FileRoom> file_room;
-    std::unique_ptr<rocksdb::Env> roomy_env;
+    std::shared_ptr<rocksdb::FileSystem> files = make_guarded_file_system();
     if (room->make) {
         file_room = std::make_shared<FileRoom>(*room);
-        roomy_env = make_env(file_room);
-        options.env = roomy_env.get();
+        files = make_roomy_file_system(files, file_room);
     }
+    std::unique_ptr<rocksdb::Env> own_env = rocksdb::NewCompositeEnv(files);
+    options.env = own_env.get();
     rocksdb::DB *opened = nullptr;
     Status status = rocksdb::DB::Open(options, path, &opened);
     if (!status.ok()) return make_status(status);
     if (file_room) file_room->serve(opened);
     auto *handle = new rocksdb_shim_db;
     handle->room = std::move(file_room);
-    handle->env = std::move(roomy_env);
+    handle->env = std::move(own_env);
     handle->db.reset(opened);
     handle->errors = errors;
     *db = handle;
@@ -368,6 +396,7 @@ rocksdb_shim_status rocksdb_shim_write(rocksdb_shim_db *db, rocksdb_shim_batch *
     count_nothing();
     rocksdb::WriteOptions options;
     options.disableWAL = true;
+    std::shared_lock<std::shared_mutex> lock(db->memtable_switch);
     return make_status(db->db->Write(options, &batch->batch));
 }
 
@@ -378,6 +407,7 @@ rocksdb_shim_status rocksdb_shim_flush(rocksdb_shim_db *db, bool others_write) {
     rocksdb::FlushOptions options;
     options.wait = true;
     options.allow_write_stall = true;
+    std::shared_lock<std::shared_mutex> lock(db->memtable_switch);
     return make_status(db->db->Flush(options));
 }
 
@@ -416,13 +446,22 @@ void rocksdb_shim_table_free(rocksdb_shim_table *table) { delete table; }
 rocksdb_shim_status rocksdb_shim_ingest(
     rocksdb_shim_db *db, const char *const *paths, size_t path_count, const void *key,
     size_t key_count) {
+    // Verified here and not by RocksDB, so that writes do not wait for it.
+    const std::vector<std::string> files(paths, paths + path_count);
+    for (const std::string &file : files) {
+        Status verified = verify_table(file, false);
+        if (!verified.ok()) return make_status(verified);
+    }
     // Most of the memtable goes now, while others write on.
     rocksdb_shim_status flushed = rocksdb_shim_flush(db, true);
     if (flushed.code != rocksdb_shim_ok) return flushed;
     // The rest goes while they wait. RocksDB flushes only if the memtable overlaps the new tables, so
     // it is made to: a memtable that holds entries from before and from behind an ingestion, and the
     // tables between them merged within level 0, look like corruption to 7.8's consistency check
-    // (facebook/rocksdb#10922), and would stop the store.
+    // (facebook/rocksdb#10922), and would stop the store. The lock keeps the overlapping key in the
+    // active memtable until then. The write also ensures that no key is ingested with sequence number 0,
+    // which compaction before 9.10 drops under a snapshot of the empty database.
+    std::unique_lock<std::shared_mutex> lock(db->memtable_switch);
     rocksdb::WriteOptions unlogged;
     unlogged.disableWAL = true;
     std::string value;
@@ -437,8 +476,6 @@ rocksdb_shim_status rocksdb_shim_ingest(
     options.move_files = true;
     options.failed_move_fall_back_to_copy = false;
     options.write_global_seqno = false;
-    options.verify_checksums_before_ingest = true;
-    const std::vector<std::string> files(paths, paths + path_count);
     return make_status(db->db->IngestExternalFile(files, options));
 }
 
@@ -489,11 +526,7 @@ rocksdb_shim_status rocksdb_shim_verify_table(const char *path) {
     Status status;
     // Not every file system reads past the kernel's cache.
     for (const bool direct : {true, false}) {
-        rocksdb::Options options;
-        options.use_direct_reads = direct;
-        rocksdb::SstFileReader reader(options);
-        status = reader.Open(path);
-        if (status.ok()) status = reader.VerifyChecksum(rocksdb::ReadOptions());
+        status = verify_table(path, direct);
         if (!status.IsIOError() && !status.IsInvalidArgument()) break;
     }
     return make_status(status);
@@ -545,6 +578,7 @@ rocksdb_shim_iterator *rocksdb_shim_iterator_new(
     rocksdb::ReadOptions options;
     options.snapshot = view->snapshot;
     options.fill_cache = view->fills_cache;
+    ScanGuard::prepare(options);
     options.iterate_lower_bound = &handle->lower_slice;
     if (bounded) {
         handle->upper = slice(upper, upper_count).ToString();
@@ -552,7 +586,7 @@ rocksdb_shim_iterator *rocksdb_shim_iterator_new(
         options.iterate_upper_bound = &handle->upper_slice;
     }
     std::lock_guard<std::mutex> guard(view->owner->mutex);
-    handle->iterator.reset(view->owner->db->NewIterator(options));
+    handle->guard.run([&] { handle->iterator.reset(view->owner->db->NewIterator(options)); });
     view->owner->iterators.insert(handle);
     return handle;
 }
@@ -568,21 +602,27 @@ void rocksdb_shim_iterator_free(rocksdb_shim_iterator *handle) {
 
 void rocksdb_shim_iterator_seek(
     rocksdb_shim_iterator *handle, const void *key, size_t key_count) {
-    handle->iterator->Seek(slice(key, key_count));
+    if (!handle->guard.status().ok()) return;
+    handle->guard.run([&] { handle->iterator->Seek(slice(key, key_count)); });
 }
 
 void rocksdb_shim_iterator_seek_backwards(
     rocksdb_shim_iterator *handle, const void *key, size_t key_count) {
-    handle->iterator->SeekForPrev(slice(key, key_count));
+    if (!handle->guard.status().ok()) return;
+    handle->guard.run([&] { handle->iterator->SeekForPrev(slice(key, key_count)); });
 }
 
 bool rocksdb_shim_iterator_is_valid(const rocksdb_shim_iterator *handle) {
-    return handle->iterator->Valid();
+    return handle->guard.status().ok() && handle->iterator->Valid();
 }
 
-void rocksdb_shim_iterator_next(rocksdb_shim_iterator *handle) { handle->iterator->Next(); }
+void rocksdb_shim_iterator_next(rocksdb_shim_iterator *handle) {
+    handle->guard.run([&] { handle->iterator->Next(); });
+}
 
-void rocksdb_shim_iterator_previous(rocksdb_shim_iterator *handle) { handle->iterator->Prev(); }
+void rocksdb_shim_iterator_previous(rocksdb_shim_iterator *handle) {
+    handle->guard.run([&] { handle->iterator->Prev(); });
+}
 
 const uint8_t *rocksdb_shim_iterator_key(const rocksdb_shim_iterator *handle, size_t *count) {
     const Slice key = handle->iterator->key();
@@ -597,7 +637,9 @@ const uint8_t *rocksdb_shim_iterator_value(const rocksdb_shim_iterator *handle, 
 }
 
 rocksdb_shim_status rocksdb_shim_iterator_status(const rocksdb_shim_iterator *handle) {
-    return make_status(handle->iterator->status());
+    // RocksDB's own error, where it has one, is more precise.
+    const Status reported = handle->iterator->status();
+    return make_status(reported.ok() ? handle->guard.status() : reported);
 }
 
 }  // extern "C"

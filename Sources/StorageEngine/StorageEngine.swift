@@ -48,7 +48,8 @@ package protocol ReadView: AnyObject, Sendable {
 }
 
 /// A cursor over a bounded range of a view. `seek` before the first use. When `isValid` becomes
-/// false, `checkStatus` tells the end of the range from an error: callers must ask.
+/// false, `checkStatus` tells the end of the range from an error: callers must ask. An iterator never
+/// skips keys that it cannot read, and after an error it may fail for good: make a new one to retry.
 package protocol EngineIterator: AnyObject {
     /// To the first key in bounds that is not below `key`.
     func seek(to key: Bytes)

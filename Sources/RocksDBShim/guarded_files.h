@@ -1,0 +1,9 @@
+// The file system hook of `ScanGuard`.
+#pragma once
+
+#include <rocksdb/file_system.h>
+
+#include <memory>
+
+/// The default file system. Reports opens and reads of tables to the calling thread's `ScanGuard`.
+std::shared_ptr<rocksdb::FileSystem> make_guarded_file_system();
