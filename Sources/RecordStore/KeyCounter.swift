@@ -32,6 +32,17 @@ struct KeyCounter: Sendable {
     var keysWalked: Int { shared.limits.keysWalked }
     var changesTakenBack: Int { shared.limits.changesTakenBack }
 
+    /// The number of keys that is known without a scan, and the ranges that it leaves out, in order.
+    ///
+    /// - Parameter rows: of table `current`, not empty.
+    /// - Returns: nil if the counts no longer reach back to this view.
+    func known(_ rows: RawRange) -> (count: Int, unknown: [RawRange])? {
+        guard let survey = shared.survey(rows, epoch), let count = survey.count(at: index) else {
+            return nil
+        }
+        return (count, survey.unknown)
+    }
+
     /// - Parameters:
     ///   - rows: of table `current`, not empty.
     ///   - isAwaited: as of `RecordReader`.

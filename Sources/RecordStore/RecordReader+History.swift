@@ -93,7 +93,7 @@ extension ShardView {
         }
         let floor = try TableFloor(tables, layout.history(of: key))
         var place = place
-        while let before = place.previous,
+        while isAwaited?() != false, let before = place.previous,
             let version = try superseded(
                 key, atOrBelow: before.revision, before.subRevision, floor)
         {

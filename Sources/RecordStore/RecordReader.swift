@@ -9,12 +9,12 @@ package struct RecordReader: Sendable {
     let view: any ReadView
     let layout: KeyLayout
     private let state: AppliedState
-    private let counter: KeyCounter
+    let counter: KeyCounter
     /// `RecordStore.generation` of what is read.
     package let generation: UInt64
     /// Whether anybody waits for what is read: asked now and then by what may go through many rows, which are ranges,
-    /// queries and lists of leases or their keys. After a no they return at once, and their result, or refusal, means
-    /// nothing. nil: it is always wanted.
+    /// queries, histories, exports and lists of leases or their keys. After a no they return at once, and their result,
+    /// or refusal, means nothing. nil: it is always wanted.
     package var isAwaited: (@Sendable () -> Bool)?
 
     /// - Parameter epoch: of `keyCounts`, asked for before the view was made.

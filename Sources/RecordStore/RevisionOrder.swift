@@ -56,6 +56,8 @@ package struct RevisionOrder {
     private var batch: SortedPlaces
     private var position = 0
     private var scan: RowScan?
+    /// Of the current pass.
+    private var audit: ExportAudit?
     private var isFirstPass = true
 
     fileprivate init(
@@ -110,16 +112,19 @@ package struct RevisionOrder {
         } else {
             scan = try RowScan(
                 reader.layout, reader.tables, hidingThrough: reader.compactRevision)
+            audit = ExportAudit(reader, floor: reader.compactRevision)
         }
         self.scan = scan
         var bytes = 0
         for _ in 0..<Self.stepRows where bytes < Self.stepBytes {
             guard let row = try scan.next() else {
+                try audit?.finish()
                 self.scan = nil
                 isFirstPass = false
                 batch.sort()
                 return
             }
+            audit?.add(row)
             let moment = SortedPlaces.Moment(row.place.revision, row.place.subRevision)
             guard isFirstPass || batch.wants(moment) else { continue }
             let size = measure(try version(of: row))
@@ -133,6 +138,7 @@ package struct RevisionOrder {
                         size: size, isCurrent: row.place.isCurrent))
             }
         }
+        try audit?.catchUp()
     }
 
     private func version(of row: RowScan.Row) throws(RecordStoreError) -> RecordVersion {

@@ -4,6 +4,7 @@ import RecordModel
 extension RecordReader {
     /// An export of every version of every key that a read at the compaction floor or above can
     /// see, from the first row on: the same at every replica, however much of the rest is removed.
+    /// Without arguments it is a backup, and throws before it ends unless `ExportAudit` finds it complete.
     ///
     /// - Parameters:
     ///   - last: leaves out what was written after this revision; nil: the newest.
@@ -14,7 +15,8 @@ extension RecordReader {
         _ = try shard()
         if let last { try check(last) }
         return RowExport(
-            reader: self, last: last ?? revision, floor: max(floor ?? .none, historyFloor))
+            reader: self, last: last ?? revision, floor: max(floor ?? .none, historyFloor),
+            isAudited: last == nil && floor == nil)
     }
 }
 
@@ -32,14 +34,17 @@ package struct RowExport: Sendable {
     private var place: RowScan.Place?
     private let last: Revision
     private let floor: Revision
+    private var audit: ExportAudit?
 
-    fileprivate init(reader: RecordReader, last: Revision, floor: Revision) {
+    fileprivate init(reader: RecordReader, last: Revision, floor: Revision, isAudited: Bool) {
         self.reader = reader
         self.last = last
         self.floor = floor
+        audit = isAudited ? ExportAudit(reader, floor: floor) : nil
     }
 
-    /// The next rows as `VersionRow` writes them, one after another; empty at the end.
+    /// The next rows as `VersionRow` writes them, one after another; empty at the end. Returns early, with
+    /// `isAtEnd` false, once the reader's `isAwaited` returns false.
     ///
     /// - Parameter maxBytes: where a piece ends. One row alone may be larger; otherwise a piece is
     ///   not.
@@ -48,8 +53,11 @@ package struct RowExport: Sendable {
         var rows = ByteWriter(reserving: min(maxBytes, 1 << 20))
         let scan = try RowScan(
             reader.layout, reader.tables, hidingThrough: floor, after: place)
+        scan.isAwaited = reader.isAwaited
         while true {
             guard let row = try scan.next() else {
+                if scan.isCancelled { return rows.bytes }
+                try audit?.finish()
                 isAtEnd = true
                 break
             }
@@ -59,10 +67,12 @@ package struct RowExport: Sendable {
             if rows.count > 0, rows.count + encoded.count > maxBytes { break }
             rows.writeRaw(encoded.bytes)
             digest.add(row: encoded.bytes)
+            audit?.add(row)
             count += 1
             place = row.place
             if rows.count >= maxBytes { break }
         }
+        try audit?.catchUp()
         return rows.bytes
     }
 }

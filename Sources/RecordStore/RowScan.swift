@@ -25,6 +25,9 @@ final class RowScan {
     private let hidingFloor: Revision
     private let live: TableCursor
     private let old: TableCursor
+    /// Polled before each stored row. When it returns false, `next` returns nil and sets `isCancelled`.
+    var isAwaited: (@Sendable () -> Bool)?
+    private(set) var isCancelled = false
 
     /// - Parameter hidingFloor: versions that were superseded at or below it, and deletions made
     ///   there, are left out.
@@ -44,9 +47,11 @@ final class RowScan {
 
     /// nil at the end.
     func next() throws(RecordStoreError) -> Row? {
-        while let row = try nextStored() {
+        while isAwaited?() != false {
+            guard let row = try nextStored() else { return nil }
             if try !isHidden(row) { return row }
         }
+        isCancelled = true
         return nil
     }
 
