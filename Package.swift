@@ -43,7 +43,6 @@ let metricsTesting: Target.Dependency = .product(name: "MetricsTestKit", package
 let tracing: Target.Dependency = .product(name: "Tracing", package: "swift-distributed-tracing")
 let memoryTracing: Target.Dependency = .product(
     name: "InMemoryTracing", package: "swift-distributed-tracing")
-let hummingbirdTLS: Target.Dependency = .product(name: "HummingbirdTLS", package: "hummingbird")
 let hummingbirdTesting: Target.Dependency = .product(
     name: "HummingbirdTesting", package: "hummingbird")
 
@@ -102,6 +101,10 @@ let package = Package(
         .systemLibrary(
             name: "CJemalloc", pkgConfig: "jemalloc", providers: [.apt(["libjemalloc-dev"])]),
         .systemLibrary(name: "CZstd", pkgConfig: "libzstd", providers: [.apt(["libzstd-dev"])]),
+        .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
+        // Not a dependency of RPC, so that users of SpineClient need no zlib.
+        .target(name: "Gzip", dependencies: ["CZlib", nioCore], swiftSettings: strict),
+        .target(name: "ResourceLimits", dependencies: [nioCore, log], swiftSettings: strict),
         .target(name: "RocksDBShim", dependencies: ["CRocksDB"]),
         .target(
             name: "RocksDBEngine",
@@ -122,7 +125,8 @@ let package = Package(
         .target(
             name: "RPC",
             dependencies: [
-                "TransportSecurity", nioCore, nioPosix, nioHTTP1, nioHTTP2, nioHPACK, log,
+                "TransportSecurity", "ResourceLimits", nioCore, nioPosix, nioHTTP1, nioHTTP2,
+                nioHPACK, log,
             ],
             swiftSettings: strict),
 
@@ -132,7 +136,8 @@ let package = Package(
             dependencies: [
                 "Primitives", "Consensus", "MultiRaft", "ReplicatedLog", "RecordModel",
                 "StorageEngine", "RecordStore", "RocksDBEngine", "WireProtocol", "RPC",
-                "TransportSecurity", "BoltFile", "SnapshotArchive", nioCore, nioPosix, nioHTTP1,
+                "TransportSecurity", "ResourceLimits", "Gzip", "BoltFile", "SnapshotArchive",
+                nioCore, nioPosix, nioHTTP1,
                 protobuf, log,
             ],
             swiftSettings: strict),
@@ -146,8 +151,8 @@ let package = Package(
         .target(
             name: "FHIRServer",
             dependencies: [
-                "Primitives", "RecordModel", "FHIRCore", "TransportSecurity", hummingbird,
-                hummingbirdTLS, lifecycle, nioCore, log,
+                "Primitives", "RecordModel", "FHIRCore", "TransportSecurity", "ResourceLimits",
+                hummingbird, lifecycle, nioCore, nioHTTP1, log,
             ],
             swiftSettings: strict),
 
@@ -165,7 +170,8 @@ let package = Package(
             name: "spined",
             dependencies: [
                 "NodeRuntime", "FHIRServer", "RPC", "TransportSecurity", "RecordModel",
-                "RecordStore", "Primitives", "CJemalloc", nioCore, nioPosix, arguments, log,
+                "RecordStore", "Primitives", "ResourceLimits", "CJemalloc", nioCore, nioPosix,
+                arguments, log,
             ],
             swiftSettings: strict),
         .executableTarget(
@@ -257,7 +263,11 @@ let package = Package(
             ["WireProtocol", "RecordModel", "Consensus", "MultiRaft", "Primitives", protobuf]),
         test(
             "RPCTests",
-            ["RPC", nioCore, nioPosix, nioEmbedded, nioHTTP1, nioHTTP2, nioHPACK, log]),
+            [
+                "RPC", "ResourceLimits", "Gzip", "CZlib", nioCore, nioPosix, nioEmbedded, nioHTTP1,
+                nioHTTP2, nioHPACK, log,
+            ]),
+        test("ResourceLimitsTests", ["ResourceLimits", nioCore, nioEmbedded, log]),
         test(
             "NodeRuntimeTests",
             [

@@ -1,8 +1,8 @@
 import Hummingbird
 import HummingbirdCore
-import HummingbirdTLS
 import Logging
 import NIOCore
+import ResourceLimits
 import ServiceLifecycle
 import TransportSecurity
 
@@ -19,18 +19,29 @@ package func makeFHIRApplication(
     let responder = FHIRResponder(
         service: FHIRService(records: service, settings: settings, newID: newID),
         gate: AdmissionGate(
-            capacity: limits.admittedBytesMax, waitersMax: limits.waitingRequestsMax))
-    let http1 = HTTPServerBuilder.http1(
-        configuration: .init(idleTimeout: .seconds(Int64(limits.idleTimeoutSeconds))))
+            // Parsed JSON takes several times the bytes of its text.
+            capacity: min(limits.admittedBytesMax, settings.memory.limitBytes / 4),
+            waitersMax: limits.waitingRequestsMax),
+        memory: settings.memory)
+    let limiter =
+        settings.limiter
+        ?? ConnectionLimiter(name: "fhir", connectionsMax: limits.connectionsMax, logger: logger)
     return Application(
         responder: responder,
-        server: try settings.security.map {
-            try .tls(http1, tlsConfiguration: $0.configuration)
-        } ?? http1,
+        server: HTTPServerBuilder { responder in
+            FHIRChannel(
+                http1: HTTP1Channel(
+                    responder: responder,
+                    configuration: .init(idleTimeout: .seconds(Int64(limits.idleTimeoutSeconds)))),
+                security: settings.security, limiter: limiter)
+        },
         configuration: ApplicationConfiguration(
-            address: .hostname(settings.host, port: settings.port),
-            availableConnectionsDelegate: MaximumAvailableConnections(limits.connectionsMax)),
-        onServerRunning: onServerRunning, logger: logger)
+            address: .hostname(settings.host, port: settings.port)),
+        onServerRunning: { channel in
+            // Fails only when the listener is closed.
+            try? await channel.eventLoop.submit { try limiter.attach(toListener: channel) }.get()
+            await onServerRunning(channel)
+        }, logger: logger)
 }
 
 /// A version 4 UUID (RFC 9562), which is a FHIR id.

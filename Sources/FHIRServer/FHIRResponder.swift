@@ -3,36 +3,32 @@ import HTTPTypes
 import Hummingbird
 import Logging
 import NIOCore
+import ResourceLimits
 
 /// HTTP's side of the FHIR service: content negotiation, bodies, headers and status codes (FHIR R4
 /// "RESTful API"). Paths outside `/fhir` are 404.
 struct FHIRResponder: HTTPResponder {
-    typealias Context = BasicRequestContext
+    typealias Context = FHIRRequestContext
 
     static let mount = "fhir"
 
     let service: FHIRService
     let gate: AdmissionGate
+    let memory: MemoryBudget
 
     private var limits: FHIRLimits { service.limits }
 
     func respond(to request: Request, context: Context) async throws -> Response {
-        var response = Response(status: .internalServerError)
         let head = RequestHead(request.head, settings: service.settings)
-        let isAdmitted = await gate.withAdmission(weight: weight(of: request)) {
-            do throws(FHIRFailure) {
-                response = try await answer(head, request.body)
-            } catch {
-                response = head.response(error)
-            }
+        var upload = Upload(request, channel: context.channel)
+        var response: Response
+        do throws(FHIRFailure) {
+            response = try await answer(head, &upload)
+        } catch {
+            response = head.response(error)
         }
-        if !isAdmitted {
-            response = head.response(
-                FHIRFailure(
-                    503, .throttled,
-                    "Not done: more than \(limits.waitingRequestsMax) requests are waiting",
-                    retryAfterSeconds: 1))
-        }
+        // The client may or may not send the body now (RFC 9110 §10.1.1).
+        if upload.isIncomplete { response.headers[.connection] = "close" }
         context.logger.debug(
             "fhir request",
             metadata: [
@@ -42,18 +38,12 @@ struct FHIRResponder: HTTPResponder {
         return response
     }
 
-    /// What the request may come to hold in memory.
-    private func weight(of request: Request) -> Int {
-        let minimum = limits.requestBytesMin
-        if let length = request.headers[.contentLength].flatMap({ Int($0) }) {
-            return max(minimum, min(length, limits.bodyBytesMax))
-        }
-        return request.headers[.transferEncoding] == nil ? minimum : limits.bodyBytesMax
-    }
-
     private func answer(
-        _ head: RequestHead, _ body: RequestBody
+        _ head: RequestHead, _ upload: inout Upload
     ) async throws(FHIRFailure) -> Response {
+        if upload.expectation == .unsupported {
+            throw FHIRFailure(417, .notSupported, "Not done: \(HTTPExpectation.unsupportedMessage)")
+        }
         let target = try head.target()
         try head.checkFormat(target.query)
         guard target.path.first == Self.mount else {
@@ -69,20 +59,43 @@ struct FHIRResponder: HTTPResponder {
         request.ifNoneMatch = head.fields[.ifNoneMatch]
         request.ifNoneExist = head.fields[.ifNoneExist]
         request.prefer = Preferences(header: head.fields[.prefer] ?? "")
+        var isForm = false
+        if case .typeSearch = route { isForm = true }
+        var body: ByteBuffer?
         if method == .post || method == .put {
-            request.body = try await content(route, head, body)
+            try head.checkContentType(isForm: isForm)
+            // Before admission, so that a client that sends slowly keeps no other request waiting.
+            body = try await upload.receive(limits: limits, memory: memory)
         }
-        let answer = try await service.perform(request)
-        return head.response(answer, isPretty: target.isPretty)
+        let bodyBytes = body?.readableBytes ?? 0
+        let processing = MemoryReservation(.processing, in: memory)
+        processing.forceResize(to: bodyBytes)
+        defer { processing.forceResize(to: 0) }
+
+        var response: Response?
+        _ = await gate.withAdmission(weight: max(limits.requestBytesMin, bodyBytes)) {
+            do throws(FHIRFailure) {
+                if let body { request.body = try content(body.readableBytesView, isForm: isForm) }
+                response = head.response(
+                    try await service.perform(request), isPretty: target.isPretty)
+            } catch {
+                response = head.response(error)
+            }
+        }
+        guard let response else {
+            throw FHIRFailure(
+                503, .throttled,
+                "Not done: more than \(limits.waitingRequestsMax) requests are waiting",
+                retryAfterSeconds: 1)
+        }
+        // The response to a write is the only record of its outcome, so it is never dropped.
+        return try response.reserved(
+            in: memory, channel: upload.channel, mayDrop: method == .get || isForm)
     }
 
     private func content(
-        _ route: FHIRRoute, _ head: RequestHead, _ body: RequestBody
-    ) async throws(FHIRFailure) -> FHIRRequest.Body {
-        let isForm: Bool
-        if case .typeSearch = route { isForm = true } else { isForm = false }
-        try head.checkContentType(isForm: isForm)
-        let bytes = try await collect(body)
+        _ bytes: ByteBufferView, isForm: Bool
+    ) throws(FHIRFailure) -> FHIRRequest.Body {
         if isForm {
             return .form(try RequestTarget.items(String(decoding: bytes, as: UTF8.self)))
         }
@@ -92,40 +105,15 @@ struct FHIRResponder: HTTPResponder {
             throw FHIRFailure(400, .structure, "Not JSON: \(error)")
         }
     }
-
-    private func collect(_ body: RequestBody) async throws(FHIRFailure) -> ByteBufferView {
-        do {
-            let bytes = try await BodyCollection.collect(
-                body, upTo: limits.bodyBytesMax, within: .seconds(limits.bodySecondsMax))
-            return bytes.readableBytesView
-        } catch is NIOTooManyBytesError {
-            throw FHIRFailure(
-                413, .tooLong, "The body is larger than \(limits.bodyBytesMax) bytes")
-        } catch is BodyCollection.TooSlow {
-            throw FHIRFailure(
-                408, .timeout, "The body took longer than \(limits.bodySecondsMax) seconds")
-        } catch {
-            throw FHIRFailure(400, .incomplete, "The body ended early")
-        }
-    }
 }
 
-enum BodyCollection {
-    struct TooSlow: Error {}
+/// Gives the responder access to the request's connection.
+struct FHIRRequestContext: RequestContext {
+    var coreContext: CoreRequestContextStorage
+    let channel: any Channel
 
-    /// The whole body. A client that sends slowly must not hold its admission for ever.
-    static func collect(
-        _ body: RequestBody, upTo bytesMax: Int, within time: Duration
-    ) async throws -> ByteBuffer {
-        try await withThrowingTaskGroup(of: ByteBuffer?.self) { group in
-            group.addTask { try await body.collect(upTo: bytesMax) }
-            group.addTask {
-                try await Task.sleep(for: time)
-                return nil
-            }
-            defer { group.cancelAll() }
-            guard let first = try await group.next(), let bytes = first else { throw TooSlow() }
-            return bytes
-        }
+    init(source: ApplicationRequestContextSource) {
+        coreContext = CoreRequestContextStorage(source: source)
+        channel = source.channel
     }
 }

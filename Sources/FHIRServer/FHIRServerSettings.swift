@@ -1,3 +1,4 @@
+import ResourceLimits
 import TransportSecurity
 
 /// Where the FHIR server listens and what it takes.
@@ -13,6 +14,10 @@ package struct FHIRServerSettings: Sendable {
     package var limits: FHIRLimits
     /// As the CapabilityStatement names it.
     package var softwareVersion: String
+    /// Holds request bodies and unread responses. Shared with the other servers of the process.
+    package var memory = MemoryBudget()
+    /// Nil: a limiter for `limits.connectionsMax`.
+    package var limiter: ConnectionLimiter?
 
     package init(
         host: String = "127.0.0.1", port: Int = 0, baseURL: String? = nil,
@@ -61,9 +66,9 @@ package struct FHIRLimits: Sendable {
     package var requestBytesMin = 64 << 10
     /// Requests that wait for admission; further ones are 503.
     package var waitingRequestsMax = 1_024
-    /// Seconds that a client has to send a body once its request is worked on; then it is 408.
+    /// Seconds that a client has to send a body; then it is 408.
     package var bodySecondsMax = 60
-    /// Further connections wait in the listen backlog.
+    /// A further connection replaces one that has not sent a request yet, or is closed.
     package var connectionsMax = 4_096
     /// Seconds without a byte after which a connection is closed.
     package var idleTimeoutSeconds = 60

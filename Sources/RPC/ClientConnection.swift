@@ -266,7 +266,7 @@ final class ClientConnection: ChannelInboundHandler, NIOHTTP2FrameDelegate {
                         .resourceExhausted,
                         "received message larger than max (\(bytes) vs. "
                             + "\(settings.responseBytesMax))"))
-            case .compressed:
+            case .compressed, .compressedMessage:
                 abandon(call, RPCStatus(.internalError, "the answer is compressed"))
             }
         }

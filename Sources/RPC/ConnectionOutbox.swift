@@ -1,4 +1,5 @@
 import NIOCore
+import ResourceLimits
 import Synchronization
 
 /// Takes what any thread wants done on a server connection to its event loop.
@@ -20,6 +21,12 @@ final class ConnectionOutbox: @unchecked Sendable {
         case drain
         /// The server has too much waiting, and this client seemed to have stopped reading.
         case makeRoom
+        /// The memory budget has evicted the connection's unfinished requests.
+        case evictRequests
+        /// The memory budget has evicted the connection's unread responses.
+        case evictResponses
+        /// The reservation covers the message until the connection accounts for it.
+        case decompressed(RPCCallContext, Result<ByteBuffer, RPCStatus>, MemoryReservation)
     }
 
     var eventLoop: any EventLoop { queue.eventLoop }

@@ -1,6 +1,7 @@
 import Logging
 import NIOCore
 import NIOHTTP1
+import ResourceLimits
 import Synchronization
 
 /// The HTTP/1.1 side of the port: one request at a time is gathered, bounded, and handed to the
@@ -12,12 +13,21 @@ final class HTTP1Connection: ChannelInboundHandler {
     private enum State {
         case idle
         case receiving(HTTPRequestHead, ByteBuffer)
-        /// The body is too large: what follows of it is thrown away.
+        /// The request was refused: what follows of it is thrown away.
         case discarding
         case answering
     }
 
-    private let bodyBytesMax: Int
+    /// After a refusal, how long the rest of a body is read and discarded. Closing over unread bytes
+    /// would reset the connection, and the client might never see the response (RFC 9112 §9.6).
+    private static let lingerTime = TimeAmount.seconds(5)
+    /// A response is written in slices, so that the memory budget sees the client's progress.
+    private static let sliceBytes = 64 << 10
+
+    private let settings: RPCServerSettings
+    private let receiving: MemoryReservation
+    private let processing: MemoryReservation
+    private let sending: MemoryReservation
     private let handler: HTTP1Handler?
     private var state = State.idle
     private var isDraining = false
@@ -26,29 +36,39 @@ final class HTTP1Connection: ChannelInboundHandler {
     /// What waited for the client when the connection was last found idle.
     private var unreadBytes = 0
 
-    init(bodyBytesMax: Int, handler: HTTP1Handler?) {
-        self.bodyBytesMax = bodyBytesMax
+    init(settings: RPCServerSettings, channel: any Channel, handler: HTTP1Handler?) {
+        self.settings = settings
         self.handler = handler
+        let evict: @Sendable () -> Void = { [weak channel] in
+            channel?.eventLoop.execute { [weak channel] in
+                channel?.pipeline.fireUserInboundEventTriggered(EvictionEvent())
+            }
+        }
+        receiving = MemoryReservation(.receiving, in: settings.memory, evict: evict)
+        processing = MemoryReservation(.processing, in: settings.memory)
+        sending = MemoryReservation(.sending, in: settings.memory, evict: evict)
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         switch (unwrapInboundIn(data), state) {
         case (.head(let head), .idle):
-            state = .receiving(head, ByteBuffer())
-            if let length = head.headers.first(name: "content-length").flatMap(Int.init),
-                length > bodyBytesMax
-            {
-                refuseBody(context: context, head)
-            }
+            ConnectionLimiter.handshakeCompleted(on: context.channel)
+            received(head, context: context)
         case (.body(let part), .receiving(let head, var body)):
-            guard body.readableBytes + part.readableBytes <= bodyBytesMax else {
-                return refuseBody(context: context, head)
+            let count = body.readableBytes + part.readableBytes
+            guard count <= settings.http1BodyBytesMax else {
+                return refuse(head, bodyTooLarge, context: context)
+            }
+            guard receiving.resize(to: count) else {
+                return refuse(head, memoryExhausted(429), context: context)
             }
             state = .idle
             body.writeImmutableBuffer(part)
             state = .receiving(head, body)
         case (.end, .receiving(let head, let body)):
             state = .answering
+            receiving.forceResize(to: 0)
+            processing.forceResize(to: body.readableBytes)
             answer(context: context, head, body)
         // Another request may stand behind the body, in what had been read already.
         case (.head, .discarding), (.body, .discarding), (.end, .discarding):
@@ -56,6 +76,28 @@ final class HTTP1Connection: ChannelInboundHandler {
         case (.head, _), (.body, _), (.end, _):
             // The pipelining handler gives one request at a time, in order.
             preconditionFailure("HTTP/1.1 part out of order in \(state)")
+        }
+    }
+
+    private func received(_ head: HTTPRequestHead, context: ChannelHandlerContext) {
+        state = .receiving(head, ByteBuffer())
+        // The decoder has checked the digits, so only an overflow fails here.
+        if let length = head.headers.first(name: "content-length"),
+            Int(length.filter(\.isNumber)) ?? .max > settings.http1BodyBytesMax
+        {
+            return refuse(head, bodyTooLarge, context: context)
+        }
+        switch HTTPExpectation(head.headers["expect"]) {
+        case .absent: break
+        // HTTP/1.0 has no interim responses (RFC 9110 §10.1.1).
+        case .continueFirst where head.version == .http1_0: break
+        case .continueFirst:
+            let interim = HTTPResponseHead(version: head.version, status: .continue)
+            context.writeAndFlush(wrapOutboundOut(.head(interim)), promise: nil)
+        case .unsupported:
+            let response = HTTP1Response(
+                status: 417, contentType: "text/plain", HTTPExpectation.unsupportedMessage + "\n")
+            refuse(head, response, context: context)
         }
     }
 
@@ -67,6 +109,12 @@ final class HTTP1Connection: ChannelInboundHandler {
         case is DrainEvent:
             isDraining = true
             if case .idle = state { context.close(promise: nil) }
+        case is EvictionEvent:
+            if sending.isEvicted {
+                context.channel.abort()
+            } else if receiving.isEvicted, case .receiving(let head, _) = state {
+                refuse(head, memoryExhausted(429), context: context)
+            }
         default:
             context.fireUserInboundEventTriggered(event)
         }
@@ -82,6 +130,8 @@ final class HTTP1Connection: ChannelInboundHandler {
     func channelInactive(context: ChannelHandlerContext) {
         disconnection?.happened()
         disconnection = nil
+        state = .discarding
+        for reservation in [receiving, processing, sending] { reservation.forceResize(to: 0) }
         context.fireChannelInactive()
     }
 
@@ -93,14 +143,61 @@ final class HTTP1Connection: ChannelInboundHandler {
     /// Sent to a connection whose server stops.
     struct DrainEvent: Sendable {}
 
-    private func refuseBody(context: ChannelHandlerContext, _ head: HTTPRequestHead) {
+    /// Sent to a connection when the memory budget has evicted one of its reservations.
+    private struct EvictionEvent: Sendable {}
+
+    private var bodyTooLarge: HTTP1Response {
+        HTTP1Response(
+            status: 413, contentType: "text/plain",
+            "the body is larger than \(settings.http1BodyBytesMax) bytes\n")
+    }
+
+    private func memoryExhausted(_ status: Int, _ prefix: String = "") -> HTTP1Response {
+        var response = HTTP1Response(
+            status: status, contentType: "text/plain",
+            prefix + settings.memory.exhaustedMessage + "\n")
+        response.headers.append(("retry-after", "1"))
+        return response
+    }
+
+    private func refuse(
+        _ head: HTTPRequestHead, _ response: HTTP1Response, context: ChannelHandlerContext
+    ) {
         state = .discarding
-        write(
-            context: context,
-            HTTP1Response(
-                status: 413, contentType: "text/plain",
-                "the body is larger than \(bodyBytesMax) bytes\n"),
-            to: head, keepAlive: false)
+        receiving.forceResize(to: 0)
+        write(context: context, response, to: head, keepAlive: false)
+    }
+
+    /// - Returns: the response, or 503 if it does not fit into the memory budget.
+    private func admitted(_ response: HTTP1Response) -> HTTP1Response {
+        processing.forceResize(to: 0)
+        let count = response.body.readableBytes
+        if Self.reserve(count, in: sending, guaranteed: settings.responseBytesGuaranteed) {
+            return response
+        }
+        return memoryExhausted(503, "a response of \(count) bytes was dropped: ")
+    }
+
+    private static func reserve(_ count: Int, in sending: MemoryReservation, guaranteed: Int)
+        -> Bool
+    {
+        guard count <= guaranteed else { return sending.resize(to: count) }
+        sending.forceResize(to: count)
+        return true
+    }
+
+    private func writeBody(_ body: ByteBuffer, context: ChannelHandlerContext) -> EventLoopFuture<
+        Void
+    > {
+        var rest = body
+        while rest.readableBytes > Self.sliceBytes,
+            let slice = rest.readSlice(length: Self.sliceBytes)
+        {
+            context.write(wrapOutboundOut(.body(.byteBuffer(slice)))).whenSuccess { [sending] in
+                sending.recordProgress()
+            }
+        }
+        return context.write(wrapOutboundOut(.body(.byteBuffer(rest))))
     }
 
     private func answer(context: ChannelHandlerContext, _ head: HTTPRequestHead, _ body: ByteBuffer)
@@ -125,7 +222,8 @@ final class HTTP1Connection: ChannelInboundHandler {
                 let (connection, context) = bound.value
                 guard context.channel.isActive else { return }
                 connection.write(
-                    context: context, response, to: head, keepAlive: head.isKeepAlive)
+                    context: context, connection.admitted(response), to: head,
+                    keepAlive: head.isKeepAlive)
             }
         }
     }
@@ -149,11 +247,11 @@ final class HTTP1Connection: ChannelInboundHandler {
             headers: headers)
         var written = context.write(wrapOutboundOut(.head(responseHead)))
         if head.method != .HEAD && response.body.readableBytes > 0 {
-            written = context.write(wrapOutboundOut(.body(.byteBuffer(response.body))))
+            written = writeBody(response.body, context: context)
         }
         context.flush()
         if let stream = response.stream, head.method != .HEAD {
-            return send(stream, context: context, keepAlive: keepAlive)
+            return send(stream, after: written, context: context, keepAlive: keepAlive)
         }
         // The end lets the next request in: a client that does not read its answers gets no others.
         let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
@@ -164,18 +262,25 @@ final class HTTP1Connection: ChannelInboundHandler {
         }
     }
 
-    private func send(_ stream: HTTP1Stream, context: ChannelHandlerContext, keepAlive: Bool) {
+    private func send(
+        _ stream: HTTP1Stream, after written: EventLoopFuture<Void>, context: ChannelHandlerContext,
+        keepAlive: Bool
+    ) {
+        written.whenSuccess { [sending] in sending.forceResize(to: 0) }
         let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
         let channel = context.channel
         let disconnection = disconnection
         let task = Task {
-            while let piece = await stream.next() {
-                do {
-                    try await channel.writeAndFlush(
-                        HTTPServerResponsePart.body(.byteBuffer(piece)))
-                } catch {
-                    return
+            do {
+                try await written.get()
+                while let piece = await stream.next() {
+                    try await channel.eventLoop.flatSubmit {
+                        let (connection, context) = bound.value
+                        return connection.writePiece(piece, context: context)
+                    }.get()
                 }
+            } catch {
+                return
             }
             channel.eventLoop.execute {
                 let (connection, context) = bound.value
@@ -186,12 +291,37 @@ final class HTTP1Connection: ChannelInboundHandler {
         disconnection?.onDisconnect { task.cancel() }
     }
 
+    /// A stream whose piece does not fit into the memory budget is cut off.
+    private func writePiece(_ piece: ByteBuffer, context: ChannelHandlerContext) -> EventLoopFuture<
+        Void
+    > {
+        guard context.channel.isActive,
+            Self.reserve(
+                piece.readableBytes, in: sending, guaranteed: settings.responseBytesGuaranteed)
+        else {
+            context.channel.abort()
+            return context.eventLoop.makeFailedFuture(ChannelError.ioOnClosedChannel)
+        }
+        let written = writeBody(piece, context: context)
+        context.flush()
+        return written.map { [sending] in sending.forceResize(to: 0) }
+    }
+
     private func end(context: ChannelHandlerContext, keepAlive: Bool) {
         if case .answering = state { state = .idle }
         unreadBytes = 0
         disconnection = nil
+        sending.forceResize(to: 0)
         if keepAlive {
             context.writeAndFlush(wrapOutboundOut(.end(nil)), promise: nil)
+        } else if case .discarding = state {
+            context.writeAndFlush(wrapOutboundOut(.end(nil)), promise: nil)
+            context.close(mode: .output, promise: nil)
+            let channel = context.channel
+            let timer = context.eventLoop.scheduleTask(in: Self.lingerTime) {
+                channel.close(promise: nil)
+            }
+            channel.closeFuture.whenComplete { _ in timer.cancel() }
         } else {
             let bound = NIOLoopBound(context, eventLoop: context.eventLoop)
             context.writeAndFlush(wrapOutboundOut(.end(nil))).whenComplete { _ in

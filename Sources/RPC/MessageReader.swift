@@ -6,16 +6,19 @@ import NIOCore
 struct MessageReader {
     enum Step {
         case message(ByteBuffer)
+        /// Only if `acceptsCompressed`.
+        case compressedMessage(ByteBuffer)
         /// More bytes are needed.
         case incomplete
         /// The message says it has this many bytes, which is above the limit.
         case tooLarge(bytes: Int)
-        /// The message says it is compressed, or its first byte means nothing.
+        /// The message is compressed although that is not accepted, or its first byte is invalid.
         case compressed
     }
 
     private var buffer: ByteBuffer?
     let bytesMax: Int
+    var acceptsCompressed = false
 
     static let prefixBytes = 5
 
@@ -23,8 +26,10 @@ struct MessageReader {
         self.bytesMax = bytesMax
     }
 
-    /// Bytes of a message that is not whole yet.
+    /// Bytes that `next` has not returned yet.
     var bufferedBytes: Int { buffer?.readableBytes ?? 0 }
+    /// The memory that holds them: at most about twice as much once `next` has returned `incomplete`.
+    var storageBytes: Int { buffer?.storageCapacity ?? 0 }
 
     mutating func append(_ bytes: ByteBuffer) {
         guard bytes.readableBytes > 0 else { return }
@@ -41,11 +46,22 @@ struct MessageReader {
         buffer = nil
     }
 
+    /// Releases the memory of consumed bytes.
+    mutating func compact() {
+        buffer = buffer?.compacted()
+    }
+
     mutating func next() -> Step {
+        let step = take()
+        if case .incomplete = step { compact() }
+        return step
+    }
+
+    private mutating func take() -> Step {
         guard let available = buffer else { return .incomplete }
         let start = available.readerIndex
         guard let flag = available.getInteger(at: start, as: UInt8.self) else { return .incomplete }
-        guard flag == 0 else { return .compressed }
+        guard flag == 0 || (flag == 1 && acceptsCompressed) else { return .compressed }
         guard let length = available.getInteger(at: start + 1, as: UInt32.self) else {
             return .incomplete
         }
@@ -59,6 +75,6 @@ struct MessageReader {
         } else {
             buffer!.moveReaderIndex(forwardBy: framed)
         }
-        return .message(message)
+        return flag == 0 ? .message(message) : .compressedMessage(message)
     }
 }

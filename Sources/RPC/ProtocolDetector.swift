@@ -11,38 +11,19 @@ final class ProtocolDetector: ChannelInboundHandler, RemovableChannelHandler {
 
     private static let preface = Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8)
 
-    private let timeout: TimeAmount
     private let configure: (any Channel, Detected) throws -> Void
     private let failed: (any Error) -> Void
     private var first: ByteBuffer?
     private var isDone = false
-    private var timer: Scheduled<Void>?
 
     /// - Parameter failed: what went wrong before the connection had said what it speaks: with TLS,
     ///   why there is none.
     init(
-        timeout: TimeAmount, configure: @escaping (any Channel, Detected) throws -> Void,
+        configure: @escaping (any Channel, Detected) throws -> Void,
         failed: @escaping (any Error) -> Void
     ) {
-        self.timeout = timeout
         self.configure = configure
         self.failed = failed
-    }
-
-    func handlerAdded(context: ChannelHandlerContext) {
-        let channel = context.channel
-        timer = context.eventLoop.scheduleTask(in: timeout) { channel.close(promise: nil) }
-    }
-
-    func handlerRemoved(context: ChannelHandlerContext) {
-        timer?.cancel()
-        timer = nil
-    }
-
-    func channelInactive(context: ChannelHandlerContext) {
-        timer?.cancel()
-        timer = nil
-        context.fireChannelInactive()
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
@@ -62,7 +43,6 @@ final class ProtocolDetector: ChannelInboundHandler, RemovableChannelHandler {
         guard let first, let detected = Self.detect(first) else { return }
         isDone = true
         self.first = nil
-        timer?.cancel()
         do {
             try configure(context.channel, detected)
         } catch {

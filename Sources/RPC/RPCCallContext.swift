@@ -51,8 +51,21 @@ package final class RPCCallContext: @unchecked Sendable {
     var writer: RPCStreamWriter?
     var handler: (any RPCStreamHandler)?
     var readingPaused = false
-    /// Messages that came while reading was paused; at most one stream window of bytes.
-    var heldMessages = ByteQueue()
+    /// Set while messages are passed to the method, which may resume reading from within.
+    var isDelivering = false
+    /// The method has been notified of the request's end.
+    var deliveredEnd = false
+    /// Set if the request names a `grpc-encoding`.
+    var decompressor: RPCDecompressor?
+    /// Size of the message that another thread is decompressing; zero if there is none.
+    var decompressingBytes = 0
+    /// The result, until it is delivered.
+    var decompressed: ByteBuffer?
+    var headerBytes = 0
+    /// Size of the unary request that the method is working on.
+    var dispatchedBytes = 0
+    /// This call's part of `ServerConnection.requestBytes`.
+    var accounted = RequestBytes()
 
     // Any thread.
     private let cancelled = Atomic(false)
@@ -101,8 +114,14 @@ package final class RPCCallContext: @unchecked Sendable {
     func releaseHandlers() {
         handler = nil
         writer = nil
-        heldMessages = ByteQueue()
         cancelBody.withLock { $0 = nil }
+    }
+
+    /// Event loop only.
+    func dropRequest() {
+        reader.drop()
+        request = nil
+        decompressed = nil
     }
 
     /// Event loop only.

@@ -2,6 +2,7 @@ import Logging
 import NIOCore
 import NIOHTTP1
 import NIOPosix
+import ResourceLimits
 import Synchronization
 import TransportSecurity
 
@@ -42,6 +43,7 @@ package final class RPCServer: Sendable {
     private let health: HealthService
     private let http1: HTTP1Handler?
     private let security: ServerSecurity?
+    private let limiter: ConnectionLimiter
     private let group: any EventLoopGroup
     private let logger: Logger
     private let state = Mutex(State())
@@ -52,10 +54,12 @@ package final class RPCServer: Sendable {
     ///   - gates: of some of them, by path.
     ///   - http1: answers HTTP/1.1 requests; without it each is answered with 404.
     ///   - security: TLS; nil serves clear text.
+    ///   - limiter: nil takes the connection limit and handshake timeout from `settings`.
     package init(
         settings: RPCServerSettings = RPCServerSettings(), methods: [String: RPCMethod],
         gates: [String: RPCGate] = [:], http1: HTTP1Handler? = nil,
-        security: ServerSecurity? = nil, group: any EventLoopGroup, logger: Logger
+        security: ServerSecurity? = nil, limiter: ConnectionLimiter? = nil,
+        group: any EventLoopGroup, logger: Logger
     ) {
         let health = HealthService(services: MethodTable(methods).serviceNames)
         var methods = methods
@@ -66,6 +70,11 @@ package final class RPCServer: Sendable {
         self.health = health
         self.http1 = http1
         self.security = security
+        self.limiter =
+            limiter
+            ?? ConnectionLimiter(
+                name: "rpc", connectionsMax: settings.connectionsMax,
+                handshakeTimeout: settings.protocolDetectionTimeout, logger: logger)
         self.group = group
         self.logger = logger
     }
@@ -82,10 +91,16 @@ package final class RPCServer: Sendable {
         let bootstrap = ServerBootstrap(group: group)
             .serverChannelOption(.backlog, value: 1024)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
+            .serverChannelInitializer { channel in
+                channel.eventLoop.makeCompletedFuture {
+                    try self.limiter.attach(toListener: channel)
+                }
+            }
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
             .childKeepalive()
             .childChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
+                    try self.limiter.admit(channel)
                     try self.accept(channel, security: self.security)
                 }
             }
@@ -186,17 +201,11 @@ package final class RPCServer: Sendable {
     private func accept(_ channel: any Channel, security: ServerSecurity?) throws {
         let id = ObjectIdentifier(channel)
         let isTaken = state.withLock { state in
-            guard !state.isStopping, state.connections.count < settings.connectionsMax else {
-                return false
-            }
+            guard !state.isStopping else { return false }
             state.connections[id] = channel
             return true
         }
-        guard isTaken else {
-            logger.warning(
-                "refusing a connection", metadata: ["connectionsMax": "\(settings.connectionsMax)"])
-            throw ChannelError.ioOnClosedChannel
-        }
+        guard isTaken else { throw ChannelError.ioOnClosedChannel }
         allClosed.increment()
         channel.closeFuture.whenComplete { _ in
             self.state.withLock { state in
@@ -206,7 +215,6 @@ package final class RPCServer: Sendable {
             self.allClosed.decrement()
         }
         let detector = ProtocolDetector(
-            timeout: settings.protocolDetectionTimeout.timeAmount,
             configure: { channel, detected in
                 switch detected {
                 case .http2: try self.configureHTTP2(channel)
@@ -220,7 +228,6 @@ package final class RPCServer: Sendable {
                         "remote": "\(remote?.description ?? "unknown")", "error": "\(error)",
                     ])
             })
-        // The detector's time limit counts the handshake, too.
         if let security {
             try channel.pipeline.syncOperations.addHandler(security.makeHandler())
         }
@@ -258,7 +265,7 @@ package final class RPCServer: Sendable {
         try pipeline.addHandler(
             IdleStateHandler(allTimeout: settings.http1IdleTimeout.timeAmount))
         try pipeline.addHandler(
-            HTTP1Connection(bodyBytesMax: settings.http1BodyBytesMax, handler: http1))
+            HTTP1Connection(settings: settings, channel: channel, handler: http1))
         if state.withLock({ $0.isStopping }) {
             channel.pipeline.fireUserInboundEventTriggered(HTTP1Connection.DrainEvent())
         }

@@ -1,7 +1,20 @@
+import ResourceLimits
+
 /// The limits of a server. Each bounds memory or work that one client can cause.
 package struct RPCServerSettings: Sendable {
     /// Largest request message in bytes. A larger one ends its call with RESOURCE_EXHAUSTED.
     package var requestBytesMax = 16 << 20
+    /// By `grpc-encoding`. `requestBytesMax` applies before and after decompression.
+    package var decompressors: [String: RPCDecompressor] = [:]
+    /// Shared with the other servers of the process.
+    package var memory = MemoryBudget()
+    /// False for a server whose connections carry calls of other clients: its bytes are counted in
+    /// `memory`, but never refused or evicted.
+    package var enforcesMemoryBudget = true
+    /// Unread response bytes that a connection may hold even when `memory` is exhausted.
+    package var responseBytesGuaranteed = 256 << 10
+    /// Starts the message of a refusal that is worth a retry, for clients that look for it.
+    package var retryPrefix = ""
     /// Calls open at once on a connection (SETTINGS_MAX_CONCURRENT_STREAMS). Clients queue what
     /// goes beyond; of one that does not it is refused (REFUSED_STREAM).
     package var concurrentStreamsMax = 4096
@@ -9,8 +22,8 @@ package struct RPCServerSettings: Sendable {
     package var streamWindowBytes = 1 << 20
     /// Flow-control window of a connection.
     package var connectionWindowBytes = 16 << 20
-    /// Bytes of requests that are not whole yet, over all streams of a connection. The stream that
-    /// exceeds it ends with RESOURCE_EXHAUSTED.
+    /// Bytes of requests that the client has not finished, over all streams of a connection. The stream
+    /// that exceeds it ends with RESOURCE_EXHAUSTED.
     package var partialRequestBytesMax = 64 << 20
     /// Bytes of a request's header block, decoded (SETTINGS_MAX_HEADER_LIST_SIZE). A larger one is
     /// a connection error.
@@ -62,9 +75,10 @@ package struct RPCServerSettings: Sendable {
     package var keepaliveInterval: Duration = .seconds(120)
     /// …and closed when nothing comes within this time after it.
     package var keepaliveTimeout: Duration = .seconds(20)
-    /// A connection that has not said whether it speaks HTTP/2 or HTTP/1.1 by then is closed.
+    /// A connection is closed unless it has completed TLS and sent its HTTP/2 SETTINGS, or the head of
+    /// an HTTP/1.1 request, by then. A limiter given to the server overrides this and the next.
     package var protocolDetectionTimeout: Duration = .seconds(10)
-    /// Open connections. One more is closed as soon as it is accepted.
+    /// Open connections. One more replaces one that is still in its handshake, or is closed.
     package var connectionsMax = 10_000
     /// Largest HTTP/1.1 request body in bytes; a larger one is answered with 413.
     package var http1BodyBytesMax = 1 << 20

@@ -16,6 +16,10 @@ struct RequestHead {
         /// Of the request's DATA, when it says so.
         var contentLength: Int?
         var metadata: RPCMetadata
+        /// The size of `metadata`.
+        var metadataBytes: Int
+        /// `grpc-encoding`; nil for `identity`.
+        var encoding: String?
     }
 
     private struct Parts: OptionSet {
@@ -34,11 +38,12 @@ struct RequestHead {
     private var path: HeaderField?
     private var isPost = false
     private var isGRPC = false
-    private var badEncoding: String?
+    private var encoding: String?
     private var timeout: TimeAmount?
     private var badTimeout: String?
     private var contentLength: Int?
     private var metadata = RPCMetadata()
+    private var metadataBytes = 0
 
     /// The block can be that of a request's trailers: no field of it is a pseudo-header.
     var canBeTrailers: Bool { parts.isEmpty && !isMalformed }
@@ -62,7 +67,7 @@ struct RequestHead {
             badTimeout = timeout == nil ? field.value : nil
         case .encoding(let isIdentity):
             hasOrdinary = true
-            badEncoding = isIdentity ? nil : field.value
+            encoding = isIdentity ? nil : field.value
         case .contentLength(let count):
             hasOrdinary = true
             if let contentLength, contentLength != count { isMalformed = true }
@@ -71,6 +76,7 @@ struct RequestHead {
         case .metadata:
             hasOrdinary = true
             metadata.receive(field)
+            metadataBytes += field.byteCount
         case .malformed: isMalformed = true
         }
     }
@@ -82,16 +88,18 @@ struct RequestHead {
     }
 
     /// Checks method, content type and encoding (gRPC over HTTP/2, "Requests").
-    func verdict() -> Result<Request, Failure> {
+    func verdict(supports: (_ encoding: String) -> Bool = { _ in false }) -> Result<
+        Request, Failure
+    > {
         guard !isMalformed, parts.isSuperset(of: .needed), let path else {
             return .failure(.malformed)
         }
         guard isPost else { return .failure(.httpStatus(405)) }
         guard isGRPC else { return .failure(.httpStatus(415)) }
-        if let badEncoding {
+        if let encoding, !supports(encoding) {
             return .failure(
                 .status(
-                    RPCStatus(.unimplemented, "grpc-encoding \(badEncoding) is not supported")))
+                    RPCStatus(.unimplemented, "grpc-encoding \(encoding) is not supported")))
         }
         if let badTimeout {
             return .failure(
@@ -102,6 +110,7 @@ struct RequestHead {
         }
         return .success(
             Request(
-                path: path, timeout: timeout, contentLength: contentLength, metadata: metadata))
+                path: path, timeout: timeout, contentLength: contentLength, metadata: metadata,
+                metadataBytes: metadataBytes, encoding: encoding))
     }
 }

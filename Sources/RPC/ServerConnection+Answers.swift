@@ -1,5 +1,6 @@
 import Logging
 import NIOCore
+import ResourceLimits
 import Synchronization
 
 extension ServerConnection {
@@ -18,11 +19,17 @@ extension ServerConnection {
         case .succeed(let call, let message):
             guard !call.finished else { return }
             guard hasRoom(for: message) else { return end(call, answerDropped) }
+            guard reserveResponse(message, isUnary: true) else {
+                return end(call, responseExceedsBudget(message))
+            }
             write(message, of: call)
             finish(call, AnswerHeaders.okTrailers)
         case .write(let call, let message):
             guard !call.finished else { return }
             guard hasRoom(for: message) else { return overflowed(call) }
+            guard reserveResponse(message, isUnary: false) else {
+                return fail(call, responseExceedsBudget(message))
+            }
             write(message, of: call)
         case .finish(let call, let status):
             end(call, status)
@@ -39,6 +46,13 @@ extension ServerConnection {
         case .makeRoom:
             // It may have gone on reading meanwhile.
             if phase != .closing, hasStoppedReading { giveUpReader() }
+        case .evictRequests:
+            evictRequests()
+        case .evictResponses:
+            evictResponses()
+        case .decompressed(let call, let result, let reservation):
+            reservation.forceResize(to: 0)
+            decompressed(result, of: call)
         }
     }
 
@@ -67,13 +81,19 @@ extension ServerConnection {
     /// Ends a call with a status, wherever it stands.
     func end(_ call: RPCCallContext, _ status: RPCStatus) {
         guard !call.finished else { return }
-        finish(
-            call,
-            call.sentHeaders ? AnswerHeaders.trailers(status) : AnswerHeaders.trailersOnly(status))
+        finish(call, (call.sentHeaders ? [] : opening(of: call)) + AnswerHeaders.trailers(status))
+    }
+
+    /// The response to a compressed request must list its encoding (grpc/grpc `doc/compression.md`).
+    private func opening(of call: RPCCallContext) -> [UInt8] {
+        call.decompressor == nil
+            ? AnswerHeaders.opening : AnswerHeaders.opening + acceptEncodingField
     }
 
     private func finish(_ call: RPCCallContext, _ trailers: [UInt8]) {
         call.finished = true
+        call.dropRequest()
+        account(call)
         call.sentHeaders = true
         if call.unsent.isEmpty {
             write(headers: trailers, on: call.streamID, endsStream: true)
@@ -213,7 +233,7 @@ extension ServerConnection {
     private func write(_ message: ByteBuffer, of call: RPCCallContext) {
         if !call.sentHeaders {
             call.sentHeaders = true
-            write(headers: AnswerHeaders.opening, on: call.streamID, endsStream: false)
+            write(headers: opening(of: call), on: call.streamID, endsStream: false)
         }
         let count = message.readableBytes
         guard let length = UInt32(exactly: count) else {

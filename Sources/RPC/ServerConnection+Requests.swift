@@ -11,7 +11,7 @@ extension ServerConnection {
             pendingBytes <= settings.connectionOutboundBytesHigh || !hasStoppedReading
         else { return reset(streamID, .refusedStream) }
         lastProcessed = streamID
-        switch head.verdict() {
+        switch head.verdict(supports: { settings.decompressors[$0] != nil }) {
         case .success(let request):
             if requestEnded, request.contentLength ?? 0 > 0 {
                 return try streamFailed(streamID, .protocolError)
@@ -41,8 +41,12 @@ extension ServerConnection {
         calls[streamID] = call
         call.sendWindow = client.streamWindow
         call.contentLeft = head.contentLength
+        call.headerBytes = head.metadataBytes
+        call.decompressor = head.encoding.flatMap { settings.decompressors[$0] }
+        call.reader.acceptsCompressed = call.decompressor != nil
         if let deadline { watchDeadline(deadline) }
-        if case .bidirectional(let start) = method {
+        account(call)
+        if !call.finished, case .bidirectional(let start) = method {
             let writer = RPCStreamWriter(call: call, settings: settings)
             call.writer = writer
             call.handler = start(call, writer)
@@ -66,9 +70,7 @@ extension ServerConnection {
     /// Answers a request that never became a call.
     private func reject(_ streamID: UInt32, _ status: RPCStatus, requestEnded: Bool) {
         var block = AnswerHeaders.trailersOnly(status)
-        if status.code == .unimplemented {
-            block += AnswerHeaders.field("grpc-accept-encoding", "identity")
-        }
+        if status.code == .unimplemented { block += acceptEncodingField }
         reject(streamID, block, requestEnded: requestEnded)
     }
 
@@ -80,39 +82,55 @@ extension ServerConnection {
     // MARK: DATA
 
     func received(_ bytes: ByteBuffer, of call: RPCCallContext, endsStream: Bool) {
-        if !call.finished {
-            partialBytes -= call.reader.bufferedBytes
-            call.reader.append(bytes)
-            let failure = takeMessages(of: call)
-            let partialBytesMax = settings.partialRequestBytesMax
-            if let failure {
-                call.reader.drop()
-                fail(call, failure)
-            } else if partialBytes + call.reader.bufferedBytes > partialBytesMax {
-                call.reader.drop()
-                fail(
-                    call,
-                    RPCStatus(
-                        .resourceExhausted, "over \(partialBytesMax) bytes of unfinished requests"))
-            }
-            partialBytes += call.reader.bufferedBytes
-        }
-        if endsStream { requestEnded(call) }
+        if !call.finished { call.reader.append(bytes) }
+        if endsStream { requestEnded(call) } else { deliver(to: call) }
+    }
+
+    /// The client has sent its last frame.
+    func requestEnded(_ call: RPCCallContext) {
+        guard !call.requestEnded else { return }
+        call.requestEnded = true
+        if call.finished { settle(call) } else { deliver(to: call) }
+    }
+
+    /// Passes whole messages to the method, and then the request's end. While reading is paused or a
+    /// message is being decompressed, bytes stay in the reader, bounded by the stream's window.
+    private func deliver(to call: RPCCallContext) {
+        guard !call.finished, !call.isDelivering else { return }
+        call.isDelivering = true
+        let failure = takeMessages(of: call)
+        call.isDelivering = false
+        if let failure { return fail(call, failure) }
+        call.reader.compact()
+        if !call.requestEnded { call.request = call.request?.compacted() }
+        account(call)
+        if call.requestEnded, isReady(call), !call.deliveredEnd { deliverEnd(to: call) }
+    }
+
+    private func isReady(_ call: RPCCallContext) -> Bool {
+        !call.finished && !call.readingPaused && call.decompressingBytes == 0
     }
 
     private func takeMessages(of call: RPCCallContext) -> RPCStatus? {
-        while !call.finished {
-            switch call.reader.next() {
+        while isReady(call) {
+            switch call.decompressed.take().map(MessageReader.Step.message) ?? call.reader.next() {
             case .incomplete:
                 return nil
             case .message(let message):
                 if let failure = received(message, call) { return failure }
+            case .compressedMessage(let message):
+                guard let decompressor = call.decompressor else {
+                    preconditionFailure("\(call.path) accepted a compressed message")
+                }
+                call.decompressed = decompress(message, of: call, with: decompressor)
             case .tooLarge(let bytes):
                 return RPCStatus(
                     .resourceExhausted,
                     "received message larger than max (\(bytes) vs. \(settings.requestBytesMax))")
-            case .compressed:
+            case .compressed where call.decompressor == nil:
                 return RPCStatus(.internalError, "compressed message without grpc-encoding")
+            case .compressed:
+                return RPCStatus(.internalError, "a message's compressed flag must be 0 or 1")
             }
         }
         return nil
@@ -126,38 +144,30 @@ extension ServerConnection {
             }
             call.request = message
         case .bidirectional:
-            if call.readingPaused {
-                // A copy: the message lies in what was read from the socket, many times its size.
-                var copy = ByteBufferAllocator().buffer(capacity: message.readableBytes)
-                copy.writeImmutableBuffer(message)
-                call.heldMessages.append(copy)
-            } else {
-                call.handler?.received(message: message)
-            }
+            call.handler?.received(message: message)
         }
         return nil
     }
 
-    /// The client has sent its last frame.
-    func requestEnded(_ call: RPCCallContext) {
-        guard !call.requestEnded else { return }
-        call.requestEnded = true
-        guard !call.finished else { return settle(call) }
+    private func deliverEnd(to call: RPCCallContext) {
+        call.deliveredEnd = true
         if call.reader.bufferedBytes > 0 {
             return fail(call, RPCStatus(.internalError, "the request ends inside a message"))
         }
         switch call.method {
         case .unary(let handle):
             guard let message = takeRequest(of: call) else { return }
+            call.dispatchedBytes = message.readableBytes
             handle(message, call, RPCReply(call: call))
         case .serverStreaming(let handle):
             guard let message = takeRequest(of: call) else { return }
+            account(call)
             let writer = RPCStreamWriter(call: call, settings: settings)
             call.writer = writer
             handle(message, call, writer)
             if call.finished { call.releaseHandlers() }
         case .bidirectional:
-            if !call.readingPaused { call.handler?.receivedHalfClose() }
+            call.handler?.receivedHalfClose()
         }
     }
 
@@ -173,13 +183,12 @@ extension ServerConnection {
     func setReadingPaused(_ call: RPCCallContext, _ paused: Bool) {
         guard !call.finished, call.readingPaused != paused else { return }
         call.readingPaused = paused
-        if paused { return }
-        while !call.heldMessages.isEmpty && !call.readingPaused && !call.finished {
-            call.handler?.received(message: call.heldMessages.removeFirst())
-        }
-        guard !call.readingPaused && !call.finished else { return }
+        if !paused { resumeDelivery(of: call) }
+    }
+
+    func resumeDelivery(of call: RPCCallContext) {
+        deliver(to: call)
         renewWindow(of: call)
-        if call.requestEnded { call.handler?.receivedHalfClose() }
     }
 
     // MARK: Windows of the client's DATA (RFC 9113 §5.2)
@@ -196,7 +205,7 @@ extension ServerConnection {
     }
 
     func renewWindow(of call: RPCCallContext) {
-        guard !call.requestEnded, !call.finished,
+        guard !call.requestEnded, isReady(call),
             call.inboundBytes >= settings.streamWindowBytes / 2
         else { return }
         writeWindowUpdate(call.inboundBytes, on: call.streamID)

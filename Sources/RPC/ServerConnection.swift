@@ -1,5 +1,6 @@
 import Logging
 import NIOCore
+import ResourceLimits
 
 /// One HTTP/2 connection of a server (RFC 9113), from the bytes that come to those that leave: no
 /// channel per stream, no task per call, no object per frame.
@@ -9,7 +10,7 @@ import NIOCore
 /// 1. `calls` holds a call from its HEADERS until both sides have ended its stream, or one has reset it.
 /// 2. `pendingBytes` is the sum of the calls' `pendingBytes`: DATA that a method has written and that
 ///    has not left, because a window is closed or the socket is full.
-/// 3. `partialBytes` is the sum of the calls' `reader.bufferedBytes`.
+/// 3. `requestBytes` is the sum of the calls' `accounted`.
 /// 4. A call whose DATA could leave, were it not for the connection's window or the socket, is in
 ///    `waiting`.
 final class ServerConnection: ChannelInboundHandler {
@@ -40,7 +41,8 @@ final class ServerConnection: ChannelInboundHandler {
     var pendingBytes = 0
     /// What `unreadAnswers` knows of them.
     private var countedBytes = 0
-    var partialBytes = 0
+    var requestBytes = RequestBytes()
+    let memory: ConnectionMemory
     var isReading = false
 
     // What comes.
@@ -87,6 +89,7 @@ final class ServerConnection: ChannelInboundHandler {
         self.outbox = outbox
         self.unreadAnswers = unreadAnswers
         self.logger = logger
+        memory = ConnectionMemory(settings, outbox: outbox)
         headers = HeaderDecoder(listBytesMax: settings.headerListBytesMax)
         budgets = FrameBudgets(settings)
         liveness = ConnectionLiveness(
@@ -111,7 +114,9 @@ final class ServerConnection: ChannelInboundHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         isReading = true
         liveness.heard()
+        let hadSettings = hasSettings
         received(unwrapInboundIn(data))
+        if hasSettings && !hadSettings { ConnectionLimiter.handshakeCompleted(on: context.channel) }
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
@@ -164,13 +169,14 @@ final class ServerConnection: ChannelInboundHandler {
             call.finished = true
             call.cancel()
         }
+        call.dropRequest()
+        account(call)
     }
 
     /// Both sides have ended the stream, or one has reset it.
     func remove(_ call: RPCCallContext) {
         guard let call = calls.removeValue(forKey: call.streamID) else { return }
         pendingBytes -= call.pendingBytes
-        partialBytes -= call.reader.bufferedBytes
         call.dropUnsent()
         countUnread()
         if isBlocked { updateBlocked() }
@@ -189,13 +195,13 @@ final class ServerConnection: ChannelInboundHandler {
         calls = [:]
         waiting = []
         pendingBytes = 0
-        partialBytes = 0
         countUnread()
         for call in open { closed(call) }
     }
 
     /// To be called when `pendingBytes` has changed for longer than a moment.
     func countUnread() {
+        memory.sending.forceResize(to: pendingBytes)
         guard pendingBytes != countedBytes else { return }
         countedBytes = pendingBytes
         unreadAnswers.set(pendingBytes, of: outbox)

@@ -25,13 +25,14 @@ enum Rings {
         "RocksDBShim": "RocksDBEngine",
         "COpenSSL": "SnapshotArchive",
         "CZstd": "SnapshotArchive",
+        "CZlib": "Gzip",
         "CJemalloc": "spined",
         "NIOSSL": "TransportSecurity",
     ]
 
     static let edge: Set<String> = ["RocksDBEngine", "SnapshotArchive", "WireProtocol", "RPC"]
     /// What the edge itself stands on.
-    static let beneathEdge: Set<String> = ["TransportSecurity"]
+    static let beneathEdge: Set<String> = ["TransportSecurity", "ResourceLimits", "Gzip"]
     static let shell: Set<String> = ["NodeRuntime", "SpineClient", "FHIRServer"]
     /// What tests of other packages link: above the shell, like executables.
     static let testing: Set<String> = ["SpineTesting"]
@@ -41,7 +42,7 @@ enum Rings {
     static let mustNotKnow: [String: Set<String>] = [
         "RocksDBEngine": ["RecordModel", "RecordStore", "Consensus"],
         "SnapshotArchive": ["Consensus", "ReplicatedLog", "RecordStore"],
-        "RPC": ["SwiftProtobuf", "RecordModel", "RecordStore", "Consensus"],
+        "RPC": ["SwiftProtobuf", "Gzip", "RecordModel", "RecordStore", "Consensus"],
         "NodeRuntime": ["FHIRCore"],
         "SpineClient": ["Consensus", "ReplicatedLog", "RecordStore", "StorageEngine"],
         "FHIRServer": ["Consensus", "ReplicatedLog", "RecordStore", "StorageEngine"],

@@ -50,6 +50,26 @@ import Testing
         }
     }
 
+    @Test func consumedBytesAreReleasedWhenNoFrameEndsOnAMessageBoundary() {
+        let message = [0, 0, 0, 3, 227] + [UInt8](repeating: 7, count: 995)
+        var reader = MessageReader(bytesMax: 1000)
+        reader.append(ByteBuffer(bytes: message[..<1]))
+        for _ in 0..<500 {
+            reader.append(ByteBuffer(bytes: message[1...] + message[..<1]))
+            #expect(Self.messages(&reader).map(\.count) == [995])
+        }
+        #expect(reader.bufferedBytes == 1)
+        #expect(reader.storageBytes < 100)
+    }
+
+    @Test func aPartialMessageDoesNotKeepTheSocketBufferAlive() throws {
+        var reader = MessageReader(bytesMax: 1000)
+        reader.append(
+            try #require(ByteBuffer(repeating: 0, count: 65_536).getSlice(at: 9, length: 3)))
+        #expect(Self.messages(&reader).isEmpty)
+        #expect(reader.storageBytes < 100)
+    }
+
     private static func messages(_ reader: inout MessageReader) -> [[UInt8]] {
         var found: [[UInt8]] = []
         while case .message(let message) = reader.next() {

@@ -1,0 +1,72 @@
+import HummingbirdCore
+import Logging
+import NIOCore
+import NIOHTTP1
+import ResourceLimits
+import TransportSecurity
+
+/// Sets up an accepted connection: the connection limit, then TLS, then Hummingbird's HTTP/1.1.
+struct FHIRChannel: ServerChildChannel {
+    typealias Value = HTTP1Channel.Value
+
+    let http1: HTTP1Channel
+    let security: ServerSecurity?
+    let limiter: ConnectionLimiter
+
+    func setup(channel: any Channel, logger: Logger) -> EventLoopFuture<Value> {
+        channel.eventLoop.makeCompletedFuture {
+            try limiter.admit(channel)
+            if let security {
+                try channel.pipeline.syncOperations.addHandler(security.makeHandler())
+            }
+        }.flatMap {
+            http1.setup(channel: channel, logger: logger)
+        }.flatMapThrowing { value in
+            let handlers = channel.pipeline.syncOperations
+            let decoder = try handlers.handler(type: ByteToMessageHandler<HTTPRequestDecoder>.self)
+            try handlers.addHandler(RequestHeadHandler(), position: .after(decoder))
+            return value
+        }
+    }
+
+    func handle(value: Value, logger: Logger) async {
+        await http1.handle(value: value, logger: logger)
+    }
+}
+
+/// An outbound event that makes a connection send `100 Continue`.
+struct ContinueEvent: Sendable {}
+
+/// Ends the handshake timeout at the first request, and sends interim responses, which Hummingbird
+/// does not offer to a responder.
+private final class RequestHeadHandler: ChannelDuplexHandler {
+    typealias InboundIn = HTTPServerRequestPart
+    typealias OutboundIn = HTTPServerResponsePart
+    typealias OutboundOut = HTTPServerResponsePart
+
+    /// Of the latest request; nil before the first.
+    private var version: HTTPVersion?
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        if case .head(let head) = unwrapInboundIn(data) {
+            if version == nil { ConnectionLimiter.handshakeCompleted(on: context.channel) }
+            version = head.version
+        }
+        context.fireChannelRead(data)
+    }
+
+    func triggerUserOutboundEvent(
+        context: ChannelHandlerContext, event: Any, promise: EventLoopPromise<Void>?
+    ) {
+        guard event is ContinueEvent else {
+            return context.triggerUserOutboundEvent(event, promise: promise)
+        }
+        // HTTP/1.0 has no interim responses (RFC 9110 §10.1.1).
+        guard version == .http1_1 else {
+            promise?.succeed()
+            return
+        }
+        let interim = HTTPResponseHead(version: .http1_1, status: .continue)
+        context.writeAndFlush(wrapOutboundOut(.head(interim)), promise: promise)
+    }
+}

@@ -1,0 +1,57 @@
+import HTTPTypes
+import Hummingbird
+import NIOCore
+import ResourceLimits
+
+extension Response {
+    /// The same response, with its body reserved in `memory` until the client has read it. If the
+    /// budget evicts the body, the connection is closed.
+    ///
+    /// - Parameter mayDrop: throw 503 if the body does not fit, instead of exceeding the budget.
+    func reserved(
+        in memory: MemoryBudget, channel: any Channel, mayDrop: Bool
+    ) throws(FHIRFailure) -> Response {
+        guard let count = body.contentLength, count > SlicingWriter.sliceBytes else { return self }
+        let reservation = MemoryReservation(.sending, in: memory) { channel.abort() }
+        if !mayDrop {
+            reservation.forceResize(to: count)
+        } else if !reservation.resize(to: count) {
+            throw FHIRFailure(
+                503, .throttled,
+                "A response of \(count) bytes was dropped: \(memory.exhaustedMessage)",
+                retryAfterSeconds: 1)
+        }
+        let whole = body
+        return Response(
+            status: status, headers: headers,
+            body: ResponseBody(contentLength: count) { writer in
+                defer { reservation.forceResize(to: 0) }
+                try await whole.write(SlicingWriter(base: writer, reservation: reservation))
+            })
+    }
+}
+
+/// Writes a body at the pace at which the client reads it.
+private struct SlicingWriter: ResponseBodyWriter {
+    static let sliceBytes = 64 << 10
+
+    var base: any ResponseBodyWriter
+    let reservation: MemoryReservation
+
+    mutating func write(_ buffer: ByteBuffer) async throws {
+        var rest = buffer
+        while rest.readableBytes > 0,
+            let slice = rest.readSlice(length: min(Self.sliceBytes, rest.readableBytes))
+        {
+            // A copy: the last slices would keep the whole body alive after its reservation ends.
+            var copy = ByteBufferAllocator().buffer(capacity: slice.readableBytes)
+            copy.writeImmutableBuffer(slice)
+            try await base.write(copy)
+            reservation.recordProgress()
+        }
+    }
+
+    consuming func finish(_ trailingHeaders: HTTPFields?) async throws {
+        try await base.finish(trailingHeaders)
+    }
+}

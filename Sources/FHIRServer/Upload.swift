@@ -1,0 +1,93 @@
+import HTTPTypes
+import Hummingbird
+import NIOCore
+import ResourceLimits
+
+/// The body of a request, which the client may not have sent yet.
+struct Upload {
+    let channel: any Channel
+    let expectation: HTTPExpectation
+    /// The client waits for `100 Continue`, or its body was refused.
+    private(set) var isIncomplete: Bool
+    private let body: RequestBody
+    private let declaredBytes: Int
+
+    init(_ request: Request, channel: any Channel) {
+        self.channel = channel
+        body = request.body
+        expectation = HTTPExpectation(request.headers[values: .expect])
+        isIncomplete = expectation != .absent
+        // The decoder has checked the digits, so only an overflow fails here.
+        declaredBytes = request.headers[.contentLength].map { Int($0) ?? .max } ?? 0
+    }
+
+    /// Asks the client for the body if it waits for that, and reads all of it.
+    mutating func receive(
+        limits: FHIRLimits, memory: MemoryBudget
+    ) async throws(FHIRFailure) -> ByteBuffer {
+        isIncomplete = true
+        let tooLarge = FHIRFailure(
+            413, .tooLong, "The body is larger than \(limits.bodyBytesMax) bytes")
+        guard declaredBytes <= limits.bodyBytesMax else { throw tooLarge }
+        if expectation == .continueFirst {
+            channel.triggerUserOutboundEvent(ContinueEvent(), promise: nil)
+        }
+        do {
+            let bytes = try await BodyCollection.collect(
+                body, upTo: limits.bodyBytesMax, within: .seconds(limits.bodySecondsMax),
+                memory: memory)
+            isIncomplete = false
+            return bytes
+        } catch is BodyCollection.TooLarge {
+            throw tooLarge
+        } catch is BodyCollection.OutOfMemory {
+            throw FHIRFailure(
+                503, .throttled, "Not done: \(memory.exhaustedMessage)", retryAfterSeconds: 1)
+        } catch is BodyCollection.TooSlow {
+            throw FHIRFailure(
+                408, .timeout, "The body took longer than \(limits.bodySecondsMax) seconds")
+        } catch {
+            throw FHIRFailure(400, .incomplete, "The body ended early")
+        }
+    }
+}
+
+enum BodyCollection {
+    struct TooSlow: Error {}
+    struct TooLarge: Error {}
+    /// The memory budget refused or evicted the body.
+    struct OutOfMemory: Error {}
+
+    /// The whole body. Its bytes are reserved in `memory` until this returns.
+    static func collect(
+        _ body: RequestBody, upTo bytesMax: Int, within time: Duration,
+        memory: MemoryBudget = MemoryBudget()
+    ) async throws -> ByteBuffer {
+        let (evictions, evicted) = AsyncStream<Void>.makeStream()
+        let reservation = MemoryReservation(.receiving, in: memory) { evicted.finish() }
+        defer { reservation.forceResize(to: 0) }
+        return try await withThrowingTaskGroup(of: ByteBuffer.self) { group in
+            group.addTask {
+                var bytes = ByteBuffer()
+                for try await part in body {
+                    let count = bytes.readableBytes + part.readableBytes
+                    guard count <= bytesMax else { throw TooLarge() }
+                    guard reservation.resize(to: count) else { throw OutOfMemory() }
+                    bytes.writeImmutableBuffer(part)
+                }
+                return bytes
+            }
+            group.addTask {
+                try await Task.sleep(for: time)
+                throw TooSlow()
+            }
+            group.addTask {
+                for await _ in evictions {}
+                throw OutOfMemory()
+            }
+            defer { group.cancelAll() }
+            guard let bytes = try await group.next() else { throw TooSlow() }
+            return bytes
+        }
+    }
+}
