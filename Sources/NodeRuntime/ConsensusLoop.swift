@@ -3,6 +3,7 @@ import Logging
 import MultiRaft
 import Primitives
 import RecordModel
+import TransportSecurity
 import WireProtocol
 
 /// The turns around `MultiRaft`, which owns every Raft group of the node and decides everything: each tells
@@ -324,11 +325,14 @@ extension ConsensusLoop {
             }
             logger.notice(
                 "transfer of leadership ended",
-                metadata: ["group": "\(ended.group)", "result": "\(ended.value)"])
+                metadata: [
+                    "group": "\(ended.group)",
+                    "result": "\(ErrorText.describe(value: ended.value))",
+                ])
         }
         for alarm in effects.alarms {
             let metadata: Logger.Metadata = [
-                "group": "\(alarm.group)", "alarm": "\(alarm.value)",
+                "group": "\(alarm.group)", "alarm": "\(ErrorText.describe(value: alarm.value))",
             ]
             switch alarm.value {
             case .raised(.zoneRuleUnmet):
@@ -349,7 +353,8 @@ extension ConsensusLoop {
         for change in effects.nodeChanges { report(change) }
         for fault in effects.faults {
             environment.metrics.contractBreaches.add(1)
-            logger.error("a peer or the log broke Raft's contract: \(fault)")
+            logger.error(
+                "a peer or the log broke Raft's contract: \(ErrorText.describe(value: fault))")
         }
         for found in effects.quarantined { report(found.value, in: found.group) }
     }
@@ -366,7 +371,8 @@ extension ConsensusLoop {
         let rest = isLast ? "has no group left" : "goes on with its other groups"
         let what =
             "group \(group): this member's disk has forgotten what it had acknowledged "
-            + "(\(reason)): it must not take part as if it remembered, and \(rest); "
+            + "(\(ErrorText.describe(value: reason))): "
+            + "it must not take part as if it remembered, and \(rest); "
             + Replacement.steps(for: multi.node)
         if isLast {
             environment.fatal(what)

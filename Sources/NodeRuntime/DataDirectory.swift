@@ -50,15 +50,19 @@ final class DataDirectory: Sendable {
     private let log = Mutex<FileLogDevice?>(nil)
 
     var logPath: String { "\(path)/log" }
-    var statePath: String { "\(path)/state" }
+    /// The data directory, or `state/` if that is a volume (`DataLayout.stateParent`).
+    let stateParent: String
+    var statePath: String { "\(stateParent)/state" }
 
-    /// The state's, too: a state that comes from another member is gathered beside it, and moved.
-    var reserve: SpaceReserve { SpaceReserve(directory: path) }
+    /// On the state's file system, where a state that comes from another member is gathered too.
+    let reserve: SpaceReserve
     /// The log may lie on a disk of its own.
     let logReserve: SpaceReserve
-    var reserves: [SpaceReserve] { logReserve == reserve ? [reserve] : [reserve, logReserve] }
+    var reserves: [SpaceReserve] {
+        [SpaceReserve(directory: path)] + [reserve, logReserve].filter { $0.directory != path }
+    }
 
-    private var damagedStatePath: String { "\(path)/state.damaged" }
+    private var damagedStatePath: String { "\(stateParent)/state.damaged" }
 
     /// Makes room for a new RocksDB instance. The old one is kept until the other members' state has
     /// come: they may have lost theirs, too. One that was kept before stands for it.
@@ -70,17 +74,17 @@ final class DataDirectory: Sendable {
             throw Self.failure("rename", statePath)
         }
         try Self.makeDirectory(statePath)
-        try Self.syncDirectory(path)
+        try Self.syncDirectory(stateParent)
     }
 
     /// Another stands in its place. At once, whatever happens: half of it must never be taken for the whole.
     func discardDamagedState() {
         removeDiscardedState()
-        _ = rename(damagedStatePath, "\(path)/state.discarded")
+        _ = rename(damagedStatePath, "\(stateParent)/state.discarded")
     }
 
     /// What a crash leaves of it the next start removes.
-    func removeDiscardedState() { try? Self.removeFiles("\(path)/state.discarded") }
+    func removeDiscardedState() { try? Self.removeFiles("\(stateParent)/state.discarded") }
 
     /// A directory and the files in it, which has no others beneath.
     private static func removeFiles(_ path: String) throws(ConfigurationError) {
@@ -100,14 +104,19 @@ final class DataDirectory: Sendable {
         guard rmdir(path) == 0 else { throw failure("remove", path) }
     }
 
-    private init(path: String, identity: Identity, starts: [UInt64], lock: Int32) {
+    private init(
+        path: String, stateParent: String, identity: Identity, starts: [UInt64], lock: Int32
+    ) {
         self.path = path
+        self.stateParent = stateParent
         self.identity = identity
         self.starts = starts
         self.lock = lock
         let logPath = "\(path)/log"
         let isApart = Self.device(of: logPath) != Self.device(of: path)
         logReserve = SpaceReserve(directory: isApart ? logPath : path)
+        let isStateApart = Self.device(of: stateParent) != Self.device(of: path)
+        reserve = SpaceReserve(directory: isStateApart ? stateParent : path)
     }
 
     private static func device(of path: String) -> dev_t? {
@@ -155,7 +164,7 @@ final class DataDirectory: Sendable {
                 }
                 identity.incarnation += 1
             } else {
-                guard try isEmpty(path) else {
+                guard try DataLayout.isUnused(path) else {
                     throw ConfigurationError(
                         "--data-dir \(path) has files but no identity file: it is not a data "
                             + "directory of spined, or has lost a part; use an empty directory")
@@ -167,11 +176,12 @@ final class DataDirectory: Sendable {
             let numbers = try StartNumbers.count(identity.incarnation, path: path)
             try writeIdentity(identity, path: path)
             try makeDirectory("\(path)/log")
-            try makeDirectory("\(path)/state")
+            let stateParent = try DataLayout.stateParent(in: path)
+            try makeDirectory("\(stateParent)/state")
             try syncDirectory(path)
             return DataDirectory(
-                path: path, identity: identity, starts: numbers.latest(identity.incarnation),
-                lock: lock)
+                path: path, stateParent: stateParent, identity: identity,
+                starts: numbers.latest(identity.incarnation), lock: lock)
         } catch {
             Glibc.close(lock)
             throw error
@@ -342,21 +352,6 @@ final class DataDirectory: Sendable {
                 "--data-dir \(path) is in use by another spined; stop it first")
         }
         return file
-    }
-
-    private static func isEmpty(_ path: String) throws(ConfigurationError) -> Bool {
-        guard let directory = opendir(path) else { throw failure("read", path) }
-        defer { closedir(directory) }
-        while let entry = readdir(directory) {
-            let name = withUnsafeBytes(of: entry.pointee.d_name) { raw in
-                String(decoding: raw.prefix { $0 != 0 }, as: UTF8.self)
-            }
-            // What a first start leaves that a crash interrupted before it had an identity, and
-            // what a new file system comes with.
-            let left = [".", "..", "lock", "starts", "starts.new", "identity.new", "lost+found"]
-            if !left.contains(name) { return false }
-        }
-        return true
     }
 
     /// nil when the file is not there. Files of a data directory's own are below 64 KiB.

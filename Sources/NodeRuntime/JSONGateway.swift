@@ -4,6 +4,7 @@ import NIOPosix
 import RPC
 import SwiftProtobuf
 import Synchronization
+import TransportSecurity
 import WireProtocol
 
 /// etcd's JSON gateway: `POST /v3/kv/range` with the request as JSON, keys and values in base64, and
@@ -61,7 +62,7 @@ package struct JSONGateway: Sendable {
         do {
             message = try route.request(request.body)
         } catch {
-            return respond(Self.refusal(RPCStatus(.invalidArgument, "\(error)")))
+            return respond(Self.refusal(RPCStatus(.invalidArgument, ErrorText.describe(error))))
         }
         let lasts = route.lane == .jsonStreams
         let slot = lasts ? client.jsonStreams.take() : nil

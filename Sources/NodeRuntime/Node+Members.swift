@@ -1,9 +1,10 @@
 import Consensus
-import MultiRaft
 import Logging
+import MultiRaft
 import Primitives
 import RecordModel
 import RecordStore
+import TransportSecurity
 
 /// Who belongs to the cluster, as group 0 says.
 extension Node {
@@ -25,7 +26,7 @@ extension Node {
             switch await submit(.operation(.txn(txn)), to: .system) {
             case .success(let outcome):
                 guard case .failure(let refusal) = outcome.result else { return }
-                logger.error("group 0 refused this member's record: \(refusal)")
+                logger.error("group 0 refused this member's record: \(ErrorText.describe(refusal))")
             case .failure(.stopping): return
             case .failure(let error):
                 logger.info("this member is not known to group 0 yet: \(error)")

@@ -117,6 +117,8 @@ extension Node {
         _ directory: DataDirectory, _ mark: inout RebuildMark, settings: RocksDBSettings,
         mergingLeaves: UInt64, hasPeers: Bool, logger: Logger
     ) throws(ConfigurationError) -> (RocksDBEngine, [GroupID: RecordStore]) {
+        directory.restrictPermissions(logger: logger)
+        directory.warnOfUnnestedVolume(logger: logger)
         var isAnew = false
         if mark.isEverything {
             try beginAnew(directory, &mark)

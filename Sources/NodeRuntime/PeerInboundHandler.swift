@@ -251,7 +251,7 @@ final class PeerInboundHandler: ChannelInboundHandler {
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         if HandshakeFailure.describe(error) != nil {
             logger.warning(
-                "peer connection refused by TLS: \(error)",
+                "peer connection refused by TLS: \(ErrorText.describe(error))",
                 metadata: ["remote": "\(context.remoteAddress?.description ?? "unknown")"])
         }
         context.close(promise: nil)

@@ -176,7 +176,7 @@ final class PeerTransport: Sendable {
                 listeners.withLock { $0.append(channel) }
             } catch {
                 throw ConfigurationError(
-                    "--listen-peer-urls: cannot listen on \(address): \(error); "
+                    "--listen-peer-urls: cannot listen on \(address): \(ErrorText.describe(error)); "
                         + "is another process using the port?")
             }
         }

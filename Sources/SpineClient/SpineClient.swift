@@ -467,7 +467,7 @@ extension SpineError {
             .failedPrecondition, .outOfRange, .unimplemented, .unauthenticated:
             code = error.wasSent ? .refused : .unavailable
         }
-        let text = status.message.isEmpty ? "\(status.code)" : status.message
+        let text = status.message.isEmpty ? ErrorText.describe(value: status.code) : status.message
         self.init(
             code: code,
             message: code == .outcomeUnknown ? "outcome unknown: \(text)" : text,

@@ -35,12 +35,17 @@ package enum ErrorText {
         }
     }
 
+    /// The same for a reason or an alarm that is not an `Error`.
+    package static func describe(value: Any) -> String {
+        (value as? any Error).map { describe($0) } ?? text(of: value)
+    }
+
     /// A host may have several addresses, and a lookup may fail for one address family only.
     private static func connectionFailure(_ error: NIOConnectionError) -> String {
         if !error.connectionErrors.isEmpty {
             return distinct(error.connectionErrors.map { describe($0.error) })
         }
-        return (error.dnsAError ?? error.dnsAAAAError).map(describe)
+        return (error.dnsAError ?? error.dnsAAAAError).map { describe($0) }
             ?? "\(error.host) has no address"
     }
 
@@ -65,22 +70,18 @@ package enum ErrorText {
         }
         switch (mirror.displayStyle, mirror.children.first) {
         case (.enum?, let payload?):
-            return "\(words(payload.label ?? name)): \(field(payload.value))"
+            return "\(words(payload.label ?? name)): \(describe(value: payload.value))"
         case (.enum?, nil):
             return words("\(value)")
         case (.optional?, let wrapped):
-            return wrapped.map { field($0.value) } ?? "none"
+            return wrapped.map { describe(value: $0.value) } ?? "none"
         default:
             guard !(value is any Error) else { return words(name) }
             return mirror.children.map { label, value in
-                guard let label, !label.hasPrefix(".") else { return field(value) }
-                return "\(words(label)) \(field(value))"
+                guard let label, !label.hasPrefix(".") else { return describe(value: value) }
+                return "\(words(label)) \(describe(value: value))"
             }.joined(separator: ", ")
         }
-    }
-
-    private static func field(_ value: Any) -> String {
-        (value as? any Error).map(describe) ?? text(of: value)
     }
 
     /// "invalidUTF8String" becomes "invalid UTF8 string".

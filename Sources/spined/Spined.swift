@@ -122,6 +122,8 @@ struct Spined: AsyncParsableCommand {
 
     func run() async throws {
         let signals = StopSignals()
+        // RocksDB creates its files with 0644 and its directories with 0755.
+        umask(0o077)
         raiseFileLimit()
         let logger = Self.makeLogger()
         if !Allocator.returnMemoryAtRest() {
