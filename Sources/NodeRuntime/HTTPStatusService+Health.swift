@@ -63,7 +63,7 @@ extension HTTPStatusService {
     private func failure(of check: Probe.Check, isForLife: Bool) async -> String? {
         if check == .dataCorruption {
             let isActive = node.knownAlarms.contains { $0.kind == .corrupt && concerns($0) }
-            return isActive ? "alarm activated: CORRUPT" : nil
+            return isActive || hasFoundDamage ? "alarm activated: CORRUPT" : nil
         }
         if check == .linearizableRead, !servesClients() { return Self.catchesUp }
         let failure = await readFailure(linearizable: check == .linearizableRead)
@@ -93,9 +93,17 @@ extension HTTPStatusService {
             !excluded.contains($0.kind.name[...]) && concerns($0)
         }
         if let alarm { return say("ALARM \(alarm.kind.name)") }
+        if hasFoundDamage, !excluded.contains(Alarm.Kind.corrupt.name[...]) {
+            return say("ALARM \(Alarm.Kind.corrupt.name)")
+        }
         let isSerializable = Self.values(of: "serializable", in: query).first == "true"
         if !isSerializable, !servesClients() { return say(Self.catchesUp) }
         Task { say(await readFailure(linearizable: !isSerializable).map(Self.reason)) }
+    }
+
+    /// True before the alarm is committed, which needs a quorum and an engine that still accepts writes.
+    private var hasFoundDamage: Bool {
+        KeyspaceID.all.contains { node.stateGuard.isDamaged($0.group) }
     }
 
     /// What is wrong with one member's copy says nothing against the others.
