@@ -22,7 +22,7 @@ final class KeyspaceHash: Sendable {
 
     /// - Parameters:
     ///   - revision: nil: the newest that this node has applied.
-    ///   - isWanted: asked between pieces; without anybody who waits, the work ends.
+    ///   - isWanted: asked between pieces and rows; without anybody who waits, the work ends.
     ///   - completion: called once, from any thread.
     static func compute(
         _ node: Node, _ keyspace: KeyspaceID, at revision: Revision?,
@@ -37,9 +37,11 @@ final class KeyspaceHash: Sendable {
         let hash = KeyspaceHash(node, keyspace, isWanted: isWanted, completion: done)
         node.read(keyspace, linearizable: false) { result in
             let export = result.flatMap { reader in
-                Result { () throws(RecordReadFailure) in
+                Result { () throws(RecordReadFailure) -> RowExport in
+                    var reader = reader
+                    reader.isAwaited = isWanted
                     // Members that have come to the same revision may differ in what else they keep.
-                    try reader.exportRows(
+                    return try reader.exportRows(
                         through: revision,
                         hidingThrough: min(reader.compactRevision, revision ?? reader.revision))
                 }

@@ -28,8 +28,9 @@ extension Node {
         completion: @escaping @Sendable (Result<Value, NodeError>) -> Void
     ) {
         let end = monotonicNanoseconds() + configuration.scanNanoseconds
-        let first = attempt(found, while: { monotonicNanoseconds() < end }, body)
+        let first = attempt(found, while: { monotonicNanoseconds() < end && isWanted() }, body)
         if let first { return completion(first) }
+        guard isWanted() else { return completion(.failure(.readTimedOut)) }
         // What is applied here by now holds all that the read had to see.
         let waiter = ReadWaiter(deadline: requestDeadline, asked: enduringNanoseconds()) {
             completion(self.attempt($0, while: isWanted, body) ?? .failure(.readTimedOut))
@@ -38,15 +39,22 @@ extension Node {
         if !scanMailbox.post(work) { waiter.run(.failure(.overloaded)) }
     }
 
-    /// The value that `body` computes, linearizable and waited for to the end.
+    /// The value that `body` computes, linearizable. Cancelling the task stops the scan, which then fails with
+    /// `.readTimedOut`.
     package func scan<Value: Sendable>(
         _ keyspace: KeyspaceID,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value
     ) async -> Result<Value, NodeError> {
-        await withCheckedContinuation { continuation in
-            scan(
-                keyspace, linearizable: true, isWanted: { true }, body,
-                completion: { continuation.resume(returning: $0) })
+        let isCancelled = Atomic(false)
+        return await withTaskCancellationHandler {
+            await withCheckedContinuation { continuation in
+                scan(
+                    keyspace, linearizable: true,
+                    isWanted: { !isCancelled.load(ordering: .relaxed) }, body,
+                    completion: { continuation.resume(returning: $0) })
+            }
+        } onCancel: {
+            isCancelled.store(true, ordering: .relaxed)
         }
     }
 

@@ -69,16 +69,9 @@ extension RecordsService {
         }
         // On a reading thread. A page looks at many records, and one of the past at every change since.
         @Sendable func answer(_ found: Result<RecordReader, NodeError>, _ staleness: Duration?) {
-            node.scan(
-                found, of: keyspace, isWanted: { !call.reply.isCancelled },
-                { reader throws(RecordReadFailure) in try page(reader, staleness) },
-                completion: { result in
-                    switch result {
-                    case .success(let response): call.succeed(response)
-                    case .failure(.refused(let refusal)): call.fail(EtcdError(reading: refusal))
-                    case .failure(let error): call.fail(error)
-                    }
-                })
+            call.scan(found, of: keyspace, node) { reader throws(RecordReadFailure) in
+                try page(reader, staleness)
+            }
         }
         if let revision = query.revision {
             node.read(keyspace, reaching: revision) { answer($0, nil) }
@@ -118,7 +111,10 @@ extension RecordsService {
             _ result: Result<(RecordReader, staleness: Duration?), NodeError>,
             _ below: VersionPosition?
         ) {
-            call.answer(result, node) { reader, staleness throws(RecordReadFailure) in
+            let staleness = (try? result.get())?.staleness
+            // A page without values may still read a thousand large versions.
+            call.scan(result.map { $0.0 }, of: keyspace, node) {
+                reader throws(RecordReadFailure) -> Spine_V1_HistoryResponse in
                 let page = try reader.history(
                     of: key, below: below, limit: size.count, bytesMax: size.bytes, parts)
                 var response = Spine_V1_HistoryResponse()
@@ -157,6 +153,22 @@ extension Duration {
 }
 
 extension EtcdService.Call {
+    /// Responds with the result of a read that may be long (`Node.scan`), and stops it if the call is cancelled.
+    fileprivate func scan<Response: SwiftProtobuf.Message>(
+        _ found: Result<RecordReader, NodeError>, of keyspace: KeyspaceID, _ node: Node,
+        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Response
+    ) {
+        node.scan(
+            found, of: keyspace, isWanted: { !reply.isCancelled }, body,
+            completion: { result in
+                switch result {
+                case .success(let response): succeed(response)
+                case .failure(.refused(let refusal)): fail(EtcdError(reading: refusal))
+                case .failure(let error): fail(error)
+                }
+            })
+    }
+
     /// Answers with what `make` reads.
     fileprivate func answer<Response: SwiftProtobuf.Message>(
         _ result: Result<(RecordReader, staleness: Duration?), NodeError>, _ node: Node,
