@@ -88,11 +88,25 @@ import WireProtocol
     @Test func unknownKindsAndVersionsAreRefused() {
         #expect(throws: DecodingFailure.self) { try PeerFrame(kind: 3, body: []) }
         // Those of version 7 cannot read a put with a checksum.
-        for version in [1, 7] as [UInt8] {
+        for version in [1, 7, 12] as [UInt8] {
             #expect(throws: DecodingFailure.unsupportedVersion(UInt64(version))) {
                 try PeerFrame(kind: 1, body: [version, 0] + [UInt8](repeating: 0, count: 48))
             }
         }
+    }
+
+    private static let probe = PeerProbe(
+        supported: .two, offered: .two, level: .one, wallClock: 0x0605_0403_0201, isResponse: true,
+        incarnation: 7, requestedAt: 9)
+
+    /// Release 0.1.0 closes a connection on an unknown frame, but discards an unknown integrity message.
+    @Test func aProbeIsAnIntegrityMessageThatLaterReleasesMayExtend() throws {
+        let message: Bytes = [
+            0x80, 2, 0, 2, 0, 1, 0, 1, 2, 3, 4, 5, 6, 0, 0, 1, 7, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0,
+            0, 0, 0, 0,
+        ]
+        #expect(PeerFrame.probe(Self.probe).encoded() == PeerFrame.integrity(message).encoded())
+        #expect(try Self.decode(PeerFrame.integrity(message + [1]).encoded()) == .probe(Self.probe))
     }
 
     /// Bytes that chance has changed are read as something, or refused; they never stop the reader.
@@ -266,7 +280,11 @@ import WireProtocol
                 PeerHello(
                     cluster: ClusterID(1), from: NodeID(2), to: NodeID(3), fromDirectory: 4,
                     toDirectory: 0, promise: 5)),
-            .batch(batch), .batch(NodeMessages(incarnation: 0)),
+            .hello(
+                PeerHello(
+                    cluster: ClusterID(1), from: NodeID(2), to: NodeID(3), fromDirectory: 4,
+                    toDirectory: 0, promise: 5, level: .two)),
+            .probe(probe), .batch(batch), .batch(NodeMessages(incarnation: 0)),
         ] + membership.map(PeerFrame.membership)
     }()
 
