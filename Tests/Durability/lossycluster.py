@@ -1,5 +1,7 @@
 """A cluster whose members each have a disk of their own on which the power can fail."""
 
+import signal
+
 import lossyfs
 from lib.cluster import LocalCluster
 
@@ -33,9 +35,17 @@ class LossyCluster(LocalCluster):
         return [self.disks[node.name].unmount() for node in chosen]
 
     def lie_about_sync(self):
-        """From now on the disks acknowledge syncs and nothing becomes durable."""
+        """From now on the disks acknowledge syncs and nothing becomes durable.
+
+        The disks are paused so that all switch at the same instant. A later power loss then leaves
+        what a power loss at this instant could have left: a valid cluster without the later writes.
+        """
+        for disk in self.disks.values():
+            disk.process.send_signal(signal.SIGSTOP)
         for disk in self.disks.values():
             disk.lie_about_sync()
+        for disk in self.disks.values():
+            disk.process.send_signal(signal.SIGCONT)
 
     def end(self):
         self.kill()

@@ -1,17 +1,21 @@
 """Builds and mounts the file system that loses power (powerloss/lossyfs.c)."""
 
+import contextlib
 import os
 import shutil
 import signal
 import subprocess
 import sys
 import tempfile
+import time
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 sys.path.insert(0, str(ROOT / "Cluster"))
 from lib import processes  # noqa: E402
+
+MOUNT_SECONDS = 60  # for mounting, and for unmounting
 
 
 class Unusable(Exception):
@@ -56,23 +60,36 @@ class Disk:
         if sync_names_too:
             words.append("--sync-names-too")
         self.process = processes.start_owned(words, self.log, last_signal=signal.SIGTERM)
-        processes.wait_until("mount", lambda: os.path.ismount(self.mount_point)
-                             or self.process.poll() is not None, 60)
+        processes.wait_until("mount", lambda: self.is_mounted() or self.process.poll() is not None,
+                             MOUNT_SECONDS)
         if self.process.poll() is not None:
             raise Unusable(f"lossyfs did not mount: {self.log.read_text().strip()[-300:]}")
+
+    def is_mounted(self):
+        """Asks the kernel: stat(2) on the mount point would block while lossyfs does not respond."""
+        path = os.path.join(os.path.realpath(self.folder), self.mount_point.name)
+        mounts = Path("/proc/mounts").read_text().splitlines()
+        return any(line.split()[1] == path.replace(" ", r"\040") for line in mounts)
 
     def cut_power(self):
         """From now on every operation fails. Kill the programs, then `unmount`."""
         self.process.send_signal(signal.SIGUSR1)
 
     def lie_about_sync(self):
-        """From now on syncs are acknowledged and nothing becomes durable."""
+        """From now on syncs are acknowledged and nothing becomes durable: a power loss takes
+        everything that was written since."""
         self.process.send_signal(signal.SIGUSR2)
 
     def unmount(self):
         """Unmounts and leaves in `state` what survived; says what that was."""
-        if not processes.end(self.process, patience=60):
-            raise RuntimeError("lossyfs did not end")
+        deadline = time.monotonic() + MOUNT_SECONDS
+        # Repeated, because libfuse misses a signal that arrives just before it blocks in read(2).
+        while self.process.poll() is None:
+            if time.monotonic() > deadline:
+                raise TimeoutError(f"lossyfs did not unmount within {MOUNT_SECONDS} s")
+            self.process.terminate()
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                self.process.wait(1)
         self.process = None
         return self.log.read_text().splitlines()[-1]
 
@@ -80,8 +97,7 @@ class Disk:
         """Takes the mount down whatever state it is in."""
         if self.process is not None:
             processes.end(self.process)
-        # A mount whose server died no longer looks like one to os.path.ismount.
-        if any(line.split()[1] == str(self.mount_point) for line in open("/proc/mounts")):
+        if self.is_mounted():
             subprocess.run(["fusermount3", "-u", "-z", self.mount_point], timeout=30, check=False)
 
 

@@ -184,13 +184,12 @@ def main():
                   seen and all(len(counts) > 1 for counts in seen.values()), dict(seen))
     checks.expect("an unsynced overwrite is torn between sectors at times",
                   seen["overwrite"]["no"], seen["overwrite"])
-    with checks.check("with --lie-about-sync synced bytes are lost"):
-        losses = collections.Counter()
+    with checks.check("with --lie-about-sync everything written is lost, whatever the seed"):
         for seed in range(FIRST_SEED, FIRST_SEED + 8):
             with tempfile.TemporaryDirectory() as folder:
-                for name, is_kept in kept(crash(folder, seed, lie=True)).items():
-                    losses[name] += not is_kept
-        assert len(losses) == 6 and all(losses.values()), losses
+                state = crash(folder, seed, lie=True)
+                assert not any(kept(state).values()), f"seed {seed} kept {kept(state)}"
+                assert contents(state / "overwritten") == OLD, f"seed {seed} kept an overwrite"
     with checks.check("locks exclude other processes; unlinked files stay open"):
         with tempfile.TemporaryDirectory() as folder:
             locks_exclude(folder)

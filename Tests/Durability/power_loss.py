@@ -4,7 +4,8 @@ Each of three nodes keeps its data on a file system of its own that keeps only w
 (powerloss/lossyfs.c). Writers put, delete and transact through every node and note what was
 acknowledged. At a random moment the power fails everywhere; the cluster restarts on what survived
 and everything is read back through every node. In the last round the disks acknowledge syncs and do
-nothing from the start of the load on, as if sync were switched off, and losses have to be found.
+nothing from the start of the load on, as if sync were switched off. The power loss then takes every
+write of that round, and the comparison has to report the loss through every node.
 
     power_loss.py --bin DIR [--seed N] [--rounds N]
     power_loss.py --etcd            the same on Debian's etcd, to try the test itself, on disks
@@ -13,6 +14,7 @@ nothing from the start of the load on, as if sync were switched off, and losses 
 
 import argparse
 import collections
+import contextlib
 import json
 import random
 import secrets
@@ -35,6 +37,9 @@ WRITERS = 8
 BULK_WRITERS = 1  # of them; its values fill memtables and log segments
 KEYS_PER_WRITER = 40
 LOAD_SECONDS = (1.5, 5.0)
+WRITES_MIN = 20  # acknowledged before the power fails, however slow the machine
+WAIT_SECONDS = 120
+MARKER = b"marker"  # written once, with syncs switched off
 PAGE = 100  # of values up to 100 KB
 
 
@@ -217,14 +222,26 @@ class Trial:
         before = self.expected.count
         for writer in writers:
             writer.start()
-        time.sleep(seconds)
-        said = self.cluster.power_loss()
-        stop.set()
-        for writer in writers:
-            writer.join(30)
-            if writer.is_alive():
-                raise TimeoutError("a writer did not end")
+        try:
+            time.sleep(seconds)
+            processes.wait_until(f"{WRITES_MIN} acknowledged writes",
+                                 lambda: self.expected.count >= before + WRITES_MIN, WAIT_SECONDS)
+            said = self.cluster.power_loss()
+        finally:
+            stop.set()
+        if stuck := processes.join_all(writers, WAIT_SECONDS):
+            raise TimeoutError(f"writers did not end: {stuck}")
         return self.expected.count - before, said
+
+    def write_marker(self):
+        """An acknowledged write that no later operation overwrites or deletes."""
+        def put():
+            with contextlib.closing(etcd.Client(self.cluster.nodes[0].endpoint)) as client, \
+                    contextlib.suppress(grpc.RpcError):
+                return client.put(MARKER, value_of(MARKER, 1))
+
+        processes.wait_until("writing the marker", put, WAIT_SECONDS)
+        self.expected.acknowledged[MARKER] = 1
 
     def files(self):
         """How many files of each kind the nodes hold: shows that segments and tables came to be."""
@@ -281,15 +298,18 @@ def run(trial, rounds, checks):
             trial.cluster.wait_serving()
             if lie:
                 trial.cluster.lie_about_sync()
+                trial.write_marker()
             seconds = trial.chance.uniform(*LOAD_SECONDS)
             count, said = trial.load(number, seconds)
             print(f"        power lost after {seconds:.1f} s and {count} acknowledged writes")
             for line in said:
                 print(f"        {line}")
-            assert count, "no write was acknowledged: the round proves nothing"
             wrong = after_restart(trial, restart_twice=not lie and number % 2 == 0)
             if lie:
-                assert wrong, f"{count} writes on disks that keep nothing, and none is missing"
+                for node in trial.cluster.nodes:
+                    lost = f"through {node.name}: {MARKER.decode()}: read nothing"
+                    assert any(line.startswith(lost) for line in wrong), \
+                        f"the lost marker is not reported through {node.name}: {wrong[:3]}"
                 print(f"        found {len(wrong)}, as it should; the first: {wrong[0]}")
             else:
                 assert not wrong, f"{len(wrong)} problems:\n" + "\n".join(wrong[:10])

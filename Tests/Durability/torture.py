@@ -30,6 +30,7 @@ from torture_members import Failure, Members  # noqa: E402
 # From the last blow until every member serves, and again until clients go on. A few seconds are
 # usual; the tally says how long it took.
 SERVING_SECONDS = 60
+WAITS_MAX = 3  # times that long, on a machine whose processors are overloaded
 PROGRESS = 50  # operations that are acknowledged before the next round
 BLOWS = (2, 7)  # in a round
 ABSENCE_CHANCE = 0.04  # of a round that begins with a member away for long
@@ -93,16 +94,20 @@ class Torture:
         self.faults.say(f"checked up to revision {self.history.applied}")
 
     def patiently(self, wait):
-        """Waits again while something waits for a processor most of the time: that is no hang."""
+        """Waits again while something waits for a processor most of the time: that is no hang.
+
+        At most WAITS_MAX times: the clients' retries alone can keep a busy machine in that state.
+        """
         pids = [os.getpid(), *(node.pid for node in self.cluster.nodes)]
-        while True:
+        for attempt in range(1, WAITS_MAX + 1):
             began, before = time.monotonic(), [processes.starved_seconds(pid) for pid in pids]
             try:
-                return wait()
+                wait()
+                return
             except (ClusterError, TimeoutError) as error:
                 starved = max(processes.starved_seconds(pid) - seconds
                               for pid, seconds in zip(pids, before))
-                if starved < (time.monotonic() - began) / 2:
+                if attempt == WAITS_MAX or starved < (time.monotonic() - began) / 2:
                     raise Failure("\n".join([str(error), "last troubles of clients:", *(
                         f"{client.name}: {client.trouble}" for client in self.load.clients)])) \
                         from error

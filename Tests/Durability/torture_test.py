@@ -1,24 +1,29 @@
 """`Cluster/run torture` finds what it is to find, and finds nothing on a short run."""
 
 import argparse
+import itertools
 import random
 import shutil
 import sys
 import tempfile
 import time
 from pathlib import Path
+from unittest import mock
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
 import lossyfs  # noqa: E402
 from lib import processes  # noqa: E402
 from lib.checks import Checks  # noqa: E402
 from lib.cluster import ClusterError  # noqa: E402
-from torture import Torture, run  # noqa: E402
-from torture_history import History  # noqa: E402
+from torture import WAITS_MAX, Torture, run  # noqa: E402
+from torture_history import ACKNOWLEDGED, History  # noqa: E402
 from torture_members import Failure  # noqa: E402
 
 KILLS, POWER_LOSSES = 25, 2  # half a minute's
-LOAD_SECONDS = 1.5
+WRITES_LOST = 20  # acknowledged, at least, in each run that must find a loss
+WAIT_SECONDS = 120
+# How a lost write is reported; the last is a lost OpenSession.
+LOSSES = ("revisions went back", "acknowledged and not there", "has ended, or is of another keyspace")
 
 
 def pair(history):
@@ -133,11 +138,32 @@ def check_short(checks, folder, program, seed):
             print(f"        {torture.tally()}")
 
 
+def check_waits_end(checks, folder, program):
+    with checks.check("waiting for a cluster that never serves ends, however busy the machine is"):
+        torture = Torture(folder, program, 0, has_power_losses=False)
+        wait = mock.Mock(side_effect=[ClusterError("does not serve")] * (WAITS_MAX + 1))
+        with mock.patch.object(processes, "starved_seconds", side_effect=itertools.count(step=1000)):
+            try:
+                torture.patiently(wait)
+            except Failure:
+                pass
+        assert wait.call_count == WAITS_MAX, wait.call_count
+
+
+def wait_for_writes(torture):
+    """Until puts that are sent from now on have been acknowledged."""
+    operations = torture.history.operations
+    first = len(operations)
+    processes.wait_until("acknowledged writes", lambda: WRITES_LOST <= sum(
+        operation.puts and operation.outcome == ACKNOWLEDGED for operation in operations[first:]),
+        WAIT_SECONDS)
+
+
 def lie(torture):
-    """Disks that acknowledge syncs and keep nothing, as if the program made none. What is left is
-    torn, so that the members themselves may say so."""
+    """Disks that acknowledge syncs and keep nothing, as if the program made none. The cluster comes
+    back as it was when that began."""
     torture.cluster.lie_about_sync()
-    time.sleep(LOAD_SECONDS)
+    wait_for_writes(torture)
     torture.faults.lose_power(torture.cluster.nodes)
 
 
@@ -150,7 +176,7 @@ def roll_back(torture):
         shutil.copytree(disk.state, disk.folder / "before")
     torture.faults.start()
     cluster.wait_serving()
-    time.sleep(LOAD_SECONDS)
+    wait_for_writes(torture)
     torture.faults.kill(cluster.nodes)
     for disk in cluster.disks.values():
         disk.unmount()
@@ -166,7 +192,8 @@ def check_finds(checks, folder, program, seed, harm, title):
             harm(torture)
             try:
                 torture.heal()
-            except (Failure, ClusterError) as error:
+            except Failure as error:
+                assert any(loss in str(error) for loss in LOSSES), f"no loss is reported: {error}"
                 print(f"        as it should: {' '.join(str(error).split())[-240:]}")
                 return
             raise AssertionError("nothing was missing")
@@ -185,6 +212,7 @@ def main():
     check_history(checks)
     with tempfile.TemporaryDirectory(prefix="torture-") as folder:
         program = options.bin / "spined"
+        check_waits_end(checks, Path(folder) / "waits", program)
         check_short(checks, Path(folder) / "short", program, options.seed)
         reason = lossyfs.why_unusable()
         if reason:

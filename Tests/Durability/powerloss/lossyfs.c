@@ -18,7 +18,8 @@
 //
 // SIGUSR1 cuts the power: from then on every operation fails with EIO. SIGTERM unmounts and leaves
 // in DIR what survived; without SIGUSR1 before it that is everything. With --lie-about-sync, or from
-// SIGUSR2 on, every sync is acknowledged and makes nothing durable. One thread serves all
+// SIGUSR2 on, every sync is acknowledged and makes nothing durable, and a power loss then keeps
+// nothing unsynced, whatever the seed: tests that expect a loss rely on it. One thread serves all
 // operations, so a sync is atomic, and --sync-delay-us makes each take as long as a disk's.
 //
 // Not there: symbolic links, extended attributes, syncfs(2) (the kernel does not pass it on).
@@ -427,8 +428,15 @@ static void remove_tree(const char *path) {
     rmdir(path);
 }
 
+static void drop_unsynced(void) {
+    for (size_t i = 1; i < node_count; i++) lost_writes += nodes[i]->change_count;
+    lost_names += journal_count;
+}
+
 static void leave_state(void) {
-    if (power_lost) {
+    if (power_lost && lie_about_sync) {
+        drop_unsynced();
+    } else if (power_lost) {
         for (size_t i = 1; i < node_count; i++)
             if (nodes[i]->live >= 0 && nodes[i]->change_count) crash_contents(nodes[i]);
         crash_names();
