@@ -75,21 +75,32 @@ extension RaftGroup {
         confirmRounds()
     }
 
-    /// What a leader does of itself once a configuration is committed. Called at the end of every
-    /// event.
+    /// What a leader or candidate does of itself once a configuration is committed. Called at the end of
+    /// every event.
     mutating func settleMembership() {
-        guard leadership != nil, configurationIndex <= log.commitIndex else { return }
-        if configuration.voters.isJoint {
-            leaveJointByItself()
-        } else if !configuration.voters.contains(replica) {
+        guard leadership != nil || candidacy != nil else { return }
+        if hasLostVote {
             // "the removed leader steps down once the C_new entry is committed" (thesis §4.2.2),
             // and not before its followers have been told.
-            sendCommitNotices()
-            #if PlantedBugs
-                if PlantedBug.active == .removedLeaderStays { return }
-            #endif
+            if leadership != nil {
+                sendCommitNotices()
+                #if PlantedBugs
+                    if PlantedBug.active == .removedLeaderStays { return }
+                #endif
+            }
             becomeFollower(term: term, leader: nil)
+        } else if leadership != nil, configurationIndex <= log.commitIndex,
+            configuration.voters.isJoint
+        {
+            leaveJointByItself()
         }
+    }
+
+    /// This replica's removal or demotion is committed. The newest configuration need not be: zone rule
+    /// changes may follow an uncommitted one. A candidate can learn of the commit from a snapshot.
+    private var hasLostVote: Bool {
+        !configuration.voters.contains(replica)
+            && !unsettledConfigurations.contains { $0.configuration.voters.contains(replica) }
     }
 
     private mutating func leaveJointByItself() {
