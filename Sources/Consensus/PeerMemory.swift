@@ -1,6 +1,10 @@
 import Primitives
 
 /// What a replica remembers of the other members of its group: at most one record for each.
+///
+/// Records are never dropped, as on disk. A replica that no configuration in the log names may still be
+/// receiving entries after its removal, or be added again after its addition was rolled back; a record
+/// rebuilt from nothing would then overwrite the stored one with lower values.
 struct PeerMemory: Sendable {
     /// Ascending.
     private(set) var records: [PeerRecord]
@@ -95,13 +99,5 @@ struct PeerMemory: Sendable {
     mutating func takeUnwritten() -> [PeerRecord] {
         defer { unwritten = [] }
         return records.filter { unwritten.contains($0.replica) }
-    }
-
-    /// Forgets those that are members no more; a removed identifier never returns.
-    mutating func keep(_ isMember: (ReplicaID) -> Bool) {
-        records.removeAll { !isMember($0.replica) }
-        unwritten.removeAll { !isMember($0) }
-        placed.removeAll { !isMember($0) }
-        outdated.removeAll { !isMember($0) }
     }
 }

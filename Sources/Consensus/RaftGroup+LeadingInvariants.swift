@@ -49,7 +49,7 @@ extension RaftGroup {
 
     func checkStandingPassage(from earlier: RaftGroup, _ broken: inout Broken) {
         for record in earlier.peerMemory.records {
-            guard let now = peerMemory.record(of: record.replica) else { continue }
+            let now = peerMemory.record(of: record.replica) ?? PeerRecord(unknown: record.replica)
             var raised = now
             raised.raise(to: record)
             broken.unless(raised == now, 25, "\(record) became \(now)")

@@ -173,7 +173,6 @@ extension RaftGroup {
             ticks >= recordsWrittenAt + UInt64(settings.heartbeatTicks)
         else { return }
         recordsWrittenAt = ticks
-        peerMemory.keep(isMember)
         work.peers += peerMemory.takeUnwritten()
     }
 

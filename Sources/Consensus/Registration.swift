@@ -124,7 +124,7 @@ package enum Standing: Hashable, Sendable {
 // counts (`admitsPromise`). One whose disk has lost its newest writes without a sign learns it from the
 // start in which the promise is made (`PeerMemory.receivedPromise`).
 //
-// Whoever is no member is no longer remembered: records would grow for ever. A seat that was removed,
+// Records of former members are not spread, so later members have none. A seat that was removed,
 // and whose disk was put back to a time at which it was a member, must not take that for a peer's
 // having nothing against it. So who knows no such member says so, and up to which committed entry
 // (`stranger`). Among the committed configurations those that name a replica come in one piece, since
