@@ -37,6 +37,8 @@ package struct Effects: Hashable, Sendable {
     package var configurationChange: ConfigurationEntry?
     /// How a transfer of leadership that was asked of this replica ended.
     package var transferEnded: TransferResult?
+    /// This replica has begun to give up leadership because its storage has stalled.
+    package var stallHandover: StallHandover?
     /// What an operator must hear of: raised, and lowered again.
     package var alarms: [AlarmChange] = []
     /// This replica must be given up: see `Standing.quarantined`. Said once.
@@ -209,8 +211,8 @@ package enum ContractBreach: Hashable, Sendable {
 package enum TransferResult: Hashable, Sendable {
     /// The target leads a later term.
     case done(leader: ReplicaID, term: Term)
-    /// Within `RaftSettings.electionTimeoutTicks` it did not come to lead; this replica serves again
-    /// if it still leads.
+    /// Within `RaftSettings.electionTimeoutTicks` it did not come to lead, or it declined; this
+    /// replica serves again if it still leads.
     case timedOut
     /// This replica lost its leadership to another than the target, or to nobody yet.
     case leadershipLost
@@ -224,7 +226,8 @@ package enum TransferOutcome: Hashable, Sendable {
 
 package enum TransferRefusal: Hashable, Sendable {
     case notLeader(leader: ReplicaID?)
-    /// A learner, a witness, an outgoing voter, this replica itself, or nobody that the group knows.
+    /// A learner, a witness, an outgoing voter, this replica itself, nobody that the group knows, or a
+    /// voter that lags (`RaftGroup.isLagging`).
     case ineligible(ReplicaID)
     /// Nobody else could lead.
     case noTarget
@@ -242,6 +245,8 @@ package enum Alarm: Hashable, Sendable {
     /// The state is lost or behind the log's beginning, and no peer has offered one so far: nothing is
     /// applied here.
     case stateMissing
+    /// The log or the state machine has had work for an election timeout, and has completed none.
+    case stalled(StalledPart)
 }
 
 package enum AlarmChange: Hashable, Sendable {

@@ -17,6 +17,7 @@ struct Progress: Sendable {
     var heardAt: UInt64?
     /// Checks of the quorum in a row that found it alive and in step.
     var stableChecks = 0
+    var lag = FollowerLag()
     /// It has said that it sleeps, and nothing since.
     var isAsleep = false
     /// The latest read round that it has confirmed.

@@ -12,8 +12,11 @@ extension RaftGroup {
     mutating func followerTicked() {
         electionElapsed += 1
         if electionElapsed >= electionWait {
-            if mayCampaign && standing == .trusted && !keepsPromise && !isHinderedByDamage {
-                preCampaign()
+            // A stalled log could not persist the vote that a campaign begins with.
+            if mayCampaign && standing == .trusted && !keepsPromise && !isHinderedByDamage
+                && !isLogStalled
+            {
+                if !delayCampaign() { preCampaign() }
             } else {
                 // It waits; it only stops naming a leader that is gone.
                 leader = nil

@@ -27,6 +27,7 @@ extension RaftGroup {
         guard !isAsleep else { return finishEvent() }
         ticks += 1
         registrationTicked()
+        if leadership != nil { handOverIfStalled() }
         if leadership != nil { leaderTicked() } else { followerTicked() }
         if standing != .quarantined {
             snapshotsTicked()
@@ -123,12 +124,14 @@ extension RaftGroup {
         sendCommitNotices()
         handOut()
         issueWork()
+        observeStorage()
         log.evict(settings)
         announceConfiguration()
         announceZoneAlarms()
         let now = RoleChange(role: role, term: term, leader: leader)
         if now != announced {
             announced = now
+            if leader != nil { stalls.campaignDelay = 0 }
             effects.roleChange = now
         }
         sharedSlice = nil
@@ -151,7 +154,7 @@ extension RaftGroup {
         writeRecordsAlong()
         if work.writesNothing && log.appendsInFlight.isEmpty {
             effects.messages += work.messages
-        } else if !work.writesNothing || !work.messages.isEmpty {
+        } else if !work.writesNothing || !work.messages.isEmpty && !dropsResponses {
             let writesHardState = work.writesHardState || !work.entries.isEmpty
             // A commit index above what is durable could survive a crash that its entries do not.
             let hardState = HardState(

@@ -213,7 +213,9 @@ extension RaftGroup {
 
     /// - Parameter commitIndex: the leader's, who would put this follower to sleep.
     mutating func sleepsWith(commitIndex: LogIndex) -> Bool {
-        isAsleep = leadership == nil && isAtRest && log.commitIndex == commitIndex
+        // A sleeping replica counts no ticks, and would not notice that its state machine has stalled.
+        isAsleep =
+            leadership == nil && isAtRest && log.commitIndex == commitIndex && !stalls.lag.isWaiting
         return isAsleep
     }
 

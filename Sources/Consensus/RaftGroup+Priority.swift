@@ -52,9 +52,11 @@ extension RaftGroup {
             let progress = leadership!.progress[i]
             let isStable =
                 progress.isActive && progress.matchIndex >= leadership!.commitIndexAtCheck
+                && !hasSlowLog(progress)
             leadership!.progress[i].stableChecks = isStable ? progress.stableChecks + 1 : 0
         }
         leadership!.commitIndexAtCheck = log.commitIndex
+        retimePreferredVoters()
     }
 
     /// Hands over to a preferred voter that would serve as well; not while the group changes.

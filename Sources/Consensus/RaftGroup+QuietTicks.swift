@@ -20,7 +20,7 @@ extension RaftGroup {
             let told = ownStart.toldAt + UInt64(settings.electionTimeoutTicks)
             quiet = min(quiet, Int(told) - Int(ticks) - 1)
         }
-        return max(0, quiet)
+        return max(0, min(quiet, ticksBeforeStall))
     }
 
     private func quietTicks(of led: Leadership, _ lostNodes: [NodeID]) -> Int {

@@ -38,6 +38,7 @@ extension RaftGroup {
         switch message.kind {
         case .preVoteRequest(let request):
             receivedPreVoteRequest(request, from: peer, campaignTerm: message.term)
+        case .preVoteResponse(granted: false) where leadership != nil: receivedDecline(from: peer)
         case .preVoteResponse(let granted):
             receivedPreVoteResponse(from: peer, granted: granted, campaignTerm: message.term)
         case .voteRequest(let request):
@@ -59,6 +60,7 @@ extension RaftGroup {
                 // Of a replica that may have forgotten a later term, the word proves only life.
                 let round = standing == .trusted ? heartbeat.round : 0
                 sendNow(.heartbeatResponse(round: round, hibernates: sleeps), to: peer)
+                if isApplyBehind { sendNow(.declinesLeadership, to: peer) }
             }
         case .heartbeatResponse(let round, let hibernates):
             receivedHeartbeatResponse(round: round, hibernates: hibernates, from: peer)
@@ -86,7 +88,9 @@ extension RaftGroup {
     private mutating func receivedOutsideTerms(_ message: RaftMessage) -> Bool {
         let peer = message.from
         switch message.kind {
-        case .registration(let registration): receivedRegistration(registration, from: peer)
+        case .registration(let registration):
+            if !registration.isQuarantined { noteRegistration(of: peer) }
+            receivedRegistration(registration, from: peer)
         case .registrationAnswer(let incarnation, let start, let verdict):
             receivedVerdict(verdict, on: incarnation, start: start, from: peer)
         case .memberRecords(let records): receivedRecords(records, from: peer)

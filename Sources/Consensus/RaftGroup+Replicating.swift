@@ -4,6 +4,7 @@ import Primitives
 // etcd-io/raft's `tracker`.
 extension RaftGroup {
     mutating func sendAppendsToAll() {
+        timeAppend()
         for i in leadership!.progress.indices { sendAppends(toPosition: i) }
     }
 
@@ -145,6 +146,7 @@ extension RaftGroup {
                     .beyondLog(from: peer, index: matchIndex, lastIndex: log.lastIndex))
                 return
             }
+            timeAcknowledgement(through: matchIndex, position: i)
             guard leadership!.progress[i].accepted(through: matchIndex) else { return }
             advanceCommit()
             sendAppends(toPosition: i)

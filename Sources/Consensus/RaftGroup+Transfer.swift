@@ -32,7 +32,9 @@ extension RaftGroup {
     private mutating func requestTransfer(to wanted: ReplicaID?) -> TransferOutcome {
         guard leadership != nil else { return .refused(.notLeader(leader: leader)) }
         if let transfer { return .refused(.transferInProgress(to: transfer.target)) }
-        if let wanted, !isEligible(wanted) { return .refused(.ineligible(wanted)) }
+        if let wanted, !isEligible(wanted) || isLagging(wanted) {
+            return .refused(.ineligible(wanted))
+        }
         guard let target = wanted ?? bestTarget() else { return .refused(.noTarget) }
         beginTransfer(to: target, isRequested: true)
         return .begun(to: target)
@@ -53,9 +55,9 @@ extension RaftGroup {
             && !peerMemory.isQuarantined(voter) && leadership?.position(of: voter) != nil
     }
 
-    /// Of those that show life: one that has all that is committed rather than one that has not,
+    /// Of those that show life and do not lag: one that has all that is committed rather than one that has not,
     /// then the highest priority, then the longest log, then the lowest identifier.
-    private func bestTarget() -> ReplicaID? {
+    func bestTarget(where isSuitable: (Progress) -> Bool = { _ in true }) -> ReplicaID? {
         func rank(_ progress: Progress) -> (Int, UInt8, LogIndex) {
             (
                 progress.matchIndex >= log.commitIndex ? 1 : 0,
@@ -64,7 +66,9 @@ extension RaftGroup {
         }
         var best: Progress?
         for progress in leadership!.progress
-        where isEligible(progress.replica) && isLive(progress) {
+        where isEligible(progress.replica) && isLive(progress) && !isLagging(progress.replica)
+            && isSuitable(progress)
+        {
             if best.map({ rank($0) < rank(progress) }) ?? true { best = progress }
         }
         return best?.replica
@@ -117,6 +121,7 @@ extension RaftGroup {
         guard leader == peer, mayCampaign, standing == .trusted, !isHinderedByDamage else {
             return
         }
+        guard !isApplyBehind, !isLogStalled else { return sendNow(.declinesLeadership, to: peer) }
         campaign(isTransfer: true)
     }
 }

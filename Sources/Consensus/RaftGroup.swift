@@ -90,6 +90,7 @@ package struct RaftGroup: Sendable {
     var transfer: Transfer?
     /// The tick from which this replica may hand over to a preferred voter.
     var nextHandover: UInt64 = 0
+    var stalls = Stalls()
 
     package internal(set) var standing: Standing
     var ownStart: OwnStart

@@ -22,6 +22,7 @@ package struct RaftMessage: Hashable, Sendable {
     package enum Kind: Hashable, Sendable {
         /// Would you vote for me? Changes no state at the receiver (thesis §9.6).
         case preVoteRequest(VoteRequest)
+        /// A refusal that is sent to the leader of its term means `declinesLeadership`.
         case preVoteResponse(granted: Bool)
         case voteRequest(VoteRequest)
         case voteResponse(granted: Bool)

@@ -55,6 +55,9 @@ package struct RaftSettings: Hashable, Sendable {
     /// Whether starts are registered with the peers (`Registration`). Off only for tests of
     /// what stands without it.
     package var registersStarts: Bool
+    /// Whether elections, transfers and promotions take account of stalled logs and unapplied entries
+    /// (docs/stalls.md). Off only in tests and traces of plain Raft.
+    package var detectsStalls: Bool
 
     package init(
         electionTimeoutTicks: Int = 10,
@@ -74,7 +77,8 @@ package struct RaftSettings: Hashable, Sendable {
         truncationBatch: Int = 1_000,
         hibernationTicks: Int? = nil,
         leaderLease: LeaderLeaseSettings? = nil,
-        registersStarts: Bool = true
+        registersStarts: Bool = true,
+        detectsStalls: Bool = false
     ) {
         precondition(
             heartbeatTicks >= 1 && electionTimeoutTicks > heartbeatTicks,
@@ -108,6 +112,7 @@ package struct RaftSettings: Hashable, Sendable {
         self.hibernationTicks = hibernationTicks
         self.leaderLease = leaderLease
         self.registersStarts = registersStarts
+        self.detectsStalls = detectsStalls
     }
 }
 

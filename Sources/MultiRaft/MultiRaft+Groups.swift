@@ -112,6 +112,9 @@ extension MultiRaft {
         if let ended = effects.transferEnded {
             turn.effects.transfersEnded.append(InGroup(id, ended))
         }
+        if let handover = effects.stallHandover {
+            turn.effects.stallHandovers.append(InGroup(id, handover))
+        }
         for alarm in effects.alarms { turn.effects.alarms.append(InGroup(id, alarm)) }
         if let reason = effects.quarantined {
             turn.effects.quarantined.append(InGroup(id, reason))

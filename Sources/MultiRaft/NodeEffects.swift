@@ -36,6 +36,7 @@ package struct NodeEffects: Hashable, Sendable {
     package var roleChanges: [InGroup<RoleChange>] = []
     package var configurationChanges: [InGroup<ConfigurationEntry>] = []
     package var transfersEnded: [InGroup<TransferResult>] = []
+    package var stallHandovers: [InGroup<StallHandover>] = []
     package var alarms: [InGroup<AlarmChange>] = []
     package var quarantined: [InGroup<QuarantineReason>] = []
     package var nodeChanges: [NodeChange] = []

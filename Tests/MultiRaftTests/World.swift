@@ -88,6 +88,8 @@ final class World {
     var repetition = 0
     var delay = 0
     var lag = 0
+    /// Nodes that apply nothing.
+    var stalledApply: Set<Int> = []
 
     /// - Parameter founders: the first so many nodes vote; nil: all.
     init(
@@ -229,7 +231,7 @@ final class World {
                 sync(id)
             }
             // Of what was handed out by now; chance may leave the rest for later.
-            for _ in self[id].ranges {
+            for _ in self[id].ranges where !stalledApply.contains(id) {
                 if chance(lag) { break }
                 moved = true
                 apply(id)

@@ -32,7 +32,7 @@ package enum OrderOutcome: Hashable, Sendable {
     case taken
     /// Another configuration is in force, or this node does not lead the group.
     case void
-    /// The member to be promoted lacks entries, or is not heard.
+    /// The member to be promoted lacks entries, has too many to apply, or is not heard.
     case notInStep
     /// Without the voter no majority of the others would be left that is heard, or too few zones for the rule.
     case needed
@@ -56,7 +56,9 @@ extension MultiRaft {
         switch order.change {
         case .seat(let seating): changes = seating
         case .promote(let member):
-            guard slots[place].raft.isInStep(member.replica) else { return .notInStep }
+            guard slots[place].raft.isInStep(member.replica),
+                !slots[place].raft.isLagging(member.replica)
+            else { return .notInStep }
             changes = [.setVoter(member)]
         case .remove(let voter):
             let rule = slots[place].raft.configuration.zoneRule
@@ -152,8 +154,14 @@ extension MultiRaft {
     package func nodesInStep(in group: GroupID) -> [NodeID] {
         guard let place = places[group], slots[place].raft.role == .leader else { return [] }
         return slots[place].raft.configuration.members.map(\.node).filter {
-            isInStep($0, at: place)
+            isCaughtUp($0, at: place)
         }
+    }
+
+    /// Whether a node's replica is in step with the log, and its state machine keeps up as well.
+    private func isCaughtUp(_ member: NodeID, at place: Int) -> Bool {
+        guard let seat = slots[place].raft.configuration.seat(of: member) else { return false }
+        return isInStep(member, at: place) && !slots[place].raft.isLagging(seat.replica)
     }
 
     /// A group that sleeps may do so through the loss of a node: whether that one lives is known here.
@@ -171,7 +179,7 @@ extension MultiRaft {
         for place in slots.indices where slots[place].raft.role == .leader {
             led += 1
             guard let node else { continue }
-            if !isInStep(node, at: place) { behind.append(slots[place].raft.group) }
+            if !isCaughtUp(node, at: place) { behind.append(slots[place].raft.group) }
         }
         return (led, behind.sorted())
     }
