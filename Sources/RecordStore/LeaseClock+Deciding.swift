@@ -30,6 +30,14 @@ extension LeaseClock {
         return [.answer(token, .renewed(seconds: slot.lease.seconds))]
     }
 
+    /// A keep-alive has arrived and is not acknowledged yet. Call this on its arrival, and before
+    /// `advanced` for as long as it waits: a leader that is too slow to confirm a keep-alive must not
+    /// expire the lease meanwhile. It promises nothing, and a later expiry is always safe.
+    package mutating func keepAliveIsPending(_ id: LeaseID, now: MonotonicTime) {
+        guard term != nil, let slot = slots[id], !slot.isExpiring else { return }
+        slots[id]?.deadline = max(slot.deadline, now.adding(seconds: slot.lease.seconds))
+    }
+
     /// How much is left of a lease, for a leader that was confirmed as for a keep-alive.
     package func remaining(
         of id: LeaseID, confirmedIn confirmedTerm: Term, now: MonotonicTime

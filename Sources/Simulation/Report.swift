@@ -56,6 +56,8 @@ package enum Sabotage: String, CaseIterable, Hashable, Sendable {
     case forgetfulDisk
     /// A client is told that a write was done before it is committed.
     case earlyAnswers
+    /// Replicas do not detect that their log or state machine has stalled.
+    case undetectedStalls
 }
 
 /// What a run found.
@@ -197,4 +199,13 @@ package enum RarePath: String, CaseIterable, Hashable, Sendable {
     case pastRead
     case termsQueried
     case queryGuarded
+    /// A leader gave up leadership because its log or state machine had stalled.
+    case stallHandover
+    // The majority served while a minority stayed faulty (`MinorityFault`).
+    case servedBesideDeadNode
+    case servedBesideIsolatedNode
+    case servedBesideOneWayCut
+    case servedBesideStalledLog
+    case servedBesideStalledApply
+    case servedBesideWrongClock
 }

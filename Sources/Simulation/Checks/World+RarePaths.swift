@@ -84,6 +84,17 @@ extension World {
         checks.groups[seat.group].handovers[message.term] = message.to
     }
 
+    /// Counts as an asked transfer, so that it is not taken for a handover to a preferred voter.
+    func noteStallHandover(_ handover: InGroup<StallHandover>, _ node: Node) {
+        reach(.stallHandover)
+        trace.note(now, "node \(node.id) group \(handover.group): \(handover.value)")
+        guard let place = node.place(of: handover.group, specs),
+            let term = node.core?.group(handover.group)?.term
+        else { return }
+        node.seats[place].transferAskedIn = term
+        checks.groups[node.seats[place].group].handovers[term] = nil
+    }
+
     func noteElected(_ seat: Seat, _ raft: RaftGroup) {
         guard raft.term > .zero else { return }
         let before = Term(raft.term.rawValue - 1)

@@ -107,6 +107,7 @@ extension World {
             let token = node.nextSequence
             node.nextSequence += 2
             node.leases.questions[token] = question
+            node.leases.clock?.keepAliveIsPending(question.lease, now: now)
             node.leases.confirmations[token + 1] = token
             let deadline = MonotonicTime(nanoseconds: now.nanoseconds + 1_500_000_000)
             post(.read(seat: place, token: token + 1, deadline: deadline), to: node)
@@ -145,6 +146,11 @@ extension World {
     }
 
     private func advanceLeases(_ node: Node, _ place: Int, _ now: MonotonicTime) {
+        if let next = node.leases.clock?.nextTime, next <= now {
+            for lease in node.leases.questions.values.map(\.lease) {
+                node.leases.clock?.keepAliveIsPending(lease, now: now)
+            }
+        }
         step(node, place) { $0.advanced(now: now) }
         guard let clock = node.leases.clock, let core = node.core else { return }
         if checks.isSampled(every: 37) {

@@ -16,6 +16,7 @@ enum TraceRestriction {
         settings.hibernationTicks = nil
         settings.leaderLease = nil
         settings.registersStarts = false
+        settings.detectsStalls = false
         settings.heartbeatTicks = 4
         return settings
     }

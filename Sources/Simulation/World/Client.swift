@@ -198,6 +198,7 @@ extension World {
         case .writer(let number): writerTold(number, serial, outcome)
         case .holder(let number): holderTold(number, serial, outcome)
         case .clock(let number, let command): clockTold(nodes[number], command, outcome)
+        case .probe(let number): probeWriteEnded(number, outcome)
         case .steward: break
         }
     }

@@ -52,6 +52,8 @@ enum Event {
     case progress
     /// A node's loss while its groups sleep: its next step.
     case drill
+    /// The next step of the phase in which a minority stays faulty.
+    case minority
 }
 
 /// What one node says to another at once.

@@ -261,6 +261,8 @@ enum Asker {
     case steward
     /// What the lease clock of a node has decided.
     case clock(node: Int, LeaseCommand)
+    /// A `MinorityProbe`.
+    case probe(Int)
 }
 
 struct ProposalUnderWay {

@@ -99,6 +99,7 @@ extension World {
     }
 
     func endCycle() {
+        if cyclesLeft == 1, beginMinority() { return }
         cyclesLeft -= 1
         if cyclesLeft > 0 { beginHurting() }
     }

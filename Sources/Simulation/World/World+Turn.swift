@@ -136,6 +136,7 @@ extension World {
             tellLeases(.role(change.value), at: node)
         }
         notePaths(of: effects.alarms)
+        for handover in effects.stallHandovers { noteStallHandover(handover, node) }
         for change in effects.alarms { node.note(change) }
         for change in effects.configurationChanges {
             trace.note(
@@ -162,6 +163,7 @@ extension World {
                 if confirmed(token, node, node.seats[place]) || looked(token, node, place) {
                     continue
                 }
+                if probeReadServed(token, node) { continue }
                 guard let read = node.reads.removeValue(forKey: token) else { continue }
                 noteLeaseRead(token, node.seats[place], node)
                 answerRead(node, node.seats[place], read)

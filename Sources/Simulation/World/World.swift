@@ -72,6 +72,8 @@ final class World {
     var drill: Drill?
     /// There has been a drill since the last healing.
     var hasDrilled = false
+    var minority: MinorityPhase?
+    var hasHadMinority = false
     var progress = Progress()
 
     var nodes: [Node] = []
@@ -158,6 +160,7 @@ final class World {
         var shellChance = Chance(seed: options.seed, stream: 14)
         hasDaemonsShell = shellChance.below(6) == 0 && stage == nil && !options.isTraced
         var drawn = Self.settings(&shape)
+        drawn.detectsStalls = options.sabotage != .undetectedStalls
         if hasDaemonsShell {
             // Nothing goes but what the shell says.
             drawn.entriesKeptForFollowers = .max
@@ -265,6 +268,7 @@ final class World {
     }
 
     func handle(_ event: Event) {
+        if holdIfStalled(event) { return }
         switch event {
         case .deliver(let packet): deliver(packet)
         case .tick(let number, let life):
@@ -315,6 +319,7 @@ final class World {
         case .heal: heal()
         case .progress: checkProgress()
         case .drill: goOnWithDrill()
+        case .minority: continueMinority()
         }
     }
 }

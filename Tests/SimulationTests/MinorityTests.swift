@@ -1,0 +1,37 @@
+import Testing
+
+@testable import Simulation
+
+/// The phase in which a minority stays faulty.
+@Suite struct MinorityTests {
+    /// Options of the first seeds that draw this fault.
+    private func runs(_ fault: MinorityFault, count: Int) -> [SimulationOptions] {
+        let seeds = (1...200 as ClosedRange<UInt64>).filter { seed in
+            var chance = MinorityPhase.chance(seed: seed)
+            return chance.pick(MinorityFault.allCases) == fault
+        }
+        return seeds.prefix(count).map {
+            SimulationOptions(seed: $0, faults: FaultSet([fault.faultClass]), cycles: 1)
+        }
+    }
+
+    @Test(arguments: MinorityFault.allCases)
+    func theMajorityServes(fault: MinorityFault) {
+        let isServed = runs(fault, count: 4).contains { options in
+            let report = Simulation.run(options)
+            #expect(report.failures == [], "seed \(options.seed)")
+            return report.paths[fault.path] == 1
+        }
+        #expect(isServed)
+    }
+
+    @Test(arguments: [MinorityFault.stalledLog, .stalledApply])
+    func aStalledLeaderThatStaysIsFound(fault: MinorityFault) {
+        let isFound = runs(fault, count: 6).contains { options in
+            var options = options
+            options.sabotage = .undetectedStalls
+            return Simulation.run(options).failures.first?.contains("beside faulty nodes") == true
+        }
+        #expect(isFound)
+    }
+}
