@@ -76,7 +76,7 @@ struct RequestHead {
         case .metadata:
             hasOrdinary = true
             metadata.receive(field)
-            metadataBytes += field.byteCount
+            metadataBytes += field.memoryBytes
         case .malformed: isMalformed = true
         }
     }

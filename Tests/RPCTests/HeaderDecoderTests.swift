@@ -83,6 +83,30 @@ import Testing
         #expect(error?.code == .compressionError)
     }
 
+    /// 1,400 bytes `0xE9` become 4,200 bytes of U+FFFD, more than the table or this list holds.
+    @Test(arguments: [false, true])
+    func sizesAreCountedInWireBytes(useHuffman: Bool) throws {
+        // Four times the 22-bit code of 0xE9 (RFC 7541, appendix B).
+        let four: [UInt8] = [0xFF, 0xFF, 0xAF, 0xFF, 0xFE, 0xBF, 0xFF, 0xFA, 0xFF, 0xFF, 0xEB]
+        let string: [UInt8] =
+            useHuffman
+            ? [0xFF, 0x8B, 0x1D] + Array(repeating: four, count: 350).joined()
+            : [0x7F, 0xF9, 0x09] + Array(repeating: 0xE9, count: 1400)
+        let text = String(repeating: "\u{FFFD}", count: 1400)
+        var decoder = HeaderDecoder(listBytesMax: 1433)
+        func decode(_ block: [UInt8]) throws -> [[String]] {
+            try Self.decode(ByteBuffer(bytes: block), with: &decoder)
+        }
+        #expect(try decode([0x40, 1, 0x61] + string) == [["a", text]])
+        #expect(try decode([0xBE]) == [["a", text]])
+        // As a name, and as a name that the next field refers to by index.
+        #expect(try decode([0x40] + string + [1, 0x62]) == [[text, "b"]])
+        #expect(try decode([0x7E, 1, 0x63]) == [[text, "c"]])
+        #expect(try decode([0xBF]) == [[text, "b"]])
+        // The third entry has evicted the first.
+        #expect(throws: ConnectionFault.self) { try decode([0xC0]) }
+    }
+
     /// A block of few bytes can name a large field of the table again and again.
     @Test func aListThatGrowsTooLargeIsRefused() throws {
         var decoder = HeaderDecoder(listBytesMax: 4000)

@@ -67,8 +67,8 @@ struct HeaderDecoder {
         _ reader: inout HeaderBlockReader, prefix: Int
     ) throws(ConnectionFault) -> HeaderField {
         let index = try reader.readInteger(prefix: prefix)
-        let name = index == 0 ? try reader.readString() : try field(index).name
-        return HeaderField(name, try reader.readString())
+        let name = index == 0 ? try reader.readString() : try field(index).indexedName
+        return HeaderField(name: name, value: try reader.readString())
     }
 
     /// The fixed fields come first, then the newest (§2.3.3).
@@ -158,7 +158,7 @@ private struct HeaderBlockReader {
         }
     }
 
-    mutating func readString() throws(ConnectionFault) -> String {
+    mutating func readString() throws(ConnectionFault) -> HeaderString {
         let isCoded = (next ?? 0) & 0x80 != 0
         let count = try readInteger(prefix: 7)
         guard count <= bytes.count - position else {
@@ -166,11 +166,11 @@ private struct HeaderBlockReader {
         }
         let raw = UnsafeRawBufferPointer(rebasing: bytes[position..<position + count])
         position += count
-        guard isCoded else { return String(decoding: raw, as: UTF8.self) }
+        guard isCoded else { return HeaderString(raw) }
         guard let decoded = HuffmanCode.decode(raw) else {
             throw ConnectionFault(.compressionError, "a string that is not in Huffman code")
         }
-        return String(decoding: decoded, as: UTF8.self)
+        return HeaderString(decoded)
     }
 
     private mutating func readByte() throws(ConnectionFault) -> UInt8 {

@@ -1,5 +1,19 @@
 import NIOCore
 
+/// A header name or value. HPACK strings are arbitrary bytes; `text` replaces invalid UTF-8 with
+/// U+FFFD and can therefore be up to three times longer than `wireBytes`.
+struct HeaderString {
+    var text: String
+    /// Length as sent, after Huffman decoding. Every size in RFC 7541 is counted in this unit.
+    var wireBytes: Int
+}
+
+extension HeaderString {
+    init(_ bytes: some Collection<UInt8>) {
+        self.init(text: String(decoding: bytes, as: UTF8.self), wireBytes: bytes.count)
+    }
+}
+
 /// One field of a request. It is judged once, when it first comes: a client sends most of its fields
 /// with every request, and HPACK then writes a number for each.
 final class HeaderField: Sendable {
@@ -25,15 +39,27 @@ final class HeaderField: Sendable {
     let name: String
     let value: String
     let meaning: Meaning
+    /// The size that the client's encoder counts for this field (RFC 7541 §4.1).
+    let byteCount: Int
+    private let nameWireBytes: Int
 
-    init(_ name: String, _ value: String) {
-        self.name = name
-        self.value = value
-        meaning = Self.judge(name, value)
+    init(name: HeaderString, value: HeaderString) {
+        self.name = name.text
+        self.value = value.text
+        meaning = Self.judge(name.text, value.text)
+        byteCount = name.wireBytes + value.wireBytes + 32
+        nameWireBytes = name.wireBytes
     }
 
-    /// As the table counts it (RFC 7541 §4.1).
-    var byteCount: Int { name.utf8.count + value.utf8.count + 32 }
+    convenience init(_ name: String, _ value: String) {
+        self.init(name: HeaderString(name.utf8), value: HeaderString(value.utf8))
+    }
+
+    /// For memory accounting: `byteCount` with the lengths after UTF-8 repair.
+    var memoryBytes: Int { name.utf8.count + value.utf8.count + 32 }
+
+    /// For a literal field that refers to this field's name by index.
+    var indexedName: HeaderString { HeaderString(text: name, wireBytes: nameWireBytes) }
 
     var isPseudo: Bool { name.utf8.first == UInt8(ascii: ":") }
 
