@@ -1,0 +1,80 @@
+"""Builds and runs the libFuzzer target for the HTTP/2 connection and the HPACK decoder.
+
+Only the RPC module and the harness are instrumented. They are linked against the dependencies of
+an existing debug build, so NIO and BoringSSL are not compiled again and that build is not changed.
+"""
+
+import argparse
+import itertools
+import json
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+SOURCE_FOLDERS = ("Sources/RPC", "Tests/RPCTests/Fuzzing", "Tests/Fuzz")
+
+
+def import_flags(debug: Path) -> list[str]:
+    """The flags with which SwiftPM lets the RPC module find its C dependencies."""
+    commands = json.loads((debug / "description.json").read_text())["swiftCommands"].values()
+    words = next(c["otherArguments"] for c in commands if c["moduleName"] == "RPC")
+    return [word for flag, value in itertools.pairwise(words)
+            if flag in ("-Xcc", "-package-name", "-module-cache-path") for word in (flag, value)]
+
+
+def build(debug: Path, fuzzer: Path) -> None:
+    sources = sorted(p for folder in SOURCE_FOLDERS for p in (ROOT / folder).rglob("*.swift"))
+    link_list = debug / "spinectl.product" / "Objects.LinkFileList"
+    if fuzzer.exists() and all(
+            p.stat().st_mtime < fuzzer.stat().st_mtime for p in [*sources, link_list]):
+        return
+    print("Building the fuzzer", flush=True)
+    objects = [path for path in shlex.split(link_list.read_text())
+               if "/RPC.build/" not in path and "/spinectl.build/" not in path]
+    # From an archive the linker takes only the objects that RPC needs.
+    archive = fuzzer.with_name("dependencies.a")
+    archive.unlink(missing_ok=True)
+    subprocess.run(["ar", "qcsT", str(archive), *objects], check=True)
+    subprocess.run(
+        ["swiftc", "-sanitize=fuzzer", "-parse-as-library", "-wmo", "-Onone", "-gline-tables-only",
+         "-swift-version", "6", "-D", "LIBFUZZER", "-module-name", "RPCFuzzer",
+         "-I", str(debug / "Modules"), *import_flags(debug), *map(str, sources),
+         "-Xlinker", str(archive), "-lstdc++", "-o", str(fuzzer)], check=True)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="Cluster/run fuzz", description=__doc__)
+    parser.add_argument("--bin", type=Path, required=True, help=argparse.SUPPRESS)
+    parser.add_argument("--minutes", type=float, default=10, help="run time; 0 only builds")
+    parser.add_argument("--dir", type=Path, default=ROOT / ".build" / "fuzz",
+                        help="directory for the fuzzer, its corpus and failing inputs")
+    parser.add_argument("--replay", type=Path, metavar="FILE", help="run one saved input")
+    options = parser.parse_args()
+    if not 0 <= options.minutes <= 1e6:
+        parser.error("--minutes must be between 0 and 1000000")
+    if options.replay and not options.replay.is_file():
+        parser.error(f"--replay: {options.replay} is not a file")
+    folder = options.dir.resolve()
+    fuzzer = folder / "http2-fuzzer"
+    try:
+        (folder / "corpus").mkdir(parents=True, exist_ok=True)
+        build(options.bin, fuzzer)
+    except subprocess.CalledProcessError as error:
+        sys.exit(f"Cannot build the fuzzer: {error.cmd[0]} exited with {error.returncode}")
+    except OSError as error:
+        sys.exit(f"Cannot build the fuzzer: {error}")
+    if options.replay:
+        words = [str(options.replay)]
+    elif options.minutes == 0:
+        return 0
+    else:
+        words = [f"-max_total_time={max(1, round(options.minutes * 60))}", "-max_len=1024",
+                 "-timeout=60", "-print_final_stats=1", f"-artifact_prefix={folder}/",
+                 str(folder / "corpus")]
+    return 0 if subprocess.run([str(fuzzer), *words], check=False).returncode == 0 else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
