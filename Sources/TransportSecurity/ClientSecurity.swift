@@ -5,7 +5,7 @@ import NIOSSL
 /// TLS of connections that this process opens. The server's certificate must name the host that was
 /// dialled.
 package final class ClientSecurity: Sendable {
-    private let context: NIOSSLContext
+    private let contexts: TLSContextCache
 
     /// Blocks: reads the files.
     ///
@@ -22,17 +22,13 @@ package final class ClientSecurity: Sendable {
         configuration.minimumTLSVersion = .tlsv12
         configuration.applicationProtocols = protocols
         configuration.shutdownTimeout = closeTimeout
-        if let authorities {
-            configuration.trustRoots = .certificates(
-                try CertificateFiles.certificates(in: authorities))
-        }
         if let files {
             let store = try CertificateStore(files, logger: logger)
             configuration.certificateChain = store.current.chainSources
             configuration.privateKey = store.current.keySource
             configuration.sslContextCallback = { _, promise in store.provide(promise) }
         }
-        context = try makeContext(configuration)
+        contexts = try TLSContextCache(configuration, authorities: authorities)
     }
 
     /// The first handler of a connection to this host.
@@ -40,6 +36,7 @@ package final class ClientSecurity: Sendable {
         // SNI names no addresses (RFC 6066 §3). Without a name the certificate is held against the
         // address that was reached.
         let isAddress = (try? SocketAddress(ipAddress: host, port: 0)) != nil
-        return try NIOSSLClientHandler(context: context, serverHostname: isAddress ? nil : host)
+        return try NIOSSLClientHandler(
+            context: contexts.current(), serverHostname: isAddress ? nil : host)
     }
 }

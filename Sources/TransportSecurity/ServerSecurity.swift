@@ -14,9 +14,7 @@ package final class ServerSecurity: Sendable {
         case certified(authorities: String?)
     }
 
-    /// For servers that take it as it is. Certificates follow their files here, too.
-    package let configuration: TLSConfiguration
-    private let context: NIOSSLContext
+    private let contexts: TLSContextCache
 
     /// Blocks: reads the files.
     ///
@@ -31,31 +29,19 @@ package final class ServerSecurity: Sendable {
         configuration.applicationProtocols = protocols
         configuration.shutdownTimeout = closeTimeout
         configuration.sslContextCallback = { _, promise in store.provide(promise) }
-        if case .certified(let authorities) = clients {
+        var authorities: String?
+        if case .certified(let file) = clients {
             configuration.certificateVerification = .noHostnameVerification
-            if let authorities {
-                // In a list of their own: the system's are not trusted besides.
-                configuration.trustRoots = .certificates(
-                    try CertificateFiles.certificates(in: authorities))
-            }
+            authorities = file
         }
-        self.configuration = configuration
-        context = try makeContext(configuration)
+        contexts = try TLSContextCache(configuration, authorities: authorities)
     }
 
     /// The first handler of an accepted connection.
-    package func makeHandler() -> any ChannelHandler { NIOSSLServerHandler(context: context) }
+    package func makeHandler() -> any ChannelHandler {
+        NIOSSLServerHandler(context: contexts.current())
+    }
 }
 
 /// How long a peer may take to say goodbye before the socket is closed.
 let closeTimeout: TimeAmount = .seconds(1)
-
-func makeContext(
-    _ configuration: TLSConfiguration
-) throws(TransportSecurityError) -> NIOSSLContext {
-    do {
-        return try NIOSSLContext(configuration: configuration)
-    } catch {
-        throw TransportSecurityError("TLS cannot be set up: \(error)")
-    }
-}

@@ -15,6 +15,7 @@ import time
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
+import tls_certificate_checks  # noqa: E402
 from lib import processes  # noqa: E402
 from lib.certificates import Authority  # noqa: E402
 from lib.checks import Checks  # noqa: E402
@@ -211,6 +212,7 @@ def main():
         check_renewal(checks, cluster)
         check_foreign_member(checks, cluster, folder)
         cluster.stop()
+        tls_certificate_checks.check(checks, binaries, folder, run)
         theirs = LocalCluster(folder / "etcd", "/usr/bin/etcd", nodes=1, secure=True)
         theirs.start()
         theirs.wait_serving()
