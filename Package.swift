@@ -161,7 +161,7 @@ let package = Package(
             name: "SpineTesting",
             dependencies: [
                 "SpineClient", "Primitives", "RecordModel", "RecordStore", "StorageEngine",
-                "WireProtocol", "RPC", nioCore, nioPosix, protobuf, log,
+                "FHIRCore", "WireProtocol", "RPC", nioCore, nioPosix, protobuf, log,
             ],
             swiftSettings: strict),
 
@@ -169,7 +169,7 @@ let package = Package(
         .executableTarget(
             name: "spined",
             dependencies: [
-                "NodeRuntime", "FHIRServer", "RPC", "TransportSecurity", "RecordModel",
+                "NodeRuntime", "FHIRServer", "FHIRCore", "RPC", "TransportSecurity", "RecordModel",
                 "RecordStore", "Primitives", "ResourceLimits", "CJemalloc", nioCore, nioPosix,
                 arguments, log,
             ],

@@ -86,6 +86,12 @@ extension SearchClause {
         }
     }
 
+    /// Whether `parse` knows the parameter. It may still reject its modifier or value.
+    package static func implements(_ name: String, of type: String) -> Bool {
+        let code = split(name).code
+        return code == "_id" || SearchParameter.named(code, of: type) != nil
+    }
+
     private static func split(_ name: String) -> (code: String, modifier: String?) {
         guard let colon = name.firstIndex(of: ":") else { return (name, nil) }
         return (String(name[..<colon]), String(name[name.index(after: colon)...]))

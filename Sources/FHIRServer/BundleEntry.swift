@@ -57,10 +57,21 @@ struct BundleEntry: Sendable {
             response["lastModified"] = .string(
                 Moment.instant(microseconds: lastModified.microseconds))
         }
+        if let warning = answer.warning {
+            response["outcome"] = outcome(warning: warning, .notSupported)
+        }
         var entry = JSONObject()
         if withBody, let body = answer.body { entry["resource"] = body }
         entry["response"] = .object(response)
         return .object(entry)
+    }
+
+    /// `Bundle.entry.response.outcome` of an entry that did not fail.
+    static func outcome(warning: String, _ code: FHIRFailure.IssueCode) -> JSONValue {
+        let issue: JSONValue = [
+            "severity": "warning", "code": .string(code.rawValue), "diagnostics": .string(warning),
+        ]
+        return ["resourceType": "OperationOutcome", "issue": [issue]]
     }
 
     static func response(_ failure: FHIRFailure) -> JSONValue {

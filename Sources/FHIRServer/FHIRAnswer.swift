@@ -10,6 +10,8 @@ struct FHIRAnswer: Sendable {
     /// `Type/id/_history/version`, below the base.
     var location: String?
     var body: JSONValue?
+    /// `IgnoredParameters.warning`.
+    var warning: String?
     /// Stored bytes that were read for it, for `batchReadBytesMax`.
     var bytesRead = 0
 

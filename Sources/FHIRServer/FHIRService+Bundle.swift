@@ -85,7 +85,7 @@ extension FHIRService {
         do throws(FHIRFailure) {
             let answer = try await perform(entry.request)
             let withBody =
-                entry.request.method == .get
+                entry.request.method == .get || entry.isSearch
                 || entry.request.prefer.returning == .representation
             return (
                 entry.index,

@@ -5,7 +5,10 @@ extension FHIRService {
     /// The criteria of an `If-None-Exist` header or of `request.ifNoneExist`.
     static func criteria(_ text: String) throws(FHIRFailure) -> [QueryItem] {
         var query = text[...]
-        if let mark = query.firstIndex(of: "?") { query = query[query.index(after: mark)...] }
+        // A `?` after a `=` is part of a value, not the end of a `Type?` prefix.
+        if let mark = query.prefix(while: { $0 != "=" }).firstIndex(of: "?") {
+            query = query[query.index(after: mark)...]
+        }
         return try RequestTarget.items(query)
     }
 
@@ -17,14 +20,14 @@ extension FHIRService {
         if criteria.isEmpty {
             throw FHIRFailure(400, .required, "A conditional interaction needs search criteria")
         }
-        let clauses = try clauses(type, criteria, ignoresUnknown: false).clauses
+        let clauses = try clauses(type, criteria)
         var query = RecordQuery(clauses, limit: 2)
         var records: [Record] = []
         var since: Revision?
         let end = searchEnd
         repeat {
             let page = try await self.query(query)
-            records += page.records
+            records += page.records.filter { Self.isMatch($0, type, query) }
             // A write between two pages is news to the guard.
             since = since ?? page.revision
             query.after = page.next
@@ -43,6 +46,15 @@ extension FHIRService {
         }
         return Matches(
             record: records.first, stillAll: QueryGuard(query.clauses, since: since ?? .none))
+    }
+
+    private static func isMatch(_ record: Record, _ type: String, _ query: RecordQuery) -> Bool {
+        do {
+            return try StoredResource(record)?.satisfies(query) == true
+        } catch {
+            // A damaged resource matches by its terms, so that it is replaced and not duplicated.
+            return ResourceKey(record.key)?.type == type
+        }
     }
 
     static func multipleMatches(_ type: String) -> FHIRFailure {

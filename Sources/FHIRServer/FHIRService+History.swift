@@ -8,11 +8,6 @@ extension FHIRService {
         _ type: String, _ id: String, _ request: FHIRRequest
     ) async throws(FHIRFailure) -> FHIRAnswer {
         let paging = try Paging(request.query, limits)
-        if request.prefer.isStrict,
-            let other = request.query.first(where: { !Paging.names.contains($0.name) })
-        {
-            throw FHIRFailure(SearchParameterError.unknown(parameter: other.name))
-        }
         let key = KeptResource.key(type, id)
         let fingerprint = CRC32C.checksum(key)
         var before: Revision?
@@ -65,22 +60,32 @@ extension FHIRService {
         _ version: RecordVersion, _ type: String, _ id: String, _ base: String
     ) throws(FHIRFailure) -> JSONValue {
         var entry = JSONObject(["fullUrl": .string("\(base)/\(type)/\(id)")])
+        var stored: StoredResource?
+        var outcome: JSONValue?
+        if case .put(let record) = version.kind {
+            stored = try StoredResource(record)
+            if stored == nil {
+                outcome = BundleEntry.outcome(
+                    warning: StoredResource.overwritten(record).diagnostics, .deleted)
+            }
+        }
         let status: Int
-        switch version.kind {
-        case .put(let record):
-            entry["resource"] = try KeptResource.rendered(record)
+        if let stored {
+            entry["resource"] = stored.rendered
             entry["request"] = ["method": "PUT", "url": .string("\(type)/\(id)")]
-            status = record.version == 1 ? 201 : 200
-        case .deletion:
+            status = stored.record.version == 1 ? 201 : 200
+        } else {
             entry["request"] = ["method": "DELETE", "url": .string("\(type)/\(id)")]
             status = 204
         }
-        entry["response"] = [
+        var response = JSONObject([
             "status": .string(StatusLine.text(status)),
             "etag": .string(EntityTag.text(version.modRevision)),
             "lastModified": .string(
                 Moment.instant(microseconds: version.timestamp.microseconds)),
-        ]
+        ])
+        if let outcome { response["outcome"] = outcome }
+        entry["response"] = .object(response)
         return .object(entry)
     }
 }

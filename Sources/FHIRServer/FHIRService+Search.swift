@@ -8,14 +8,12 @@ extension FHIRService {
 
     /// FHIR R4 "Search" on one type, by GET or by POST `_search`.
     func search(_ type: String, _ request: FHIRRequest) async throws(FHIRFailure) -> FHIRAnswer {
-        var items = request.query
-        if case .form(let form) = request.body { items += form }
+        let items = request.parameters
         let paging = try Paging(items, limits)
-        let used = try clauses(
-            type, items.filter { !Paging.names.contains($0.name) },
-            ignoresUnknown: !request.prefer.isStrict)
+        // `perform` has rejected the others, or warns about them.
+        let used = items.filter { SearchClause.implements($0.name, of: type) }
         var query = RecordQuery(
-            used.clauses.isEmpty ? [.all(of: type)] : used.clauses, limit: 1)
+            used.isEmpty ? [.all(of: type)] : try clauses(type, used), limit: 1)
         let fingerprint = PageToken.fingerprint(of: query)
         if let token = paging.token {
             let page = try PageToken(token, fingerprint: fingerprint)
@@ -25,14 +23,19 @@ extension FHIRService {
             query.after = position
         }
 
-        var found: [Record] = []
+        var found: [StoredResource] = []
         var bytes = 0
         let end = searchEnd
         repeat {
             query.limit = min(Self.piece, paging.count - found.count)
             let result = try await self.query(query)
-            found += result.records
-            bytes += result.records.reduce(0) { $0 + $1.value.count }
+            for record in result.records {
+                guard let stored = try StoredResource(record), stored.satisfies(query) else {
+                    continue
+                }
+                found.append(stored)
+                bytes += record.value.count
+            }
             query.after = result.next
             // The pieces of a page are one answer.
             query.revision = result.revision
@@ -44,20 +47,19 @@ extension FHIRService {
         }
         var answer = FHIRAnswer(status: 200)
         answer.bytesRead = bytes
-        answer.body = try searchset(type, found, used.items, paging, next, request)
+        answer.body = searchset(type, found, used, paging, next, request)
         return answer
     }
 
     private func searchset(
-        _ type: String, _ found: [Record], _ used: [QueryItem], _ paging: Paging,
+        _ type: String, _ found: [StoredResource], _ used: [QueryItem], _ paging: Paging,
         _ next: String?, _ request: FHIRRequest
-    ) throws(FHIRFailure) -> JSONValue {
+    ) -> JSONValue {
         var entries: [JSONValue] = []
-        for record in found {
-            let key = String(decoding: record.key, as: UTF8.self)
+        for stored in found {
             entries.append([
-                "fullUrl": .string("\(request.base)/\(key)"),
-                "resource": try KeptResource.rendered(record), "search": ["mode": "match"],
+                "fullUrl": .string("\(request.base)/\(type)/\(stored.key.id)"),
+                "resource": stored.rendered, "search": ["mode": "match"],
             ])
         }
         var bundle = JSONObject(["resourceType": "Bundle", "type": "searchset"])
@@ -68,23 +70,14 @@ extension FHIRService {
         return .object(bundle)
     }
 
-    /// The clauses of the parameters that can be used, and those parameters.
-    ///
-    /// - Parameter ignoresUnknown: leave out parameters that are not known (FHIR R4 "Search",
-    ///   "Handling errors"). Modifiers, prefixes and values that are not understood are always
-    ///   refused.
-    func clauses(
-        _ type: String, _ items: [QueryItem], ignoresUnknown: Bool
-    ) throws(FHIRFailure) -> (clauses: [SearchClause], items: [QueryItem]) {
+    /// One clause for each parameter. A name, modifier, prefix or value that is not supported is 400.
+    func clauses(_ type: String, _ items: [QueryItem]) throws(FHIRFailure) -> [SearchClause] {
         var clauses: [SearchClause] = []
-        var used: [QueryItem] = []
         for item in items {
             do {
                 clauses.append(
                     try SearchClause.parse(type: type, name: item.name, value: item.value))
-                used.append(item)
             } catch {
-                if case .unknown = error, ignoresUnknown { continue }
                 throw FHIRFailure(error)
             }
         }
@@ -93,7 +86,7 @@ extension FHIRService {
                 400, .tooCostly,
                 "\(clauses.count) search parameters, the limit is \(limits.searchClausesMax)")
         }
-        return (clauses, used)
+        return clauses
     }
 }
 

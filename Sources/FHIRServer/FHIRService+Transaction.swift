@@ -53,8 +53,10 @@ extension FHIRService {
             }
             for step in plan.steps {
                 if case .keep(let record) = step.action {
+                    var answer = try found(record, status: 200, request)
+                    answer.warning = step.warning
                     answers[step.entry] = BundleEntry.response(
-                        try found(record, status: 200, request), base: request.base,
+                        answer, base: request.base,
                         withBody: request.prefer.returning == .representation)
                 } else if case .nothing = step.action {
                     answers[step.entry] = BundleEntry.response(
@@ -76,10 +78,12 @@ extension FHIRService {
         _ applied: AppliedTxn, _ request: FHIRRequest
     ) -> JSONValue {
         guard case .put(let put) = operation else {
-            return BundleEntry.response(
-                Self.deleted(result, applied), base: request.base, withBody: false)
+            var answer = Self.deleted(result, applied)
+            answer.warning = step.warning
+            return BundleEntry.response(answer, base: request.base, withBody: false)
         }
         var answer = FHIRAnswer(status: Self.isCreation(result) ? 201 : 200)
+        answer.warning = step.warning
         answer.version = applied.revision
         answer.lastModified = applied.timestamp
         answer.location = "\(step.identity)/_history/\(applied.revision)"
@@ -119,7 +123,7 @@ extension FHIRService {
         let request = entry.request
         var step = TransactionPlan.Step(
             entry: entry.index, fullURL: entry.fullURL, type: request.route.typeName, id: newID,
-            action: .nothing)
+            action: .nothing, warning: try request.ignoredParameters().warning)
         switch (request.route, request.method) {
         case (.type(let type), .post):
             let sent = try request.resource()

@@ -16,6 +16,13 @@ struct FHIRService: Sendable {
     }
 
     func perform(_ request: FHIRRequest) async throws(FHIRFailure) -> FHIRAnswer {
+        let ignored = try request.ignoredParameters()
+        var answer = try await dispatch(request)
+        answer.warning = ignored.warning
+        return answer
+    }
+
+    private func dispatch(_ request: FHIRRequest) async throws(FHIRFailure) -> FHIRAnswer {
         switch (request.route, request.method) {
         case (.metadata, .get): return capabilities(request)
         case (.base, .post): return try await bundle(request)

@@ -95,19 +95,11 @@ struct KeptResource: Sendable {
         return .object(tree)
     }
 
-    /// A record may have been written by other means than FHIR: then it is our answer that fails,
-    /// not the client's request.
+    /// - Throws: 410 if the record is not a resource, 500 if it is damaged.
     static func rendered(_ record: Record) throws(FHIRFailure) -> JSONValue {
-        guard record.matchesChecksum else {
-            throw FHIRFailure(
-                500, .exception,
-                "Revision \(record.modRevision) of this record is not what was written")
+        guard let stored = try StoredResource(record) else {
+            throw StoredResource.overwritten(record)
         }
-        guard case .object(let tree)? = try? JSONParser.parse(record.value) else {
-            throw FHIRFailure(
-                500, .exception,
-                "Revision \(record.modRevision) of this record does not hold a FHIR resource")
-        }
-        return rendered(tree, version: record.modRevision, timestamp: record.timestamp)
+        return stored.rendered
     }
 }

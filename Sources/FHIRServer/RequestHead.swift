@@ -7,6 +7,8 @@ extension HTTPField.Name {
     /// FHIR R4 "RESTful API", conditional create.
     static var ifNoneExist: Self { Self("If-None-Exist")! }
     static var prefer: Self { Self("Prefer")! }
+    /// RFC 7234 §5.5.
+    static var warning: Self { Self("Warning")! }
 }
 
 /// A request's line and header fields, read as FHIR reads them, and the responses to it.
@@ -101,6 +103,7 @@ struct RequestHead: Sendable {
             headers[.lastModified] = Moment.httpDate(microseconds: lastModified.microseconds)
         }
         if let location = answer.location { headers[.location] = "\(base)/\(location)" }
+        if let warning = answer.warning { headers[.warning] = "299 - \"\(warning)\"" }
         return response(answer.status, headers, answer.body, isPretty: isPretty)
     }
 

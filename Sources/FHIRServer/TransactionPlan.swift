@@ -20,6 +20,8 @@ struct TransactionPlan: Sendable {
         var type: String
         var id: String
         var action: Action
+        /// `IgnoredParameters.warning`.
+        var warning: String?
         var compares: [Compare] = []
         var guards: [QueryGuard] = []
 

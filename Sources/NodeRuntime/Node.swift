@@ -516,6 +516,9 @@ package final class Node: Sendable {
             return nil
         }
         guard !isStopping.load(ordering: .relaxed) else { return refuse(.stopping) }
+        let refusal = body.resourceWriteRefusal(
+            in: keyspace, isResourceKey: configuration.isResourceKey)
+        if let refusal { return refuse(.refused(refusal)) }
         let sequence = sequence.wrappingAdd(1, ordering: .relaxed).oldValue
         let command = Command(
             id: ProposalID(node: id, incarnation: incarnation, sequence: sequence), body: body

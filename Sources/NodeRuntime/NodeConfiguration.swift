@@ -135,6 +135,8 @@ package struct NodeConfiguration: Sendable {
     package var watchProgressInterval: Duration = .seconds(600)
     /// What a request of `spine.v1.Records` may hold.
     package var recordLimits = RecordLimits()
+    /// Keys of keyspace `fhir` that only the FHIR layer may put (`resourceWriteRefusal`).
+    package var isResourceKey: @Sendable ([UInt8]) -> Bool = { _ in false }
     /// `--max-record-bytes`: above it a log entry has no room for a record's terms.
     package static let recordBytesMax = 24 << 20
     /// etcd's `minWatchProgressInterval`.

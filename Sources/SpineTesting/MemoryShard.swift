@@ -1,3 +1,4 @@
+import FHIRCore
 import Primitives
 import RecordModel
 import RecordStore
@@ -94,6 +95,8 @@ final class MemoryShard {
     func carryOut(
         _ body: Command.Body, refused: (CommandRefusal) -> EtcdError = { EtcdError($0) }
     ) throws(EtcdError) -> (outcome: CommandOutcome, result: CommandResult) {
+        let refusal = body.resourceWriteRefusal(in: keyspace) { ResourceKey($0) != nil }
+        if let refusal { throw refused(refusal) }
         let outcome = apply(body)
         switch outcome.result {
         case .success(let result): return (outcome, result)

@@ -1,4 +1,5 @@
 import ArgumentParser
+import FHIRCore
 import FHIRServer
 import Foundation
 import Glibc
@@ -146,6 +147,7 @@ struct Spined: AsyncParsableCommand {
                     + "\(NodeConfiguration.idleGroupsMax)")
         }
         configuration.idleGroups = measureIdleGroups
+        configuration.isResourceKey = { ResourceKey($0) != nil }
         let drift = NodeConfiguration.leaseDriftPPMRange
         guard drift.contains(leaderLeaseDriftPpm) else {
             throw ConfigurationError(

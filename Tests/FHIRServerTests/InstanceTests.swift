@@ -164,7 +164,7 @@ import Testing
         }
     }
 
-    @Test func recordThatIsNoResourceIsTheServersFailure() async throws {
+    @Test func recordThatIsNoResourceIsGone() async throws {
         try await withFHIR { fhir in
             _ = try fhir.service.apply(
                 TxnRequest(
@@ -174,8 +174,8 @@ import Testing
                                 key: Array("Patient/raw".utf8), value: Array("no".utf8)))
                     ]))
             let reply = try await fhir.get("Patient/raw")
-            #expect(reply.status == 500)
-            #expect(reply.issue.code == "exception")
+            #expect(reply.status == 410)
+            #expect(reply.issue.code == "deleted")
         }
     }
 

@@ -118,9 +118,9 @@ import Testing
     @Test func unknownParameterIsRefusedWhenStrictElseLeftOutOfSelf() async throws {
         try await withFHIR { fhir in
             let strict = try await fhir.get(
-                "Patient?name=x", ["Prefer": "handling=strict"])
+                "Patient?shoe-size=x", ["Prefer": "handling=strict"])
             #expect(strict.status == 400)
-            let lenient = try await fhir.get("Patient?name=x&gender=male")
+            let lenient = try await fhir.get("Patient?shoe-size=x&gender=male")
             #expect(
                 lenient.link("self") == "http://localhost/fhir/Patient?gender=male&_count=20")
         }

@@ -93,6 +93,9 @@ import Testing
         try await InMemorySpine.with { client, spine in
             let clinical = try spine.makeClient(keyspace: "fhir")
             try await clinical.put(key(1), [1])
+            await #expect(throws: SpineError.self) {
+                try await clinical.put(Array("Patient/p".utf8), [1])
+            }
             let count = try await client.get(.all).count
             #expect(count == 0)
             await clinical.close()

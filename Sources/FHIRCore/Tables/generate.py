@@ -20,6 +20,11 @@ import unicodedata
 # as long as its elements are of a kind that `SearchParameter.Kind` knows.
 CODES = ["identifier", "family", "given", "birthdate", "gender"]
 
+# Parameters that the pages "Search" and "RESTful API" define without a SearchParameter resource.
+CONTROL_CODES = [
+    "_at", "_contained", "_containedType", "_count", "_elements", "_format", "_has", "_include",
+    "_list", "_pretty", "_revinclude", "_since", "_sort", "_summary", "_total", "_type"]
+
 URI_TYPES = {"uri", "url", "oid", "uuid"}
 
 # Blocks of combining marks that count as accents. Vowel signs of other scripts are letters.
@@ -161,6 +166,11 @@ def main():
         ["One search parameter of one type a line: type, code, kind, elements. Order is that of",
          "type and code. From the R4 4.0.1 SearchParameters."],
         "SearchParameterTable", search_parameters(folder, set(types), table, value_sets))
+    codes = {p["code"] for p in load(folder, "SearchParameter-*.json") if p.get("base")}
+    write_table(
+        out, "SearchCodeTable.swift",
+        ["The code of every search, result and history parameter of R4 4.0.1, implemented or not."],
+        "SearchCodeTable", wrapped(sorted(codes.union(CONTROL_CODES))))
 
     names = set()
     for path, element in table.items():

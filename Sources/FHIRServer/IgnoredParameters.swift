@@ -1,0 +1,66 @@
+import FHIRCore
+
+/// Query parameters that an interaction does not use. Those that R4 defines are always rejected.
+/// Others are rejected with `Prefer: handling=strict` and otherwise ignored with a warning (FHIR R4
+/// "Search", "Handling errors").
+struct IgnoredParameters: Sendable {
+    /// Names, and characters of each name, that a warning shows.
+    private static let namesMax = 10
+    private static let nameCharactersMax = 64
+
+    private var names: [String] = []
+
+    /// - Parameter items: parameters that the interaction does not use.
+    init(_ items: [QueryItem], _ prefer: Preferences) throws(FHIRFailure) {
+        for item in items {
+            if prefer.isStrict || SearchParameter.isDefinedInR4(item.name) {
+                throw FHIRFailure(
+                    400, .notSupported,
+                    "Parameter '\(item.name)' is not supported for this request. "
+                        + "GET metadata lists the supported search parameters")
+            }
+            names.append(item.name)
+        }
+    }
+
+    /// Printable ASCII without quotes, so that it fits an HTTP header. nil if nothing was ignored.
+    var warning: String? {
+        guard !names.isEmpty else { return nil }
+        let shown = names.prefix(Self.namesMax).map {
+            PercentCoding.encode(
+                String(String.UnicodeScalarView($0.unicodeScalars.prefix(Self.nameCharactersMax))))
+        }
+        let more = names.count > shown.count ? " and \(names.count - shown.count) more" : ""
+        return "Ignored unknown parameters: \(shown.joined(separator: ", "))\(more)"
+    }
+}
+
+extension FHIRRequest {
+    /// The URL's parameters and, of POST `_search`, the form's.
+    var parameters: [QueryItem] {
+        if case .form(let form) = body { return query + form }
+        return query
+    }
+
+    /// Checks the parameters before anything is read or written. Conditional interactions are left
+    /// to `FHIRService.matches`, which rejects every parameter that it does not use.
+    func ignoredParameters() throws(FHIRFailure) -> IgnoredParameters {
+        let unused: [QueryItem]
+        switch (route, method) {
+        case (.type(let type), .get), (.typeSearch(let type), _):
+            if case .json = body {
+                throw FHIRFailure(
+                    400, .notSupported,
+                    "A search entry takes its parameters in request.url, not in a resource")
+            }
+            unused = parameters.filter {
+                !Paging.names.contains($0.name) && !SearchClause.implements($0.name, of: type)
+            }
+        case (.instanceHistory, _): unused = query.filter { !Paging.names.contains($0.name) }
+        // The statement is the same for all parameters, and `mode` is not the search parameter.
+        case (.metadata, _), (.type, .put), (.type, .delete): unused = []
+        default: unused = query.filter { $0.name != "_format" && $0.name != "_pretty" }
+        }
+        return try IgnoredParameters(unused, prefer)
+    }
+}

@@ -1,0 +1,44 @@
+import Primitives
+
+extension Command.Body {
+    /// Refuses a key-value write that puts a FHIR resource's key. It would bypass the FHIR layer's
+    /// checks, and leave the resource without its index terms or with wrong ones.
+    ///
+    /// Deletions are allowed: they remove the terms with the record, exactly like a FHIR delete.
+    /// The FHIR layer's own puts are recognised by their terms: each has at least `Type._id`, and
+    /// etcd's API cannot send any.
+    ///
+    /// Call this before proposing, never in apply: older replicas apply such commands.
+    package func resourceWriteRefusal(
+        in keyspace: KeyspaceID, isResourceKey: (Bytes) -> Bool
+    ) -> CommandRefusal? {
+        guard keyspace == .fhir, let key = firstKeyValuePut(where: isResourceKey) else {
+            return nil
+        }
+        let name = String(decoding: key, as: UTF8.self)
+        return .malformed(
+            "key \(name) in keyspace fhir names a FHIR resource and cannot be put through the "
+                + "key-value API; nothing was written. Use PUT /fhir/\(name), or another key")
+    }
+
+    private func firstKeyValuePut(where matches: (Bytes) -> Bool) -> Bytes? {
+        if case .operation(let operation) = self { return operation.firstEtcdPut(where: matches) }
+        guard case .write(let batch, _) = self else { return nil }
+        return batch.writes.first { $0.change != .delete && matches($0.key) }?.key
+    }
+}
+
+extension Operation {
+    /// Looks at both branches of a transaction, since only apply knows which one runs.
+    fileprivate func firstEtcdPut(where matches: (Bytes) -> Bool) -> Bytes? {
+        switch self {
+        case .range, .deleteRange: return nil
+        case .put(let put): return put.terms.isEmpty && matches(put.key) ? put.key : nil
+        case .txn(let txn):
+            for operation in txn.success + txn.failure {
+                if let key = operation.firstEtcdPut(where: matches) { return key }
+            }
+            return nil
+        }
+    }
+}

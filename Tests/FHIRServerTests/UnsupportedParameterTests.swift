@@ -1,0 +1,112 @@
+import FHIRCore
+import HTTPTypes
+import Testing
+
+/// A parameter that R4 defines is applied or rejected, never ignored.
+@Suite struct UnsupportedParameterTests {
+    private static let allergy: JSONValue = [
+        "resourceType": "AllergyIntolerance", "id": "a", "identifier": [["value": "1"]],
+        "patient": ["reference": "Patient/p"],
+    ]
+
+    @Test(arguments: [
+        "patient=other", "patient:Patient=other", "patient:missing=true", "patient.name=x",
+        "patient:Patient.name=x", "clinical-status=active", "identifier.x=1", "identifier:not=1",
+        "_has:Flag:subject:code=x", "_lastUpdated=gt2020", "_tag=x", "_profile=x", "_security=x",
+        "_source=x", "_text=x", "_content=x", "_list=x", "_query=x", "_filter=x", "_type=Patient",
+        "_sort=date", "_include=*", "_include:iterate=*", "_revinclude=*", "_summary=count",
+        "_total=accurate", "_elements=id", "_contained=true", "_containedType=contained",
+        "_since=2020", "_at=2020", "_count:x=1", "patient=", "subject=other", "Patient=other",
+        "%20patient=other",
+    ])
+    func isRejectedByEveryInteraction(parameter: String) async throws {
+        try await withFHIR { fhir in
+            let type = "AllergyIntolerance"
+            let allergy = Self.allergy
+            _ = try await fhir.put("\(type)/a", allergy)
+            let criteria = "identifier=1&\(parameter)"
+            let lenient = ["Prefer": "handling=lenient"]
+            let form = ["Content-Type": "application/x-www-form-urlencoded"]
+            let referring: JSONValue = [
+                "resourceType": "Basic", "subject": ["reference": .string("\(type)?\(criteria)")],
+            ]
+            var replies = [
+                try await fhir.get("\(type)?\(parameter)"),
+                try await fhir.get("\(type)?\(criteria)", lenient),
+                try await fhir.send(.post, "\(type)/_search", form, bytes: Array(criteria.utf8)),
+                try await fhir.get("\(type)/a?\(parameter)"),
+                try await fhir.get("\(type)/a/_history?\(parameter)", lenient),
+                try await fhir.post(type, allergy, ["If-None-Exist": criteria]),
+                try await fhir.post("\(type)?\(parameter)", allergy),
+                try await fhir.put("\(type)?\(criteria)", allergy, lenient),
+                try await fhir.delete("\(type)?\(criteria)", lenient),
+                try await fhir.delete("\(type)/a?\(parameter)"),
+            ]
+            let writes = [
+                entry("POST", "Basic", referring), entry("PUT", "\(type)?\(criteria)", allergy),
+                entry("POST", type, allergy, [("ifNoneExist", criteria)]),
+                entry("DELETE", "\(type)/a?\(parameter)"),
+            ]
+            for write in writes {
+                replies.append(try await fhir.post("", bundle("transaction", [write])))
+            }
+            for (index, reply) in replies.enumerated() {
+                #expect(reply.status == 400 && reply.issue.code != nil, "request \(index)")
+            }
+            for kind in ["batch", "transaction"] {
+                let reads = [
+                    entry("GET", "\(type)?\(parameter)"),
+                    entry("POST", "\(type)/_search?\(parameter)"),
+                ]
+                let statuses = try await fhir.post("", bundle(kind, reads)).entries.map {
+                    $0["response"]?["status"]?.string
+                }
+                #expect(statuses == ["400 Bad Request", "400 Bad Request"], "\(kind)")
+            }
+            #expect(fhir.service.executed == 1)
+        }
+    }
+
+    @Test func anUndefinedParameterIsIgnoredWithAWarning() async throws {
+        try await withFHIR { fhir in
+            _ = try await fhir.put("Patient/p", patient("p"))
+            let name = try #require(HTTPField.Name("Warning"))
+            let reply = try await fhir.get("Patient?shoe-size=9&%22%0A=1")
+            #expect(reply.found == ["Patient/p"])
+            #expect(
+                reply.headers[name] == "299 - \"Ignored unknown parameters: shoe-size, %22%0A\"")
+            #expect(try await fhir.get("Patient?_id=p&_count=1&_pretty=true").headers[name] == nil)
+            let entries = [
+                entry("GET", "Patient?x=1"), entry("PUT", "Patient/p?x=1", patient("p")),
+            ]
+            let answers = try await fhir.post("", bundle("transaction", entries)).entries
+            let severities = answers.map {
+                $0["response"]?["outcome"]?["issue"]?.array?.first?["severity"]?.string
+            }
+            #expect(severities == ["warning", "warning"])
+        }
+    }
+
+    @Test func criteriaBeforeAQuestionMarkAreNotDropped() async throws {
+        try await withFHIR { fhir in
+            _ = try await fhir.put("Patient/p", patient("p"))
+            let dropped = ["If-None-Exist": "name=other?_id=p"]
+            #expect(try await fhir.post("Patient", patient(), dropped).status == 400)
+            let prefixed = ["If-None-Exist": "Patient?_id=p"]
+            #expect(try await fhir.post("Patient", patient(), prefixed).status == 200)
+        }
+    }
+
+    @Test func aSearchEntryTakesParametersOnlyFromItsURL() async throws {
+        try await withFHIR { fhir in
+            _ = try await fhir.put("Patient/p", patient("p"))
+            let entries = [
+                entry("POST", "Patient/_search", ["resourceType": "Parameters"]),
+                entry("POST", "Patient/_search?_id=p"),
+            ]
+            let answers = try await fhir.post("", bundle("batch", entries)).entries
+            #expect(answers[0]["response"]?["status"]?.string == "400 Bad Request")
+            #expect(answers[1]["resource"]?["entry"]?.array?.count == 1)
+        }
+    }
+}
