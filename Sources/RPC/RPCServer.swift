@@ -122,7 +122,7 @@ package final class RPCServer: Sendable {
         } catch {
             // Another address may be tried.
             state.withLock { $0.isStarted = false }
-            throw .bindFailed(host: host, port: port, reason: "\(error)")
+            throw .bindFailed(host: host, port: port, reason: ErrorText.describe(error))
         }
     }
 
@@ -145,7 +145,7 @@ package final class RPCServer: Sendable {
             }
             .withConnectedSocket(own)
             .whenFailure { [logger] error in
-                logger.error("a connection within the process failed: \(error)")
+                logger.error("a connection within the process failed: \(ErrorText.describe(error))")
             }
         return client
     }
@@ -225,7 +225,8 @@ package final class RPCServer: Sendable {
                 logger.info(
                     "rejected connection",
                     metadata: [
-                        "remote": "\(remote?.description ?? "unknown")", "error": "\(error)",
+                        "remote": "\(remote?.description ?? "unknown")",
+                        "error": "\(ErrorText.describe(error))",
                     ])
             })
         if let security {

@@ -8,7 +8,7 @@ from pathlib import Path
 
 CLUSTER = Path(__file__).resolve().parents[2] / "Cluster"
 sys.path.insert(0, str(CLUSTER))
-from lib.checks import Checks  # noqa: E402
+from lib.checks import Checks
 
 MOCKS = {
     "id": "echo ${USER_ID:-0}",
@@ -51,7 +51,7 @@ def run(commands, **environment):
                 ["bash", "-euo", "pipefail", "-c", f'. "$0/install.sh"; . "$0/build.sh"; {commands}', CLUSTER],
                 env={**os.environ, "ROOT": folder, "PATH": f"{folder}:{os.environ['PATH']}",
                      "SPINE_PROGRESS_SECONDS": "0.1", **environment},
-                stdin=subprocess.DEVNULL, stdout=output, stderr=output, timeout=180).returncode
+                stdin=subprocess.DEVNULL, stdout=output, stderr=output, timeout=180, check=False).returncode
         calls = (root / "calls").read_text().split()
         return code, (root / "output").read_text(), calls
 
@@ -90,7 +90,7 @@ def check_build(checks):
 
 def python(source):
     return subprocess.run([sys.executable, "-c", source], cwd=CLUSTER, capture_output=True, text=True,
-                          env={**os.environ, "SPINE_TALLY": os.devnull}, timeout=120)
+                          env={**os.environ, "SPINE_TALLY": os.devnull}, timeout=120, check=False)
 
 
 def check_limits(checks):

@@ -11,10 +11,10 @@ from pathlib import Path
 import grpc
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
-from lib import etcd, processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import LocalCluster  # noqa: E402
-from snapshot_test import INSTALLED, KEPT, metric, segments  # noqa: E402
+from lib import etcd, processes
+from lib.checks import Checks
+from lib.cluster import LocalCluster
+from snapshot_test import INSTALLED, KEPT, metric, segments
 
 WAIT_SECONDS = 180
 FLAGS = ["--log-bytes-kept", str(KEPT), "--disk-reserve-bytes", str(4 << 20)]
@@ -23,7 +23,8 @@ FLAGS = ["--log-bytes-kept", str(KEPT), "--disk-reserve-bytes", str(4 << 20)]
 def volume(stack, path):
     """Mounts a file system at `path`; without the privilege, links to a directory instead."""
     path.mkdir(parents=True)
-    if subprocess.run(["mount", "-t", "tmpfs", "tmpfs", path], capture_output=True, timeout=60).returncode:
+    mount = ["mount", "-t", "tmpfs", "tmpfs", path]
+    if subprocess.run(mount, capture_output=True, timeout=60, check=False).returncode:
         print(f"        cannot mount here: {path.name} is a symbolic link instead")
         path.rmdir()
         link(path)
@@ -132,9 +133,10 @@ def check_volumes(checks, folder, spined):
         for node in (third, second):
             with checks.check(f"{node.name} sets its state aside on the volume, and rebuilds it"):
                 cluster.kill([node])
-                (node.data / "rebuild").touch(0o600)
+                mark = node.data / "rebuild"
+                mark.touch(0o600)
                 catch_up(cluster, node)
-                processes.wait_until("the rebuild", lambda: not (node.data / "rebuild").exists(), WAIT_SECONDS)
+                processes.wait_until("the rebuild", lambda mark=mark: not mark.exists(), WAIT_SECONDS)
         with checks.check("all restart on their volumes"):
             cluster.kill()
             cluster.start()
