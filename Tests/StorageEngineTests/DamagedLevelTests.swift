@@ -37,7 +37,8 @@ import Testing
                 try engine.put(entry.key, entry.value)
                 guard number % 40 == 39 else { continue }
                 try engine.flush()
-                for _ in 0..<30_000 where engine.isCompacting { usleep(1_000) }
+                let end = ContinuousClock.now + .seconds(30)
+                while engine.isCompacting, ContinuousClock.now < end { usleep(1_000) }
             }
             let tables = engine.tables.sorted { $0.number < $1.number }
             try #require(tables.count == 6)
