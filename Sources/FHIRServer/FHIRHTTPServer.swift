@@ -32,7 +32,9 @@ package func makeFHIRApplication(
             FHIRChannel(
                 http1: HTTP1Channel(
                     responder: responder,
-                    configuration: .init(idleTimeout: .seconds(Int64(limits.idleTimeoutSeconds)))),
+                    configuration: .init(
+                        additionalChannelHandlers: [DisconnectMonitor()],
+                        idleTimeout: .seconds(Int64(limits.idleTimeoutSeconds)))),
                 security: settings.security, limiter: limiter)
         },
         configuration: ApplicationConfiguration(

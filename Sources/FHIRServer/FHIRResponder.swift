@@ -72,12 +72,13 @@ struct FHIRResponder: HTTPResponder {
         processing.forceResize(to: bodyBytes)
         defer { processing.forceResize(to: 0) }
 
+        let channel = upload.channel
         var response: Response?
         _ = await gate.withAdmission(weight: max(limits.requestBytesMin, bodyBytes)) {
             do throws(FHIRFailure) {
                 if let body { request.body = try content(body.readableBytesView, isForm: isForm) }
                 response = head.response(
-                    try await service.perform(request), isPretty: target.isPretty)
+                    try await service.perform(request, from: channel), isPretty: target.isPretty)
             } catch {
                 response = head.response(error)
             }

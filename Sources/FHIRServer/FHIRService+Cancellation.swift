@@ -1,0 +1,37 @@
+import FHIRCore
+import NIOCore
+
+extension FHIRService {
+    /// Performs the request. One that only reads and may take long is cancelled when its client disconnects; one
+    /// that writes always runs to its end.
+    func perform(
+        _ request: FHIRRequest, from channel: any Channel
+    ) async throws(FHIRFailure) -> FHIRAnswer {
+        guard request.isLongRead else { return try await perform(request) }
+        let result = await DisconnectMonitor.run(on: channel) {
+            () -> Result<FHIRAnswer, FHIRFailure> in
+            do throws(FHIRFailure) {
+                return .success(try await perform(request))
+            } catch {
+                return .failure(error)
+            }
+        }
+        return try result.get()
+    }
+}
+
+extension FHIRRequest {
+    /// A search, a history, or a bundle of GET requests.
+    fileprivate var isLongRead: Bool {
+        switch route {
+        case .typeSearch, .instanceHistory: return true
+        case .type: return method == .get
+        case .base:
+            guard case .json(let bundle) = body, let entries = bundle["entry"]?.array else {
+                return false
+            }
+            return entries.allSatisfy { $0["request"]?["method"]?.string == "GET" }
+        case .metadata, .instance, .version: return false
+        }
+    }
+}
