@@ -347,9 +347,11 @@ extension ConsensusLoop {
                 logger.error(
                     "no member has the damaged entries so far: start those that are down",
                     metadata: metadata)
+            case .raised(.stalled), .lowered(.stalled): break  // `StallMonitor` reports them.
             default: logger.warning("alarm", metadata: metadata)
             }
         }
+        environment.metrics.stalls.report(effects, served: environment.served, to: logger)
         for change in effects.nodeChanges { report(change) }
         for fault in effects.faults {
             environment.metrics.contractBreaches.add(1)

@@ -115,6 +115,9 @@ final class LeaseKeeper {
                 step(group) { $0.leadershipBegan(in: change.term, now: now) }
             } else {
                 step(group) { $0.leadershipEnded(now: now) }
+                // Their reads wait for this node's state machine, which may have stalled.
+                for (token, question) in questions
+                where question.group == group && question.askAgainAt == nil { askAgain(token) }
             }
         case .changed(let group, let changes):
             for change in changes { step(group) { $0.changed(change, now: now) } }
@@ -172,6 +175,7 @@ final class LeaseKeeper {
         if clocks[question.group]?.term != nil {
             questions[token]?.wasAsked = true
             unconfirmed[question.group, default: []].append(token)
+            holdLease(of: question, now)
         } else if case .node = question.asker {
             finish(token, .success(.notLeader))
         } else if let leader = leaders[question.group], leader != environment.own {
@@ -183,6 +187,12 @@ final class LeaseKeeper {
         } else {
             askAgain(token, at: now.nanoseconds + Self.pause)
         }
+    }
+
+    /// A lease does not expire while a keep-alive for it waits at this leader.
+    private func holdLease(of question: Question, _ now: MonotonicTime) {
+        guard question.kind == .keepAlive else { return }
+        clocks[question.group]?.keepAliveIsPending(question.lease, now: now)
     }
 
     /// Whoever was asked does not lead.
@@ -254,6 +264,9 @@ final class LeaseKeeper {
     // MARK: Turns
 
     private func advance(_ now: MonotonicTime) {
+        if groups.contains(where: { clocks[$0]?.nextTime.map { $0 <= now } ?? false }) {
+            for question in questions.values { holdLease(of: question, now) }
+        }
         for group in groups { step(group) { $0.advanced(now: now) } }
         if now.nanoseconds >= nextLook { lookAtQuestions(now) }
         for group in groups {

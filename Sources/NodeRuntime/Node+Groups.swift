@@ -38,7 +38,7 @@ extension Node {
             // `LogTrimmer` says when the log is too long.
             entriesKept: .max, entriesKeptForFollowers: .max,
             hibernationTicks: timeoutsUntilSleep * timeout,
-            leaderLease: configuration.leaseDriftPPM > 0 ? lease : nil)
+            leaderLease: configuration.leaseDriftPPM > 0 ? lease : nil, detectsStalls: true)
     }
 
     /// Groups in which this node has a seat from its first start on.

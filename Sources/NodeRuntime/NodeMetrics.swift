@@ -60,6 +60,7 @@ final class NodeMetrics: Sendable {
     let peerReceivedBytes = Counter()
     let peerFramesDropped = Counter()
     let contractBreaches = Counter()
+    let stalls = StallMonitor()
     let readIndexesServed = Counter()
     let logSync = Histogram()
     let engineCommit = Histogram()
