@@ -2,6 +2,7 @@ import Logging
 import NIOCore
 import NIOPosix
 import Primitives
+import RPC
 import Synchronization
 import TransportSecurity
 import WireProtocol
@@ -13,12 +14,15 @@ final class PeerLink: Sendable {
         var isConnecting = false
         var isClosed = false
         var failures = 0
+        var hasReportedLookup = false
         /// Nanoseconds of CLOCK_MONOTONIC.
         var connectedAt: UInt64 = 0
     }
     /// A connection that ends sooner counts as a failure: a peer that refuses the hello is not
     /// dialled without a pause.
     private static let settledAfterNanoseconds: UInt64 = 2_000_000_000
+    /// After this the peer's next address is tried. A lookup that is still running serves the retry.
+    private static let lookupTimeout: Duration = .seconds(30)
     /// TCP_USER_TIMEOUT of tcp(7), which the C library's module does not name.
     private static let tcpUserTimeout = ChannelOptions.Types.SocketOption(
         level: .tcp, name: .init(rawValue: 18))
@@ -62,6 +66,24 @@ final class PeerLink: Sendable {
             return peer.addresses[state.failures % peer.addresses.count]
         }
         guard let address else { return }
+        HostLookup(host: address.host, port: address.port, timeout: Self.lookupTimeout, on: loop)
+            .connect { [self] in bootstrap(for: address) }
+            .whenComplete { [self] result in
+                switch result {
+                case .success(let channel): connected(channel)
+                case .failure(let error):
+                    if case PeerLinkError.needsSecurity = error {
+                        logger.error(
+                            "a member speaks TLS: this one needs --peer-cert-file and --peer-key-file",
+                            metadata: ["peer": "\(peer.id)", "address": "\(address)"])
+                    }
+                    if let error = error as? HostLookupError { report(error) }
+                    disconnected()
+                }
+            }
+    }
+
+    private func bootstrap(for address: HostPort) -> ClientBootstrap {
         ClientBootstrap(group: loop)
             .channelOption(.tcpOption(.tcp_nodelay), value: 1)
             .channelOption(
@@ -79,19 +101,15 @@ final class PeerLink: Sendable {
                         PeerOutboundHandler(peer: peer.id, told: told, logger: logger))
                 }
             }
-            .connect(host: address.host, port: address.port)
-            .whenComplete { [self] result in
-                switch result {
-                case .success(let channel): connected(channel)
-                case .failure(let error):
-                    if case PeerLinkError.needsSecurity = error {
-                        logger.error(
-                            "a member speaks TLS: this one needs --peer-cert-file and --peer-key-file",
-                            metadata: ["peer": "\(peer.id)", "address": "\(address)"])
-                    }
-                    disconnected()
-                }
-            }
+    }
+
+    /// Once per outage, not for every retry.
+    private func report(_ error: HostLookupError) {
+        let isNews = state.withLock { state in
+            defer { state.hasReportedLookup = true }
+            return !state.hasReportedLookup && !state.isClosed
+        }
+        if isNews { logger.warning("\(error.description)", metadata: ["peer": "\(peer.id)"]) }
     }
 
     private func connected(_ channel: any Channel) {
@@ -101,6 +119,7 @@ final class PeerLink: Sendable {
         pendingBytes.store(0, ordering: .relaxed)
         let wanted = state.withLock { state in
             state.isConnecting = false
+            state.hasReportedLookup = false
             state.connectedAt = monotonicNanoseconds()
             if !state.isClosed { state.channel = channel }
             return !state.isClosed

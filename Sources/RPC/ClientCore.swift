@@ -51,6 +51,8 @@ final class ClientCore: @unchecked Sendable {
     private var deadlineTimerFires = NIODeadline.distantFuture
     /// Connects that have not ended yet.
     private var connectsUnderWay = 0
+    /// Of the latest connect. Closing does not wait for DNS.
+    private var lookup: HostLookup?
     private var closeWaiters: [@Sendable () -> Void] = []
 
     init(
@@ -244,7 +246,9 @@ final class ClientCore: @unchecked Sendable {
                         [FrameCoalescer(), http2, connection])
                 }
             }
-        target.connect(bootstrap, on: eventLoop).hop(to: eventLoop).whenComplete { result in
+        let attempt = target.connect(bootstrap, settings: settings, on: eventLoop)
+        lookup = attempt.lookup
+        attempt.channel.hop(to: eventLoop).whenComplete { result in
             self.connectsUnderWay -= 1
             switch result {
             case .success(let channel): self.connected(channel)
@@ -316,6 +320,7 @@ final class ClientCore: @unchecked Sendable {
             connection.close()
         }
         for channel in channels.values { channel.close(promise: nil) }
+        lookup?.cancel()
         tellIfClosed()
     }
 

@@ -27,18 +27,29 @@ enum ConnectionTarget: Sendable {
         return try security.makeHandler(host: host)
     }
 
+    /// Call on the event loop.
+    ///
+    /// - Returns: the connection, and the name lookup that precedes it.
     func connect(
-        _ bootstrap: ClientBootstrap, on eventLoop: any EventLoop
-    ) -> EventLoopFuture<any Channel> {
+        _ bootstrap: ClientBootstrap, settings: RPCClientSettings, on eventLoop: any EventLoop
+    ) -> (channel: EventLoopFuture<any Channel>, lookup: HostLookup?) {
         switch self {
         case .address(let host, let port, _):
-            return bootstrap.channelOption(.tcpOption(.tcp_nodelay), value: 1)
-                .connect(host: host, port: port)
+            let lookup = HostLookup(
+                host: host, port: port, timeout: settings.lookupTimeout, on: eventLoop)
+            lookup.ifSlower(than: .milliseconds(250)) {
+                for server in settings.fallbackServers {
+                    HostLookup.prefetch(host: server.host, port: server.port)
+                }
+            }
+            let bound = NIOLoopBound(
+                bootstrap.channelOption(.tcpOption(.tcp_nodelay), value: 1), eventLoop: eventLoop)
+            return (lookup.connect { bound.value }, lookup)
         case .local(let open):
             do {
-                return bootstrap.withConnectedSocket(try open())
+                return (bootstrap.withConnectedSocket(try open()), nil)
             } catch {
-                return eventLoop.makeFailedFuture(error)
+                return (eventLoop.makeFailedFuture(error), nil)
             }
         }
     }

@@ -18,6 +18,12 @@ package struct RPCClientSettings: Sendable {
     /// PING and SETTINGS frames, and as many RST_STREAM, taken from the server in a second; one
     /// more closes the connection.
     package var serverFramesMax = 8192
+    /// How long resolving the host name may take. Outlasts one lost query, which glibc repeats after
+    /// 5 s (resolv.conf(5)).
+    package var lookupTimeout: Duration = .seconds(7)
+    /// Servers that the caller fails over to. When a lookup is slow, their names are resolved
+    /// concurrently, so that the delays do not add up.
+    package var fallbackServers: [(host: String, port: Int)] = []
     /// How long TCP's connect and then the server's first frame may take.
     package var connectTimeout: Duration = .seconds(5)
     /// A connection with open calls and no frame from the server for this long is sent a PING…

@@ -26,14 +26,9 @@ package enum ClusterJoining {
         }
         let deadline = ContinuousClock.now + patience
         while true {
-            var found: ClusterRoster?
-            for address in others {
-                guard
-                    let roster = await RosterQuery.ask(
-                        address, security: configuration.peerSecurity?.client, on: eventLoops)
-                else { continue }
-                found = found.map { $0.revision < roster.revision ? roster : $0 } ?? roster
-            }
+            let found = await RosterQuery.ask(
+                others, security: configuration.peerSecurity?.client, on: eventLoops
+            ).max { $0.revision < $1.revision }
             if let found, let member = member(of: found, at: own) {
                 guard !found.started.contains(member.node) else { throw hasStarted(member.node) }
                 logger.notice(

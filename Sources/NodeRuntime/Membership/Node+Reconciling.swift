@@ -179,12 +179,10 @@ extension Node {
             let addresses =
                 members.compactMap(PeerTransport.Peer.init).flatMap(\.addresses)
                 + configuration.initialCluster.flatMap(\.peerURLs)
-            for address in addresses where !configuration.listenPeerURLs.contains(address) {
-                guard
-                    let found = await RosterQuery.ask(
-                        address, security: configuration.peerSecurity?.client, on: eventLoops),
-                    found.cluster == cluster
-                else { continue }
+            let rosters = await RosterQuery.ask(
+                addresses.filter { !configuration.listenPeerURLs.contains($0) },
+                security: configuration.peerSecurity?.client, on: eventLoops)
+            for found in rosters where found.cluster == cluster {
                 learn(found.membership, at: found.revision)
             }
             try? await Task.sleep(for: configuration.electionTimeout)

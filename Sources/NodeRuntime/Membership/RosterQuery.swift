@@ -1,6 +1,7 @@
 import NIOCore
 import NIOPosix
 import Primitives
+import RPC
 import TransportSecurity
 import WireProtocol
 
@@ -10,38 +11,74 @@ enum RosterQuery {
     /// A roster of 64 members with long addresses and many removed ids takes a few kilobytes.
     private static let bodyBytesMax = 1 << 20
     private static let patience: TimeAmount = .seconds(2)
+    private static let lookupTimeout: Duration = .seconds(30)
+    /// How long the other members may still respond after the first one has.
+    private static let gracePeriod: Duration = .seconds(5)
 
-    /// - Parameter security: for an address that asks for TLS; without it that one is not asked.
-    /// - Returns: nil when nobody there answers so.
+    /// Asks all addresses concurrently, so that one slow name does not delay the others.
+    ///
+    /// - Parameter security: for addresses that ask for TLS; without it they are skipped.
+    /// - Returns: the responses, in the order of the addresses.
     static func ask(
-        _ address: HostPort, security: ClientSecurity?, on group: any EventLoopGroup
+        _ addresses: [HostPort], security: ClientSecurity?, on group: any EventLoopGroup
+    ) async -> [ClusterRoster] {
+        await withTaskGroup(of: (index: Int, roster: ClusterRoster?)?.self) { tasks in
+            for (index, address) in addresses.enumerated() {
+                tasks.addTask { (index, await ask(at: address, security: security, on: group)) }
+            }
+            var rosters = [ClusterRoster?](repeating: nil, count: addresses.count)
+            for _ in addresses {
+                guard let finished = await tasks.next(), let response = finished else { break }
+                if response.roster != nil, rosters.allSatisfy({ $0 == nil }) {
+                    tasks.addTask {
+                        try? await Task.sleep(for: gracePeriod)
+                        return nil
+                    }
+                }
+                rosters[response.index] = response.roster
+            }
+            tasks.cancelAll()
+            return rosters.compactMap(\.self)
+        }
+    }
+
+    /// - Returns: nil when no member responds there.
+    private static func ask(
+        at address: HostPort, security: ClientSecurity?, on group: any EventLoopGroup
     ) async -> ClusterRoster? {
         if address.isSecure && security == nil { return nil }
         let loop = group.next()
         let answer = loop.makePromise(of: ClusterRoster?.self)
-        ClientBootstrap(group: loop)
-            .connectTimeout(patience)
-            .channelInitializer { channel in
-                channel.eventLoop.makeCompletedFuture {
-                    if address.isSecure, let security {
+        let lookup = HostLookup(
+            host: address.host, port: address.port, timeout: lookupTimeout, on: loop)
+        lookup.connect {
+            ClientBootstrap(group: loop)
+                .connectTimeout(patience)
+                .channelInitializer { channel in
+                    channel.eventLoop.makeCompletedFuture {
+                        if address.isSecure, let security {
+                            try channel.pipeline.syncOperations.addHandler(
+                                security.makeHandler(host: address.host))
+                        }
                         try channel.pipeline.syncOperations.addHandler(
-                            security.makeHandler(host: address.host))
+                            RosterQueryHandler(answer: answer, bodyBytesMax: bodyBytesMax))
                     }
-                    try channel.pipeline.syncOperations.addHandler(
-                        RosterQueryHandler(answer: answer, bodyBytesMax: bodyBytesMax))
                 }
+        }
+        .whenComplete { result in
+            switch result {
+            case .failure: answer.succeed(nil)
+            case .success(let channel):
+                let question = PeerFrame.membership(.rosterWanted).encoded()
+                channel.writeAndFlush(ByteBuffer(bytes: question), promise: nil)
+                channel.eventLoop.scheduleTask(in: patience) { channel.close(promise: nil) }
             }
-            .connect(host: address.host, port: address.port)
-            .whenComplete { result in
-                switch result {
-                case .failure: answer.succeed(nil)
-                case .success(let channel):
-                    let question = PeerFrame.membership(.rosterWanted).encoded()
-                    channel.writeAndFlush(ByteBuffer(bytes: question), promise: nil)
-                    channel.eventLoop.scheduleTask(in: patience) { channel.close(promise: nil) }
-                }
-            }
-        return try? await answer.futureResult.get()
+        }
+        return await withTaskCancellationHandler {
+            try? await answer.futureResult.get()
+        } onCancel: {
+            lookup.cancel()
+        }
     }
 }
 
