@@ -14,7 +14,7 @@ extension RaftGroup {
         if electionElapsed >= electionWait {
             // A stalled log could not persist the vote that a campaign begins with.
             if mayCampaign && standing == .trusted && !keepsPromise && !isHinderedByDamage
-                && !isLogStalled
+                && !isLogStalled && !isShuttingDown
             {
                 if !delayCampaign() { preCampaign() }
             } else {

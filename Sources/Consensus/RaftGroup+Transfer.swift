@@ -121,7 +121,9 @@ extension RaftGroup {
         guard leader == peer, mayCampaign, standing == .trusted, !isHinderedByDamage else {
             return
         }
-        guard !isApplyBehind, !isLogStalled else { return sendNow(.declinesLeadership, to: peer) }
+        guard !isApplyBehind, !isLogStalled, !isShuttingDown else {
+            return sendNow(.declinesLeadership, to: peer)
+        }
         campaign(isTransfer: true)
     }
 }

@@ -91,6 +91,8 @@ package struct RaftGroup: Sendable {
     /// The tick from which this replica may hand over to a preferred voter.
     var nextHandover: UInt64 = 0
     var stalls = Stalls()
+    /// The process is about to exit: see `shutdownBegan`.
+    var isShuttingDown = false
 
     package internal(set) var standing: Standing
     var ownStart: OwnStart

@@ -27,6 +27,8 @@ struct GroupSlot: Sendable {
     var wakeDeadline: UInt64?
     /// The node that led this term has started anew, and so leads it no more.
     var termLostByRestart: Term?
+    /// The latest term in which this leader began a transfer because it is being removed.
+    var removalTransferTerm: Term?
     /// The latest round that left with a heartbeat, and its term: a later one does not wait.
     var sentRound: (term: Term, round: UInt64) = (.zero, 0)
 

@@ -248,6 +248,7 @@ struct Spined: AsyncParsableCommand {
 
         let signal = await stop.value
         logger.info("stopping", metadata: ["signal": "\(signal)"])
+        await node.handOverLeadership()
         await fhir.stop()
         await clients.stop()
         await status.stop()

@@ -65,6 +65,9 @@ extension MultiRaft {
             guard slots[place].raft.canSpare(voter),
                 !rule.holdsCommit || zonesInStep(without: voter, at: place) >= rule.zonesNeeded
             else { return .needed }
+            if let successor = transferBeforeRemoval(of: voter, at: place) {
+                return .refused(.transferInProgress(to: successor))
+            }
             changes = [.remove(voter)]
         case .arrange(let members, let rule):
             guard !rule.holdsCommit || zonesInStep(members, at: place) >= rule.zonesNeeded else {

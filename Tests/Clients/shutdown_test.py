@@ -1,0 +1,155 @@
+"""A member that stops or is removed transfers leadership first. The logs show the order of events."""
+
+import argparse
+import re
+import signal
+import sys
+import threading
+from pathlib import Path
+
+import grpc
+
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
+from lib import etcd, processes
+from lib.checks import Checks
+from lib.cluster import LocalCluster, free_base_port, signal_node
+from lib.growing import PATIENCE, GrowingCluster
+
+
+def log_of(node):
+    return (node.folder / "log").read_text(errors="replace")
+
+
+def roles(log):
+    """By group, the fields of its last role change."""
+    changes = (dict(re.findall(r"(\w+)=(\S+)", line)) for line in log.splitlines() if "role changed" in line)
+    return {change["group"]: change for change in changes}
+
+
+def terminate(cluster, node):
+    """SIGTERM; returns the groups that the node led, and its log from the signal on."""
+    process, start = node.process, len(log_of(node))
+    assert cluster.stop([node]) == [] and process.returncode == 0, node.log_tail()
+    log = log_of(node)
+    signalled = log.index("signal=", start)
+    run = log[:signalled].rpartition("started by the test")[2]
+    return {group for group, change in roles(run).items() if change["role"] == "leader"}, log[signalled:]
+
+
+def restart(cluster, node):
+    with open(node.folder / "log", "a") as log:
+        log.write("started by the test\n")
+    cluster.start([node])
+    cluster.wait_serving()
+
+
+def assert_handed_over(led, log):
+    for group in led:
+        last = roles(log).get(group)
+        assert last and last["role"] == "follower" and last["leader"] != "none", f"group {group}:\n{log}"
+
+
+class Writer(threading.Thread):
+    def __init__(self, node):
+        super().__init__(daemon=True)
+        self.client = etcd.Client(node.endpoint)
+        self.stop = threading.Event()
+        self.written, self.errors = 0, []
+
+    def run(self):
+        while not self.stop.is_set():
+            try:
+                self.client.put(b"load", b"x", timeout=20)
+                self.written += 1
+            except grpc.RpcError as error:
+                self.errors.append(error.details())
+
+
+def leader(cluster):
+    return processes.wait_until("a leader", lambda: etcd.leader_of(cluster.nodes), PATIENCE)
+
+
+def check_rolling_restart(cluster):
+    moved = set()
+    for node, other in zip(cluster.nodes, cluster.nodes[1:] + cluster.nodes[:1], strict=True):
+        writer = Writer(other)
+        writer.start()
+        try:
+            processes.wait_until("writes", lambda writer=writer: writer.written > 5, PATIENCE)
+            led, log = terminate(cluster, node)
+        finally:
+            writer.stop.set()
+            writer.join(PATIENCE)
+            writer.client.close()
+            restart(cluster, node)
+        assert_handed_over(led, log)
+        assert writer.errors == [], writer.errors
+        moved |= led
+    assert len(moved) == 3, f"only these groups moved: {moved}"
+
+
+def check_frozen_follower(cluster):
+    node = leader(cluster)
+    # Between equal followers the lowest ID is tried first.
+    frozen = min((n for n in cluster.nodes if n is not node), key=lambda n: int(cluster.id_of(n), 16))
+    signal_node(frozen, signal.SIGSTOP)
+    try:
+        led, log = terminate(cluster, node)
+    finally:
+        signal_node(frozen, signal.SIGCONT)
+        restart(cluster, node)
+    assert led
+    assert_handed_over(led, log)
+
+
+def check_removed_leader(cluster):
+    node = leader(cluster)
+    others = [n for n in cluster.nodes if n is not node]
+    member, start = cluster.id_of(node), len(log_of(others[0]))
+    processes.wait_until("member remove", lambda: "removed" in cluster.ctl(
+        "member", "remove", member, at=others, code=None), PATIENCE, 0.2)
+    processes.wait_until("its exit", lambda: not node.running(), PATIENCE)
+    cluster.nodes.remove(node)
+    events = [line for line in log_of(others[0])[start:].splitlines()
+              if re.search(r"group=1 .*(role|configuration) changed", line)]
+    assert "role changed" in events[0] and "configuration changed" in events[-1], "\n".join(events)
+
+
+def check_no_peer(cluster):
+    node = leader(cluster)
+    for other in cluster.nodes:
+        if other is not node:
+            cluster.kill([other])
+    _, log = terminate(cluster, node)
+    assert "handover finished" in log, log
+
+
+def main():
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--bin", type=Path, required=True)
+    server = parser.parse_args().bin.resolve() / "spined"
+    processes.exit_on_signals()
+    checks = Checks("shutdown")
+    with processes.scratch() as folder:
+        cluster = GrowingCluster(
+            Path(folder) / "three", server, free_base_port(3), flags=["--election-timeout", "2000"])
+        cluster.start()
+        cluster.wait_started()
+        with checks.check("SIGTERM: each group has a new leader before the old one exits, and no write fails"):
+            check_rolling_restart(cluster)
+        with checks.check("SIGTERM: a frozen follower is passed over"):
+            check_frozen_follower(cluster)
+        with checks.check("a leader that is removed transfers leadership before the configuration changes"):
+            check_removed_leader(cluster)
+        with checks.check("SIGTERM: a leader without reachable peers does not wait for the timeout"):
+            check_no_peer(cluster)
+        with checks.check("SIGTERM: a single node does not wait for the timeout"):
+            single = LocalCluster(Path(folder) / "one", server, nodes=1)
+            single.start()
+            single.wait_serving()
+            check_no_peer(single)
+    checks.finish()
+
+
+if __name__ == "__main__":
+    main()
