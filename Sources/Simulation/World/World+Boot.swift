@@ -307,7 +307,7 @@ extension World {
         node.driftPPM = rate
     }
 
-    func wallClock(_ node: Node) -> UInt64 {
+    func rawWallClock(_ node: Node) -> UInt64 {
         UInt64(Int64(1_700_000_000_000_000 + now) + node.skew)
     }
 }

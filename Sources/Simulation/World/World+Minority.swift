@@ -19,6 +19,8 @@ struct MinorityPhase {
     /// Disk and apply events of stalled nodes, which happen when the stall ends.
     var heldEvents: [Event] = []
     var probes: [MinorityProbe] = []
+    /// By node.
+    var clocks: [Int: QuorumClock] = [:]
     /// One lease that is renewed throughout, and one that is never renewed.
     var leases: (renewed: LeaseID, abandoned: LeaseID)?
 
@@ -81,6 +83,9 @@ extension World {
                 probe.group,
                 "has not served node \(nodes[probe.node].id) for \(now - probe.servedAt) µs")
         }
+        if let probe = phase.probes.first(where: hasTimestampFromTheFuture) {
+            return fail("group \(specs[probe.group].id) has a timestamp from a wrong clock")
+        }
         var isLeaseLeft = false
         if let leases = phase.leases, let group = recordsGroup {
             guard truth.leases[leases.renewed] != nil else {
@@ -105,6 +110,7 @@ extension World {
     }
 
     private func sendMinorityRequests() {
+        exchangeClocks()
         sendProbes(patience: 5 * timeout)
         if let lease = minority?.leases?.renewed { renewAtLeaders(lease) }
         schedule(.minority, in: minorityStep)
