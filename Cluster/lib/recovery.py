@@ -19,14 +19,18 @@ def spinectl(program, *words, expect_success=True):
 
 
 def compare_keyspaces(left, right):
-    """Every key of each keyspace: value, create and mod revision, version. Returns their number."""
+    """Every key of each keyspace: value, create and mod revision, version. Returns their number.
+
+    The restored cluster (`right`) must resume above every revision that the source has issued.
+    """
     count = 0
     for keyspace in KEYSPACES:
         ours, theirs = (etcd.Client(node.endpoint, keyspace) for node in (left, right))
         revisions = [c.get(b"x")["header"]["revision"] for c in (ours, theirs)]
         name = keyspace or "default"
-        if revisions[0] != revisions[1]:
-            raise Wrong(f"keyspace {name}: revision {revisions[0]} was restored as {revisions[1]}")
+        if not revisions[0] < revisions[1] < 2 ** 53:
+            raise Wrong(f"keyspace {name}: the source is at revision {revisions[0]}, but the restored "
+                        f"cluster resumed at {revisions[1]}")
         pages = [client.all(page=100) for client in (ours, theirs)]
         while True:
             first, second = (next(page, None) for page in pages)

@@ -284,6 +284,9 @@ final class Applier: Sendable {
         var sequences: [UInt64] = []
         let now = monotonicNanoseconds()
         for entry in applied {
+            if !entry.auditEvents.isEmpty {
+                AuditLog(logger: stateGuard.logger).applied(entry, in: store.keyspace)
+            }
             switch entry.outcome?.result {
             case .success(.compacted), .success(.retained), .success(.held):
                 remover.floorRose(in: group)

@@ -73,12 +73,13 @@ struct CompactionClock: Sendable {
     ///
     /// - Returns: the revision to compact through, when there is one that may go.
     mutating func look(
-        at now: MonotonicTime, revision: Revision, compacted floor: Revision
+        at now: MonotonicTime, revision: Revision, compacted floor: Revision,
+        skipped: SkippedRevisions = .none
     ) -> Revision? {
         let wanted: Revision
         switch mode {
         case .off: return nil
-        case .revision(let kept): wanted = Revision(revision.rawValue - kept)
+        case .revision(let kept): wanted = skipped.revision(kept, before: revision)
         case .periodic(let kept):
             past.append((now, revision))
             let old = past.prefix { $0.seen.nanoseconds + kept.nanoseconds <= now.nanoseconds }
@@ -102,7 +103,8 @@ extension Node {
         while (try? await Task.sleep(for: interval)) != nil {
             let now = MonotonicTime(nanoseconds: monotonicNanoseconds())
             let revision = clock.look(
-                at: now, revision: store.revision, compacted: store.compactRevision)
+                at: now, revision: store.revision, compacted: store.compactRevision,
+                skipped: store.skippedRevisions)
             guard let revision, board.status(of: KeyspaceID.default.group)?.role == .leader else {
                 continue
             }

@@ -40,7 +40,7 @@ package struct EtcdService: Sendable {
     ) -> RPCMethod {
         let limits = limits ?? messageLimits
         return .unary { message, context, reply in
-            let call = Call(reply: reply, metadata: context.metadata)
+            let call = Call(reply: reply, metadata: context.metadata, peer: context.peer)
             do throws(EtcdError) {
                 let request: Request = try limits.decode(message)
                 try checkLeader(context.metadata)
@@ -72,6 +72,8 @@ package struct EtcdService: Sendable {
     struct Call: Sendable {
         let reply: RPCReply
         let metadata: RPCMetadata
+        /// The client's address, for logs.
+        var peer: SocketAddress?
 
         /// The keyspace that the client chose, `default` unless it says otherwise.
         func keyspace() throws(EtcdError) -> KeyspaceID {

@@ -181,6 +181,7 @@ final class FeedStream: RPCStreamHandler {
     private func tell(_ page: ChangePage, _ read: ChangeRead) {
         state.withLock { state in
             state.read?.from = page.next
+            state.read?.isClientPosition = false
             if !page.changes.isEmpty { state.hasSpoken = true }
         }
         if !page.changes.isEmpty { write(Spine_V1_FeedResponse(page.changes, next: page.next)) }

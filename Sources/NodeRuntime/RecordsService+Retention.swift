@@ -30,7 +30,8 @@ extension RecordsService {
         _ wire: Spine_V1_SetRetentionRequest, _ call: EtcdService.Call
     ) throws(EtcdError) {
         let retention = try Retention(wire.policy)
-        try submit(.set(retention, erasesHistory: wire.erasesHistory), call) { _ in
+        let command = RetentionCommand.set(retention, erasesHistory: wire.erasesHistory)
+        try submit(command, named: "retention set", call) { _ in
             Spine_V1_SetRetentionResponse()
         }
     }
@@ -39,7 +40,7 @@ extension RecordsService {
         let command = RetentionCommand.hold(
             name: Bytes(wire.name.utf8), revision: try Revision(asked: wire.revision),
             seconds: wire.seconds)
-        try submit(command, call) { result -> Spine_V1_HoldResponse in
+        try submit(command, named: "hold", call) { result -> Spine_V1_HoldResponse in
             guard case .held(let hold) = result else {
                 preconditionFailure("a hold was answered as something else")
             }
@@ -52,22 +53,27 @@ extension RecordsService {
     func releaseHold(
         _ wire: Spine_V1_ReleaseHoldRequest, _ call: EtcdService.Call
     ) throws(EtcdError) {
-        try submit(.release(name: Bytes(wire.name.utf8)), call) { _ in
+        try submit(.release(name: Bytes(wire.name.utf8)), named: "hold release", call) { _ in
             Spine_V1_ReleaseHoldResponse()
         }
     }
 
     private func submit<Response: SwiftProtobuf.Message>(
-        _ command: RetentionCommand, _ call: EtcdService.Call,
+        _ command: RetentionCommand, named operation: String, _ call: EtcdService.Call,
         _ answer: @escaping @Sendable (CommandResult) -> Response
     ) throws(EtcdError) {
         let keyspace = try call.writableKeyspace()
+        let audit = AuditLog(logger: node.logger)
+        audit.requested(operation, in: keyspace, by: call.peer)
         node.submit(.retention(command), to: keyspace) { result in
             switch result {
             case .success(let outcome):
                 switch outcome.result {
                 case .success(let result): call.succeed(answer(result))
-                case .failure(let refusal): call.fail(EtcdError(reading: refusal))
+                case .failure(let refusal):
+                    let error = EtcdError(reading: refusal)
+                    audit.refused(operation, in: keyspace, because: error.message)
+                    call.fail(error)
                 }
             case .failure(let error): call.fail(error)
             }

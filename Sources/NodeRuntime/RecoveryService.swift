@@ -55,53 +55,15 @@ package struct RecoveryService: Sendable {
     }
 
     package var methods: [String: RPCMethod] {
-        let etcd = EtcdService(node: node)
-        return [
+        let streams: [String: RPCMethod] = [
             MethodPath.Recovery.createSnapshot: .serverStreaming { _, _, writer in
                 createSnapshot(writer)
             },
             MethodPath.Maintenance.snapshot: .serverStreaming { _, context, writer in
                 saveSnapshot(context.metadata, writer)
             },
-            MethodPath.Recovery.beginRestore: etcd.unary(Spine_V1_BeginRestoreRequest.self) {
-                request, call throws(EtcdError) in
-                try step(request.keyspace, call) { _ in
-                    .restoreBegin(
-                        restoreID: request.restoreID,
-                        revision: Revision(Int64(clamping: request.revision)),
-                        compactRevision: Revision(Int64(clamping: request.compactRevision)),
-                        historyFloor: request.hasHistoryFloor
-                            ? Revision(Int64(clamping: request.historyFloor)) : nil)
-                }
-            },
-            MethodPath.Recovery.applyRestoreRows: etcd.unary(
-                Spine_V1_ApplyRestoreRowsRequest.self, limits: .command()
-            ) { request, call throws(EtcdError) in
-                try step(request.keyspace, call) { _ in
-                    .restoreRows(
-                        restoreID: request.restoreID, sequence: request.sequence,
-                        rows: Bytes(request.encodedRows))
-                }
-            },
-            MethodPath.Recovery.finishRestore: etcd.unary(Spine_V1_FinishRestoreRequest.self) {
-                request, call throws(EtcdError) in
-                guard let digest = LogicalDigest(bytes: Bytes(request.digest)) else {
-                    throw .malformed("the digest of a keyspace has 16 bytes")
-                }
-                try step(request.keyspace, call) { _ in
-                    .restoreFinish(
-                        restoreID: request.restoreID, rowCount: request.rowCount, digest: digest)
-                }
-            },
-            MethodPath.Recovery.activateRestore: etcd.unary(
-                Spine_V1_ActivateRestoreRequest.self
-            ) { request, call throws(EtcdError) in
-                try step(request.keyspace, call) { _ in
-                    .restoreActivate(restoreID: request.restoreID)
-                }
-            },
-            MethodPath.Recovery.status: etcd.unary(Spine_V1_RestoreStatusRequest.self, status),
         ]
+        return streams.merging(restoreMethods) { first, _ in first }
     }
 
     // MARK: - Create
@@ -184,6 +146,7 @@ package struct RecoveryService: Sendable {
         if let floor = reader.statedHistoryFloor {
             start.historyFloor = UInt64(clamping: floor.rawValue)
         }
+        start.skippedRevisions = reader.skippedRevisions.wire
         start.timestampUs = reader.newestTimestamp.microseconds
         start.clusterID = node.cluster.rawValue
         var chunk = Spine_V1_SnapshotChunk()
@@ -233,59 +196,5 @@ package struct RecoveryService: Sendable {
             preconditionFailure("gRPC has no code \(error.code)")
         }
         return RPCStatus(code, error.message)
-    }
-
-    // MARK: - Restore
-
-    private func step(
-        _ name: String, _ call: EtcdService.Call, _ body: (KeyspaceID) -> Command.Body
-    ) throws(EtcdError) {
-        let keyspace = try keyspace(name)
-        node.submit(body(keyspace), to: keyspace) { result in
-            switch result {
-            case .success(let outcome):
-                switch outcome.result {
-                case .success(.restore(let progress)): call.succeed(Self.message(progress))
-                case .success:
-                    preconditionFailure("a restore step was answered as something else")
-                case .failure(let refusal): call.fail(EtcdError(refusal))
-                }
-            case .failure(let error): call.fail(error)
-            }
-        }
-    }
-
-    private func status(
-        _ request: Spine_V1_RestoreStatusRequest, _ call: EtcdService.Call
-    ) throws(EtcdError) {
-        let keyspace = try keyspace(request.keyspace)
-        node.read(keyspace, linearizable: true) { result in
-            switch result {
-            case .success(let reader): call.succeed(Self.message(reader.restoreProgress))
-            case .failure(let error): call.fail(error)
-            }
-        }
-    }
-
-    private func keyspace(_ name: String) throws(EtcdError) -> KeyspaceID {
-        guard let keyspace = KeyspaceID(name: name), Self.keyspaces.contains(keyspace) else {
-            throw .unknownKeyspace(name)
-        }
-        return keyspace
-    }
-
-    private static func message(_ progress: RestoreProgress) -> Spine_V1_RestoreStatus {
-        var status = Spine_V1_RestoreStatus()
-        switch progress.phase {
-        case .none: status.state = "none"
-        case .loading: status.state = "loading"
-        case .verified: status.state = "verified"
-        case .active: status.state = "active"
-        }
-        status.nextSequence = progress.nextSequence
-        status.rowCount = progress.rowCount
-        status.digest = Data(progress.digest.bytes)
-        status.restoreID = progress.restoreID
-        return status
     }
 }

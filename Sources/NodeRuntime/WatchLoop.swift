@@ -120,6 +120,7 @@ final class WatchLoop {
                 hub: WatchHub(
                     revision: store.watchableRevision,
                     compactRevision: store.watchableCompactRevision,
+                    skippedRevisions: store.skippedRevisions,
                     progressNanoseconds: environment.progressInterval.nanoseconds,
                     seed: generator.next()),
                 epoch: epoch)

@@ -9,6 +9,9 @@ package struct ChangeRead: Hashable, Sendable {
     package var bytesMax = 1 << 20
     /// Changes looked at, of whatever key.
     package var rowsMax = 10_000
+    /// True if the client named `from`, rather than reaching it by reading. Such a read is refused
+    /// if a restore has skipped the revision.
+    package var isClientPosition = false
 
     package init(from: VersionPosition, range: KeyRange, parts: RecordParts) {
         self.from = from

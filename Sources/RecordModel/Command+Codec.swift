@@ -52,6 +52,9 @@ extension Command {
         case .retention(let command):
             writer.write(BodyTag.retention)
             command.encode(into: &writer)
+        case .restore(let command):
+            writer.write(BodyTag.restore)
+            command.encode(into: &writer)
         }
         return writer.bytes
     }
@@ -115,6 +118,7 @@ extension Command {
             body = .alarms(ShardAlarms(revision: revision, active: active))
         case BodyTag.retention:
             body = .retention(try RetentionCommand(decoding: &reader))
+        case BodyTag.restore: body = .restore(try RestoreCommand(decoding: &reader))
         default:
             throw .invalid(field: "body", offset: at)
         }
@@ -134,6 +138,7 @@ extension Command {
         static let alarms: UInt8 = 11
         static let retention: UInt8 = 12
         static let restoreBeginWithFloor: UInt8 = 13
+        static let restore: UInt8 = 14
     }
 }
 

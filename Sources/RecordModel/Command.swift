@@ -42,6 +42,8 @@ package struct Command: Hashable, Sendable {
         /// What group 0 says of the cluster's alarms.
         case alarms(ShardAlarms)
         case retention(RetentionCommand)
+        /// Only at cluster level 2 and above.
+        case restore(RestoreCommand)
     }
 
     package var id: ProposalID

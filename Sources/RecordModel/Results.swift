@@ -142,6 +142,8 @@ package struct RestoreProgress: Hashable, Sendable {
     package var nextSequence: UInt64
     package var rowCount: UInt64
     package var digest: LogicalDigest
+    /// The revision that the activation jumped to; `Revision.none` if there was no jump yet.
+    package var resumedRevision = Revision.none
     package init(
         phase: Phase, restoreID: String, nextSequence: UInt64, rowCount: UInt64,
         digest: LogicalDigest

@@ -39,7 +39,8 @@ extension Command.Body {
         switch self {
         case .operation(let operation): operation.puts
         case .write(let batch, _): batch.puts
-        case .lease(.grant), .restoreBegin, .restoreRows: true
+        case .lease(.grant), .restoreBegin, .restoreRows, .restore(.begin): true
+        case .restore(.activate), .restore(.abort): false
         // Whoever wants to delete through one needs one, and their number is bounded.
         case .lease, .compact, .restoreFinish, .restoreActivate, .alarms, .retention: false
         }
@@ -49,6 +50,9 @@ extension Command.Body {
         switch self {
         case .operation(let operation): operation.changesState
         case .write, .compact, .restoreBegin, .restoreRows, .restoreFinish, .restoreActivate: true
+        case .restore(.begin), .restore(.activate): true
+        // A restore that an alarm has stopped must be able to roll back.
+        case .restore(.abort): false
         case .lease(.grant), .lease(.revoke), .lease(.openSession), .lease(.closeSession): true
         case .retention(.set), .retention(.release): true
         // What is to be kept must not end because members differ. It lets nothing go meanwhile.

@@ -24,6 +24,18 @@ struct AppliedState: Hashable, Sendable {
     /// Under these some commands are refused.
     var alarms = ShardAlarms.none
     var restore: RestoreState?
+    /// During a restore, those of the recovery point; its own gap is added by the activation.
+    var skippedRevisions = SkippedRevisions.none
+
+    struct Floors: Hashable, Sendable {
+        var compact = Revision.none
+        var history = Revision.none
+    }
+
+    var floors: Floors {
+        get { Floors(compact: compactRevision, history: historyFloor) }
+        set { (compactRevision, historyFloor) = (newValue.compact, newValue.history) }
+    }
 
     /// Where the history floor stands when nobody has set a retention, or a hold.
     var impliedHistoryFloor: Revision { keyspace.retainsAllVersions ? .none : compactRevision }
@@ -46,6 +58,8 @@ struct RestoreState: Hashable, Sendable {
     var newestTimestamp = HybridTimestamp.zero
     /// The row taken last, which the next must follow.
     var last: Position?
+    /// What an abort returns to. Nil once the restore is active, or if it was begun at level 1.
+    var floorsBefore: AppliedState.Floors?
 
     struct Position: Hashable, Sendable {
         var key: Bytes
@@ -59,7 +73,10 @@ struct RestoreState: Hashable, Sendable {
 }
 
 extension AppliedState {
-    static let formatVersion: UInt8 = 4
+    /// Written only after a `RestoreCommand`, and so only at cluster level 2.
+    static let formatVersion: UInt8 = 5
+    /// Has no skipped revisions and no floors to roll a restore back to.
+    private static let formatVersionWithoutSkips: UInt8 = 4
     /// Has no history floor: written where that is the implied one, also in a restore.
     private static let formatVersionImplyingFloor: UInt8 = 3
     /// Had no alarms.
@@ -67,8 +84,13 @@ extension AppliedState {
 
     func encode(group: GroupID) -> Bytes {
         var writer = ByteWriter(reserving: 96)
-        let statesFloor = historyFloor != impliedHistoryFloor || restore?.historyFloor != nil
-        writer.write(statesFloor ? Self.formatVersion : Self.formatVersionImplyingFloor)
+        let statesSkips = !skippedRevisions.isEmpty || restore?.floorsBefore != nil
+        let statesFloor =
+            statesSkips || historyFloor != impliedHistoryFloor || restore?.historyFloor != nil
+        writer.write(
+            statesSkips
+                ? Self.formatVersion
+                : statesFloor ? Self.formatVersionWithoutSkips : Self.formatVersionImplyingFloor)
         writer.write(keyspace.rawValue)
         writer.writeVarint(appliedIndex.rawValue)
         writer.writeVarint(appliedTerm.rawValue)
@@ -88,6 +110,14 @@ extension AppliedState {
         }
         writer.write(restore?.progress.phase.rawValue ?? 0)
         if let restore { restore.encode(into: &writer) }
+        if statesSkips {
+            skippedRevisions.encode(into: &writer)
+            writer.write(restore?.floorsBefore != nil)
+            if let floors = restore?.floorsBefore {
+                writer.writeVarint(UInt64(bitPattern: floors.compact.rawValue))
+                writer.writeVarint(UInt64(bitPattern: floors.history.rawValue))
+            }
+        }
         return writer.seal(under: KeyLayout.applied(group))
     }
 
@@ -131,6 +161,15 @@ extension AppliedState {
         else { throw .invalid(field: "phase", offset: at) }
         if phase != .none { restore = try RestoreState(phase: phase, decoding: &reader) }
         restore?.historyFloor = restoredFloor
+        if version > Self.formatVersionWithoutSkips {
+            skippedRevisions = try SkippedRevisions(decoding: &reader)
+            if try reader.readBool("restore.hasFloorsBefore") {
+                let floors = Floors(
+                    compact: try reader.readRevision("restore.compactRevisionBefore"),
+                    history: try reader.readRevision("restore.historyFloorBefore"))
+                restore?.floorsBefore = floors
+            }
+        }
         try reader.expectEnd()
     }
 }

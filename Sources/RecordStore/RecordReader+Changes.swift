@@ -9,6 +9,7 @@ extension RecordReader {
         if read.from.revision < historyFloor {
             throw .refused(.compacted(floor: historyFloor))
         }
+        if read.isClientPosition { try shard.refuseSkipped(read.from.revision) }
         return try reading { () throws(RecordStoreError) in try changes(read, shard) }
     }
 

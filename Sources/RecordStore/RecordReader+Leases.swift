@@ -60,15 +60,8 @@ extension RecordStore {
     }
 
     static func leases(in reader: RecordReader) throws(RecordStoreError) -> [Lease] {
-        do throws(RecordReadFailure) {
-            // Whatever their number: each has to end.
-            return try reader.leases(AnswerLimits(bytesMax: .max))
-        } catch {
-            switch error {
-            case .refused: return []
-            case .store(let failure): throw failure
-            }
-        }
+        // Whatever their number, and during a restore too: each has to end.
+        try reader.uncheckedShard.leases(limit: .max)
     }
 }
 

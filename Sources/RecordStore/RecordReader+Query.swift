@@ -17,6 +17,7 @@ extension RecordReader {
         }
         let past = query.revision ?? revision
         try check(past)
+        try shard.refuseSkipped(past)
         let changed = try PastMatches.find(query, at: past, limits, shard)
         return try reading { () throws(RecordStoreError) in
             var page = QueryPage(query, at: past, limits, shard)

@@ -39,6 +39,7 @@ package struct RecordReader: Sendable {
     package var effectDigest: EffectDigest { state.digest }
     package var restoreProgress: RestoreProgress { state.restoreProgress }
     package var alarms: ShardAlarms { state.alarms }
+    package var skippedRevisions: SkippedRevisions { state.skippedRevisions }
 
     /// What is superseded at or below it is out of sight, whether removed yet or not. At most
     /// `compactRevision`, which only etcd's reads are held against.
@@ -53,10 +54,15 @@ package struct RecordReader: Sendable {
     /// What every read starts with.
     func shard() throws(RecordReadFailure) -> ShardView {
         if let refusal = state.refusal { throw .refused(refusal) }
-        return ShardView(
+        return uncheckedShard
+    }
+
+    /// The rows as they are, even during a restore.
+    var uncheckedShard: ShardView {
+        ShardView(
             layout: layout, tables: tables, counter: counter, revision: state.revision,
             compactRevision: state.compactRevision, historyFloor: state.historyFloor,
-            isAwaited: isAwaited)
+            skippedRevisions: state.skippedRevisions, isAwaited: isAwaited)
     }
 
     /// etcd's Range. `count` is of all keys of the range, whatever the limit: the first that asks walks
@@ -97,6 +103,7 @@ package struct RecordReader: Sendable {
             return try reading { () throws(RecordStoreError) in try shard.newest(key)?.record }
         }
         try check(past)
+        try shard.refuseSkipped(past)
         return try reading { () throws(RecordStoreError) in try shard.record(key, at: past) }
     }
 

@@ -74,6 +74,10 @@ package final class RecordStore: Sendable {
     package var watchableCompactRevision: Revision {
         shared.withLock { $0.state.watchableCompactRevision }
     }
+    /// Empty while the shard is being restored.
+    package var skippedRevisions: SkippedRevisions {
+        shared.withLock { $0.state.watchableSkippedRevisions }
+    }
     /// The chained digest of everything applied, at `appliedIndex`.
     package var effectDigest: EffectDigest { shared.withLock { $0.state.digest } }
     /// The same, with the index that it is of.
@@ -277,8 +281,14 @@ extension AppliedState {
     }
 
     var restoreProgress: RestoreProgress {
-        restore?.progress
+        var progress =
+            restore?.progress
             ?? RestoreProgress(
                 phase: .none, restoreID: "", nextSequence: 0, rowCount: 0, digest: LogicalDigest())
+        // A restore's own gap is the only one that ends above its point.
+        if let restore, skippedRevisions.end > restore.revision {
+            progress.resumedRevision = skippedRevisions.end
+        }
+        return progress
     }
 }

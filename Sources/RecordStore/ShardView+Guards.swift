@@ -8,6 +8,10 @@ extension ShardView {
         guard let since = guards.map(\.since).min() else { return true }
         // Below the floor changes may have been removed, here and not elsewhere.
         if since < historyFloor { return false }
+        // The query ran on a history that a restore has lost.
+        if guards.contains(where: { skippedRevisions.resumption(after: $0.since) != nil }) {
+            return false
+        }
         let changes = RawRange(
             lower: layout.revisions(max(since, .none).next, 0), upper: layout.revisionsRange.upper)
         let cursor = try tables.cursor(changes)

@@ -40,6 +40,7 @@ extension ShardView {
             if PlantedBug.active == .readsBelowTheFloor { return asked == revision ? nil : asked }
         #endif
         if asked < compactRevision { throw .refused(.compacted(floor: compactRevision)) }
+        try refuseSkipped(asked)
         return asked == revision ? nil : asked
     }
 }

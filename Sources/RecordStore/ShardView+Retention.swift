@@ -31,7 +31,7 @@ extension ShardView {
         switch retention {
         case .all: floor = .none
         case .uncompacted: floor = compactRevision
-        case .revisions(let kept): floor = Revision(revision.rawValue - kept)
+        case .revisions(let kept): floor = skippedRevisions.revision(kept, before: revision)
         case .age(let seconds):
             let age = UInt64(seconds) * 1_000_000
             guard time.microseconds > age else { return historyFloor }

@@ -59,6 +59,7 @@ extension ShardView {
                 guard let asked = request.revision, asked != .none else { continue }
                 if asked > revision { throw .refused(.futureRevision(current: revision)) }
                 if asked < first { throw .refused(.compacted(floor: compactRevision)) }
+                try refuseSkipped(asked)
             case .txn(let nested): try checkRanges(nested, &path)
             case .put, .deleteRange: continue
             }

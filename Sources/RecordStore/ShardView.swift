@@ -14,8 +14,17 @@ struct ShardView {
     let compactRevision: Revision
     /// The floor of all others.
     let historyFloor: Revision
+    let skippedRevisions: SkippedRevisions
     /// As of `RecordReader`.
     var isAwaited: (@Sendable () -> Bool)?
+
+    /// A client that names a skipped revision has it from a history that was lost in a restore. It is
+    /// told that the revision is compacted, which makes it read the current state again.
+    func refuseSkipped(_ asked: Revision) throws(RecordReadFailure) {
+        if let resumed = skippedRevisions.resumption(after: asked) {
+            throw .refused(.compacted(floor: resumed))
+        }
+    }
 
     // MARK: One key
 

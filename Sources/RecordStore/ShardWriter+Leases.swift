@@ -5,7 +5,14 @@ extension ShardWriter {
     func perform(
         _ command: LeaseCommand, at timestamp: HybridTimestamp
     ) throws(RecordReadFailure) -> LeaseResult {
-        if let refusal = state.refusal { throw .refused(refusal) }
+        if let refusal = state.refusal {
+            // Leases that an abort would keep go on ageing during the restore.
+            switch command {
+            case .expire, .checkpoint, .renew:
+                if state.restore?.floorsBefore == nil { throw .refused(refusal) }
+            case .grant, .revoke, .openSession, .closeSession: throw .refused(refusal)
+            }
+        }
         switch command {
         case .grant(let id, let seconds): return try grant(id, seconds)
         case .revoke(let id):

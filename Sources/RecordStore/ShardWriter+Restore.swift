@@ -18,7 +18,7 @@ extension ShardWriter {
 
     func restoreBegin(
         _ restoreID: String, _ revision: Revision, _ compactRevision: Revision,
-        _ historyFloor: Revision?
+        _ historyFloor: Revision?, keepsLeases: Bool = false
     ) throws(RecordReadFailure) -> RestoreProgress {
         let startsOver = state.refusal != nil
         guard startsOver || (state.revision == .initial && state.restore == nil) else {
@@ -34,14 +34,7 @@ extension ShardWriter {
             throw .mismatch(
                 "revision \(revision) and compaction floor \(compactRevision) fit no archive")
         }
-        let retention = try retentionRows()
-        // A shard at its first revision may hold leases, without keys, and sessions.
-        pending.wipe(layout.dataRanges)
-        for (row, value) in retention { pending.put(row, value) }
-        leaseChanges.append(.cleared)
-        state.revision = .initial
-        state.compactRevision = .none
-        state.historyFloor = .none
+        try wipeRecords(keepsLeases: keepsLeases)
         let progress = RestoreProgress(
             phase: .loading, restoreID: restoreID, nextSequence: 0, rowCount: 0,
             digest: LogicalDigest())
@@ -53,11 +46,26 @@ extension ShardWriter {
         return progress
     }
 
-    /// What the operator has set before stays: it is about the keyspace, not about its records.
-    private func retentionRows() throws(RecordReadFailure) -> [(Bytes, Bytes)] {
+    /// A shard at its first revision may hold leases, without keys, and sessions.
+    var leaseRanges: [RawRange] { [layout.leasesRange, layout.sessionsRange] }
+
+    /// Cannot be rolled back: the command must not be refused afterwards.
+    func wipeRecords(keepsLeases: Bool) throws(RecordReadFailure) {
+        // What the operator has set before stays: it is about the keyspace, not about its records.
+        let kept = try storedRows(
+            in: [layout.policyRange, layout.holdsRange] + (keepsLeases ? leaseRanges : []))
+        pending.wipe(layout.dataRanges)
+        for (row, value) in kept { pending.put(row, value) }
+        if !keepsLeases { leaseChanges.append(.cleared) }
+        state.revision = .initial
+        state.floors = .init()
+        state.skippedRevisions = .none
+    }
+
+    func storedRows(in ranges: [RawRange]) throws(RecordReadFailure) -> [(Bytes, Bytes)] {
         try reading { () throws(RecordStoreError) in
             var rows: [(Bytes, Bytes)] = []
-            for range in [layout.policyRange, layout.holdsRange] {
+            for range in ranges {
                 let cursor = try tables.cursor(range)
                 while let row = cursor.key {
                     rows.append((row, cursor.value))
@@ -92,6 +100,11 @@ extension ShardWriter {
             }
             if let fault = restore.fault(in: row) {
                 throw .mismatch("row \(restore.progress.rowCount) of the archive: \(fault)")
+            }
+            if state.skippedRevisions.resumption(after: row.modRevision) != nil {
+                throw .mismatch(
+                    "row \(restore.progress.rowCount) of the archive: revision \(row.modRevision) "
+                        + "was skipped by an earlier restore")
             }
             let isSameKey = restore.last?.key == row.key
             let previous = try reading { () throws(RecordStoreError) in
@@ -260,7 +273,7 @@ extension RestoreState {
 }
 
 extension RecordReadFailure {
-    fileprivate static func mismatch(_ text: String) -> RecordReadFailure {
+    static func mismatch(_ text: String) -> RecordReadFailure {
         .refused(.restoreMismatch(text))
     }
 }

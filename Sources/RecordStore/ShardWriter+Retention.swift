@@ -19,7 +19,11 @@ extension ShardWriter {
         case .release(let name):
             let row = layout.hold(name)
             let found = try reading { () throws(RecordStoreError) in try tables.value(for: row) }
-            guard RetentionHold.isName(name), found != nil else { throw .refused(.holdNotFound) }
+            guard RetentionHold.isName(name), let found else { throw .refused(.holdNotFound) }
+            let released = try reading { () throws(RecordStoreError) in
+                try StoredRetention.decodeHold(found, under: row)
+            }
+            auditEvents.append(.holdReleased(released))
             pending.delete(row)
             note(Effect.holdEnded, name)
         case .advance: break
@@ -39,6 +43,7 @@ extension ShardWriter {
         for hold in ended {
             pending.delete(layout.hold(hold.name))
             note(Effect.holdEnded, hold.name)
+            auditEvents.append(.holdExpired(hold))
         }
         state.historyFloor = floor
         // Reads of etcd's clients find nothing there, either.
@@ -51,9 +56,9 @@ extension ShardWriter {
         _ retention: Retention, erasesHistory: Bool
     ) throws(RecordReadFailure) {
         guard retention.isValid else { throw .refused(.retentionInvalid) }
+        let before = try reading { () throws(RecordStoreError) in try shard.retention() }
         if layout.keyspace.retainsAllVersions {
             if retention == .uncompacted { throw .refused(.retentionNeedsBound) }
-            let before = try reading { () throws(RecordStoreError) in try shard.retention() }
             guard erasesHistory || retention.keepsAll(of: before) else {
                 throw .refused(.erasesHistory)
             }
@@ -62,6 +67,8 @@ extension ShardWriter {
         let stored = StoredRetention.encode(retention, under: row)
         pending.put(row, stored)
         note(Effect.retention, stored)
+        auditEvents.append(
+            .retentionSet(previous: before, new: retention, erasesHistory: erasesHistory))
     }
 
     private func hold(
@@ -93,6 +100,7 @@ extension ShardWriter {
         pending.put(row, stored)
         note(Effect.holdStored, name)
         state.digest.add(stored)
+        auditEvents.append(.holdSet(hold, previous: holds.first { $0.name == name }))
         return hold
     }
 

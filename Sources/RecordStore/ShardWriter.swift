@@ -20,6 +20,8 @@ final class ShardWriter {
     var changes: ShardChanges?
     /// What the entry in hand has done to leases so far.
     var leaseChanges: [LeaseChange] = []
+    /// What the current entry has changed about retention, holds and restores.
+    var auditEvents: [AuditEvent] = []
     /// Changes that the operation in hand has made so far.
     private var changeCount: UInt32 = 0
     /// What its changes may still take, of `limits.changeBytesMax`.
@@ -90,7 +92,7 @@ final class ShardWriter {
             revision: state.revision, timestamp: entry.timestamp, result: result)
         return AppliedEntry(
             index: entry.index, proposalID: command.id, outcome: outcome,
-            leaseChanges: leaseChanges)
+            leaseChanges: leaseChanges, auditEvents: auditEvents)
     }
 
     private func run(
@@ -99,8 +101,14 @@ final class ShardWriter {
         let before = state
         pending.beginCommand()
         leaseChanges = []
+        auditEvents = []
         do {
-            return .success(try perform(body, at: timestamp))
+            let result = try perform(body, at: timestamp)
+            if !auditEvents.isEmpty, state.historyFloor > before.historyFloor {
+                auditEvents.append(
+                    .historyFloorRaised(previous: before.historyFloor, new: state.historyFloor))
+            }
+            return .success(result)
         } catch {
             switch error {
             case .store(let failure): throw failure
@@ -109,6 +117,7 @@ final class ShardWriter {
                 state = before
                 changeCount = 0
                 leaseChanges = []
+                auditEvents = []
                 return .failure(refusal)
             }
         }
@@ -139,6 +148,7 @@ final class ShardWriter {
             return .restore(try restoreFinish(restoreID, rowCount, digest))
         case .restoreActivate(let restoreID):
             return .restore(try restoreActivate(restoreID, at: timestamp))
+        case .restore(let command): return .restore(try perform(command, at: timestamp))
         case .lease(let command):
             return .lease(try perform(command, at: timestamp))
         case .write(let batch, let token):
@@ -182,7 +192,8 @@ final class ShardWriter {
         ShardView(
             layout: layout, tables: tables, counter: counter,
             revision: changeCount == 0 ? state.revision : state.revision.next,
-            compactRevision: state.compactRevision, historyFloor: state.historyFloor)
+            compactRevision: state.compactRevision, historyFloor: state.historyFloor,
+            skippedRevisions: state.skippedRevisions)
     }
 
     /// What `body` changes is one change of the shard, at one revision, whatever its size: the end of

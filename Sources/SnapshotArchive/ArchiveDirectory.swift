@@ -24,17 +24,25 @@ final class ArchiveDirectory {
         return ArchiveDirectory(path: path, descriptor: descriptor)
     }
 
-    /// Makes a directory that only its owner can enter, or takes an empty one that is there.
+    /// Makes a directory that only its owner can enter, or opens the one that is there.
     static func create(at path: String) throws(ArchiveError) -> ArchiveDirectory {
         if mkdir(path, 0o700) == 0 {
             try syncParent(of: path)
         } else if errno != EEXIST {
             throw .file(operation: "create", path: path, errno: errno)
         }
-        let directory = try open(at: path)
-        guard try directory.names().isEmpty else { throw .directoryNotEmpty(path: path) }
-        return directory
+        return try open(at: path)
     }
+
+    /// Excludes other writers until `unlock`, or until the process ends. On a file system without
+    /// locks the caller continues unprotected.
+    func lock() throws(ArchiveError) {
+        if flock(descriptor, LOCK_EX | LOCK_NB) != 0, errno == EWOULDBLOCK {
+            throw .directoryInUse(path: path)
+        }
+    }
+
+    func unlock() { _ = flock(descriptor, LOCK_UN) }
 
     /// A directory in this one; a symbolic link to one is refused.
     func open(subdirectory name: String) throws(ArchiveError) -> ArchiveDirectory {
@@ -108,6 +116,13 @@ final class ArchiveDirectory {
         try sync()
     }
 
+    /// Deletes a file. Fails for a directory.
+    func remove(_ name: String) throws(ArchiveError) {
+        guard unlinkat(descriptor, name, 0) == 0 else {
+            throw .file(operation: "delete", path: path(of: name), errno: errno)
+        }
+    }
+
     private func write(_ bytes: Bytes, to file: Int32, _ name: String) throws(ArchiveError) {
         var failure: (operation: String, errno: Int32)?
         bytes.withUnsafeBytes { raw in
@@ -132,14 +147,23 @@ final class ArchiveDirectory {
 
     /// By a second link: unlike `rename(2)`, `link(2)` never replaces what has the name.
     private func publish(_ partial: String, as name: String) throws(ArchiveError) {
-        guard linkat(descriptor, partial, descriptor, name, 0) == 0 else {
-            let isWithoutLinks = errno == EPERM || errno == EOPNOTSUPP
-            throw .file(
-                operation: isWithoutLinks
-                    ? "create, on a file system without hard links," : "create",
-                path: path(of: name), errno: errno)
+        if linkat(descriptor, partial, descriptor, name, 0) == 0 {
+            unlinkat(descriptor, partial, 0)
+            return
         }
-        unlinkat(descriptor, partial, 0)
+        let code = errno
+        guard [EPERM, EOPNOTSUPP, ENOSYS].contains(code) else {
+            throw .file(operation: "create", path: path(of: name), errno: code)
+        }
+        // exFAT, SMB and object-store mounts have no hard links. The directory lock keeps other
+        // writers out between the check and the rename.
+        var status = stat()
+        guard fstatat(descriptor, name, &status, AT_SYMLINK_NOFOLLOW) != 0 else {
+            throw .file(operation: "create", path: path(of: name), errno: EEXIST)
+        }
+        guard errno == ENOENT, renameat(descriptor, partial, descriptor, name) == 0 else {
+            throw .file(operation: "create", path: path(of: name), errno: errno)
+        }
     }
 
     /// The content of a regular file. Links are not followed, pipes not waited for.
@@ -201,7 +225,8 @@ final class ArchiveDirectory {
 
     /// Makes the directory's entries durable.
     private func sync() throws(ArchiveError) {
-        guard fsync(descriptor) == 0 else {
+        // EINVAL: the file system does not sync directories (fsync(2)).
+        guard fsync(descriptor) == 0 || errno == EINVAL else {
             throw .file(operation: "sync", path: path, errno: errno)
         }
     }

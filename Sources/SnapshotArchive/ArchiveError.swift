@@ -7,8 +7,10 @@ import RecordModel
 package enum ArchiveError: Error, Equatable, Sendable, CustomStringConvertible {
     /// The system refused an operation on a file: disk full, permission, not a directory, …
     case file(operation: String, path: String, errno: Int32)
-    /// `create` was given a directory that holds something. Nothing is ever overwritten.
+    /// `create` was given a directory that holds a recovery point or unrelated files.
     case directoryNotEmpty(path: String)
+    /// Another process is creating a recovery point in the directory.
+    case directoryInUse(path: String)
     /// There is no manifest, so this is not a recovery point, or one whose creation did not end.
     case noManifest(path: String)
     /// A symbolic link, device, pipe, socket or directory where a regular file must be.
@@ -40,7 +42,7 @@ package enum ArchiveError: Error, Equatable, Sendable, CustomStringConvertible {
         switch self {
         case .file(let operation, let path, let errno):
             "cannot \(operation) \(path): \(Self.text(errno))"
-        case .directoryNotEmpty(let path), .noManifest(let path),
+        case .directoryNotEmpty(let path), .directoryInUse(let path), .noManifest(let path),
             .notRegularFile(let path, _), .tooLarge(let path, _, _),
             .unsupportedVersion(let path, _, _), .unexpectedManifest(let path, _, _),
             .noSuchKeyspace(let path, _):
@@ -58,7 +60,10 @@ package enum ArchiveError: Error, Equatable, Sendable, CustomStringConvertible {
         switch self {
         case .file(let operation, _, let errno): "cannot \(operation): \(Self.text(errno))"
         case .directoryNotEmpty:
-            "is not empty: a recovery point is only created in a new or empty directory"
+            "is not empty: it holds a finished recovery point or other files, which are never "
+                + "overwritten; use a new or empty directory"
+        case .directoryInUse:
+            "is in use: another process is creating a recovery point in it"
         case .noManifest:
             "is not a complete recovery point: it has no \(ArchiveLayout.manifest)"
         case .notRegularFile(_, let kind): "is \(kind), not a regular file"

@@ -20,10 +20,13 @@ package final class ArchiveReader {
         directory = try ArchiveDirectory.open(at: path)
         let file = try ManifestFile(in: directory)
         try file.expect(expectedManifest, in: directory)
-        try file.expectDigestFile(in: directory)
+        // The caller's digest is the stronger check.
+        if expectedManifest == nil { try file.expectDigestFile(in: directory) }
         manifest = try file.decoded(in: directory)
         manifestDigest = file.digest
-        packs = try directory.open(subdirectory: ArchiveLayout.packs)
+        // Without packs nothing is read from their directory, and a copy may have dropped it.
+        packs =
+            manifest.hasPacks ? try directory.open(subdirectory: ArchiveLayout.packs) : directory
     }
 
     /// The keyspace's rows in order.

@@ -3,15 +3,24 @@ import RecordModel
 
 /// Reads a recovery point whole and says everything that is wrong with it. Needs no cluster.
 package enum ArchiveVerifier {
+    package enum Purpose: Sendable {
+        /// The directory must hold the recovery point and nothing else, apart from known strays.
+        case audit
+        /// Findings that cannot affect the restored data are warnings: any additional file, and a
+        /// bad `manifest.sha256` when the manifest has the digest that the caller expects.
+        case restore
+    }
+
     /// Blocks until every byte has been read; holds the manifest and one pack, compressed and not,
     /// in memory.
     ///
     /// - Parameter expectedManifest: what the manifest's SHA-256 must be, from a place that whoever
     ///   can write to the directory cannot reach. Without it only accidents are found, not forgery.
     package static func verify(
-        directory path: String, expectedManifest: SHA256Digest? = nil
+        directory path: String, expectedManifest: SHA256Digest? = nil,
+        for purpose: Purpose = .audit
     ) -> VerificationReport {
-        var verification = Verification(path: path)
+        var verification = Verification(path: path, purpose: purpose)
         verification.run(expectedManifest: expectedManifest)
         return verification.report
     }
@@ -24,7 +33,13 @@ private struct Verification {
     /// The digests that the manifest names.
     private var listed: Set<SHA256Digest> = []
 
-    init(path: String) { report = VerificationReport(directory: path) }
+    private let purpose: ArchiveVerifier.Purpose
+    private var hasManifestFile = false
+
+    init(path: String, purpose: ArchiveVerifier.Purpose) {
+        report = VerificationReport(directory: path)
+        self.purpose = purpose
+    }
 
     mutating func run(expectedManifest: SHA256Digest?) {
         let directory: ArchiveDirectory
@@ -41,6 +56,11 @@ private struct Verification {
             packs = try directory.open(subdirectory: ArchiveLayout.packs)
             names = try packs.names()
         } catch {
+            if error.isMissingFile, report.manifest?.hasPacks == false {
+                report.warn(file: ArchiveLayout.packs, "is missing, but would be empty")
+                for keyspace in report.manifest?.keyspaces ?? [] { check(keyspace, in: directory) }
+                return
+            }
             return add(error, file: ArchiveLayout.packs)
         }
         guard let manifest = report.manifest else {
@@ -57,16 +77,31 @@ private struct Verification {
 
     private mutating func checkNames(in directory: ArchiveDirectory) throws(ArchiveError) {
         let known = [ArchiveLayout.manifest, ArchiveLayout.manifestDigest, ArchiveLayout.packs]
-        for name in try directory.names() where !known.contains(name) {
-            addUnexpected(name, name: name)
+        let names = try directory.names()
+        hasManifestFile = names.contains(ArchiveLayout.manifest)
+        for name in names where !known.contains(name) {
+            if !hasManifestFile, !StrayFiles.isHarmless(name),
+                let inner = try? directory.open(subdirectory: name).names(),
+                inner.contains(ArchiveLayout.manifest)
+            {
+                report.add(
+                    .unexpected, file: name,
+                    "holds a recovery point; did you mean \(directory.path(of: name))?")
+            } else {
+                addUnexpected(name, name: name)
+            }
         }
     }
 
     private mutating func addUnexpected(_ file: String, name: String) {
-        report.add(
-            .unexpected, file: file,
-            name.hasPrefix(ArchiveLayout.partialPrefix)
-                ? "left by a creation that did not end" : "not a part of the recovery point")
+        let isPartial = name.hasPrefix(ArchiveLayout.partialPrefix)
+        let reason =
+            isPartial ? "left by a creation that did not end" : "not a part of the recovery point"
+        if StrayFiles.isHarmless(name) || hasManifestFile && (isPartial || purpose == .restore) {
+            report.warn(file: file, "\(reason); ignored")
+        } else {
+            report.add(.unexpected, file: file, reason)
+        }
     }
 
     /// Files that the manifest does not name; of packs under another name it says which they are.
@@ -76,10 +111,15 @@ private struct Verification {
                 continue
             }
             let file = "\(ArchiveLayout.packs)/\(name)"
-            if let found = try? digest(of: name, in: packs), listed.contains(found) {
-                report.add(
-                    .unexpected, file: file,
-                    "holds the content of \(ArchiveLayout.packPath(found)) under another name")
+            if !StrayFiles.isHarmless(name), !name.hasPrefix(ArchiveLayout.partialPrefix),
+                let found = try? digest(of: name, in: packs), listed.contains(found)
+            {
+                let reason =
+                    "holds the content of \(ArchiveLayout.packPath(found)) under another name"
+                switch purpose {
+                case .audit: report.add(.unexpected, file: file, reason)
+                case .restore: report.warn(file: file, "\(reason); ignored")
+                }
             } else {
                 addUnexpected(file, name: name)
             }
@@ -98,15 +138,28 @@ private struct Verification {
             return add(error, file: ArchiveLayout.manifest)
         }
         report.manifestDigest = file.digest
+        if file.wasConverted {
+            report.warn(
+                file: ArchiveLayout.manifest,
+                "has a byte order mark or CRLF line ends; checked without them")
+        }
         do throws(ArchiveError) {
             try file.expect(expectedManifest, in: directory)
         } catch {
             add(error, file: ArchiveLayout.manifest)
         }
         do throws(ArchiveError) {
-            try file.expectDigestFile(in: directory)
+            if try !file.expectDigestFile(in: directory) {
+                report.warn(
+                    file: ArchiveLayout.manifestDigest,
+                    "was rewritten by another tool, but states the right digest")
+            }
         } catch {
-            if case .damaged(_, let reason) = error {
+            if purpose == .restore, expectedManifest == file.digest {
+                report.warn(
+                    file: ArchiveLayout.manifestDigest,
+                    "is missing or damaged; the manifest has the digest that was given")
+            } else if case .damaged(_, let reason) = error {
                 report.add(.altered, file: ArchiveLayout.manifest, reason)
             } else {
                 add(error, file: ArchiveLayout.manifestDigest)

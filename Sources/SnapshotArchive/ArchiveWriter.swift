@@ -6,10 +6,11 @@ import RecordModel
 ///
 /// Holds one pack's rows, compressed and not, in memory. Every call may block on the disk. To be
 /// used by one task or thread at a time. After an error the writer must not be used again; the
-/// directory then has no manifest, so that it is not a recovery point, and is to be removed.
+/// directory then has no manifest, so that it is not a recovery point, and a new writer can reuse it.
 package final class ArchiveWriter {
-    private let directory: ArchiveDirectory
-    private let packs: ArchiveDirectory
+    private let destination: ArchiveDestination
+    private var directory: ArchiveDirectory { destination.directory }
+    private var packs: ArchiveDirectory { destination.packs }
     private let created: HybridTimestamp
     private let productVersion: String
     private let packBytesTarget: Int
@@ -18,7 +19,8 @@ package final class ArchiveWriter {
     private var clusterID: ClusterID?
     private var keyspaces: [Manifest.Keyspace] = []
     /// Upper bound of the manifest's size so far.
-    private var manifestBytes = 4_096
+    private var manifestBytes = ArchiveWriter.manifestBaseBytes
+    private static let manifestBaseBytes = 4_096
 
     private enum State {
         case betweenKeyspaces
@@ -40,7 +42,7 @@ package final class ArchiveWriter {
         var lastKey: Bytes = []
     }
 
-    /// Makes the directory, or takes an empty one.
+    /// Makes the directory, or takes one that is empty or was left by an interrupted creation.
     ///
     /// - Parameters:
     ///   - created: now, as the caller's clock says.
@@ -58,18 +60,30 @@ package final class ArchiveWriter {
         precondition(
             productVersion.utf8.count <= ArchiveLimits.productVersionBytesMax,
             "product version of \(productVersion.utf8.count) bytes")
-        directory = try ArchiveDirectory.create(at: path)
-        packs = try directory.create(subdirectory: ArchiveLayout.packs)
+        destination = try ArchiveDestination(at: path)
         self.created = created
         self.productVersion = productVersion
         self.packBytesTarget = packBytesTarget
+    }
+
+    /// Stray files that were found in the directory, and leftovers that were deleted.
+    package var warnings: [String] { destination.warnings }
+
+    /// Discards everything written so far, for a stream that starts again from the beginning.
+    package func restart() throws(ArchiveError) {
+        if case .closed = state { preconditionFailure("restart after an error, or after the end") }
+        state = .closed
+        try destination.removePacks()
+        (clusterID, keyspaces, manifestBytes) = (nil, [], Self.manifestBaseBytes)
+        state = .betweenKeyspaces
     }
 
     /// - Throws: `statement` when the name or the revisions cannot be, when the keyspace is there
     ///   already, or when the stream comes from another cluster than the ones before it.
     package func beginKeyspace(
         _ name: String, revision: Revision, compactRevision: Revision,
-        historyFloor: Revision? = nil, timestamp: HybridTimestamp, clusterID: ClusterID
+        historyFloor: Revision? = nil, skippedRevisions: SkippedRevisions = .none,
+        timestamp: HybridTimestamp, clusterID: ClusterID
     ) throws(ArchiveError) {
         guard case .betweenKeyspaces = state else {
             preconditionFailure("beginKeyspace(\(name)) within a keyspace, or after the end")
@@ -95,18 +109,24 @@ package final class ArchiveWriter {
                 keyspace: name,
                 reason: "history floor \(historyFloor) with compact revision \(compactRevision)")
         }
+        guard skippedRevisions.end <= revision else {
+            throw .statement(
+                keyspace: name,
+                reason: "revisions skipped up to \(skippedRevisions.end) with revision \(revision)")
+        }
         guard clusterID == self.clusterID ?? clusterID else {
             throw .statement(
                 keyspace: name,
                 reason: "sent by cluster \(clusterID), other keyspaces by another cluster")
         }
         self.clusterID = clusterID
-        manifestBytes += 1_024
+        manifestBytes += 1_024 + 128 * skippedRevisions.gaps.count
         state = .inKeyspace(
             OpenKeyspace(
                 keyspace: Manifest.Keyspace(
                     name: name, revision: revision, compactRevision: compactRevision,
-                    historyFloor: historyFloor, timestamp: timestamp, rowCount: 0,
+                    historyFloor: historyFloor, skippedRevisions: skippedRevisions,
+                    timestamp: timestamp, rowCount: 0,
                     digest: LogicalDigest(), packs: []),
                 sequence: RowSequence(cut: revision)))
     }
@@ -167,6 +187,15 @@ package final class ArchiveWriter {
             preconditionFailure("finish within a keyspace, before the first, or after the end")
         }
         state = .closed
+        defer { directory.unlock() }
+        // The lock does not reach other hosts on every network file system.
+        let present = Set(try packs.names())
+        for pack in keyspaces.flatMap(\.packs)
+        where !present.contains(ArchiveLayout.packName(pack.digest)) {
+            throw .damaged(
+                path: directory.path(of: ArchiveLayout.packPath(pack.digest)),
+                reason: "was deleted while the recovery point was being created")
+        }
         let manifest = Manifest(
             created: created, clusterID: clusterID, productVersion: productVersion,
             keyspaces: keyspaces)

@@ -68,6 +68,9 @@ extension Manifest {
         if let floor = keyspace.historyFloor {
             fields.append(("historyFloor", .integer(UInt64(floor.rawValue))))
         }
+        if !keyspace.skippedRevisions.isEmpty {
+            fields.append(("skippedRevisions", .array(keyspace.skippedRevisions.gaps.map(json))))
+        }
         return object(
             fields + [
                 ("timestamp", json(keyspace.timestamp)),
@@ -75,6 +78,13 @@ extension Manifest {
                 ("digest", .string(keyspace.digest.description)),
                 ("packs", .array(keyspace.packs.map(json))),
             ])
+    }
+
+    private func json(_ gap: SkippedRevisions.Gap) -> JSONText {
+        object([
+            ("point", .integer(UInt64(gap.point.rawValue))),
+            ("resumed", .integer(UInt64(gap.resumed.rawValue))),
+        ])
     }
 
     private func json(_ pack: Pack) -> JSONText {
@@ -168,6 +178,7 @@ extension Manifest {
         let historyFloor =
             fields.has("historyFloor")
             ? try fields.integer("historyFloor", max: compactRevision) : nil
+        let skipped = try skippedRevisions(&fields, through: revision)
         let timestamp = try timestamp(try fields.value("timestamp"), "keyspace \(name): timestamp")
         let rowCount = try fields.integer("rowCount")
         guard let digest = LogicalDigest(bytes: try fields.hex("digest")) else {
@@ -185,8 +196,28 @@ extension Manifest {
         return Keyspace(
             name: name, revision: Revision(Int64(revision)),
             compactRevision: Revision(Int64(compactRevision)),
-            historyFloor: historyFloor.map { Revision(Int64($0)) }, timestamp: timestamp,
-            rowCount: rowCount, digest: digest, packs: packs)
+            historyFloor: historyFloor.map { Revision(Int64($0)) }, skippedRevisions: skipped,
+            timestamp: timestamp, rowCount: rowCount, digest: digest, packs: packs)
+    }
+
+    private static func skippedRevisions(
+        _ keyspace: inout ManifestFields, through revision: UInt64
+    ) throws(ManifestProblem) -> SkippedRevisions {
+        guard keyspace.has("skippedRevisions") else { return .none }
+        var gaps: [SkippedRevisions.Gap] = []
+        for value in try keyspace.array("skippedRevisions") {
+            var fields = try ManifestFields(value, "\(keyspace.place): skippedRevisions")
+            gaps.append(
+                SkippedRevisions.Gap(
+                    point: Revision(Int64(try fields.integer("point", max: revision))),
+                    resumed: Revision(Int64(try fields.integer("resumed", max: revision)))))
+            try fields.end()
+        }
+        guard let skipped = SkippedRevisions(gaps) else {
+            throw .malformed(
+                "\(keyspace.place): skippedRevisions overlap, are out of order or are too many")
+        }
+        return skipped
     }
 
     private static func pack(

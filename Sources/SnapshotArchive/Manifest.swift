@@ -28,6 +28,8 @@ package struct Manifest: Hashable, Sendable {
         /// Versions superseded at it or before are missing. Nil where the keyspace kept what it keeps from the
         /// start.
         package var historyFloor: Revision?
+        /// Gaps left by earlier restores, all at or below `revision`.
+        package var skippedRevisions = SkippedRevisions.none
         /// Stamp of the cut.
         package var timestamp: HybridTimestamp
         package var rowCount: UInt64
@@ -46,4 +48,6 @@ package struct Manifest: Hashable, Sendable {
     package var productVersion: String
     /// In the order in which they were taken, names unique.
     package var keyspaces: [Keyspace]
+
+    var hasPacks: Bool { keyspaces.contains { !$0.packs.isEmpty } }
 }

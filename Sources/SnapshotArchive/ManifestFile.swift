@@ -4,6 +4,10 @@ import Primitives
 struct ManifestFile {
     var bytes: Bytes
     var digest: SHA256Digest
+    /// True if the file on disk has a byte order mark or CRLF line ends, which `bytes` does not.
+    private(set) var wasConverted = false
+
+    private static let byteOrderMark: Bytes = [0xEF, 0xBB, 0xBF]
 
     /// - Throws: `noManifest` when there is none.
     init(in directory: ArchiveDirectory) throws(ArchiveError) {
@@ -13,17 +17,45 @@ struct ManifestFile {
         } catch {
             throw error.isMissingFile ? .noManifest(path: directory.path) : error
         }
+        // The writer produces neither, so undoing a text-mode copy gives back the original bytes,
+        // and every hash is checked against those.
+        let original = Self.withoutTextConversion(bytes)
+        wasConverted = original.count != bytes.count
+        bytes = original
         digest = try SHA256Digest(of: bytes)
     }
 
+    private static func withoutTextConversion(_ bytes: Bytes) -> Bytes {
+        let (carriageReturn, lineFeed) = (UInt8(ascii: "\r"), UInt8(ascii: "\n"))
+        let hasMark = bytes.starts(with: byteOrderMark)
+        guard hasMark || bytes.contains(carriageReturn) else { return bytes }
+        var original = Bytes()
+        original.reserveCapacity(bytes.count)
+        for byte in bytes.dropFirst(hasMark ? byteOrderMark.count : 0) {
+            if byte == lineFeed, original.last == carriageReturn { original.removeLast() }
+            original.append(byte)
+        }
+        return original
+    }
+
     /// Compares the digest with the one kept beside the manifest.
-    func expectDigestFile(in directory: ArchiveDirectory) throws(ArchiveError) {
+    ///
+    /// - Returns: false if the file states the right digest, but not in the writer's spelling.
+    @discardableResult
+    func expectDigestFile(in directory: ArchiveDirectory) throws(ArchiveError) -> Bool {
         let line = try directory.read(object: ArchiveLayout.manifestDigest, limit: 4_096)
-        guard line == Bytes(ArchiveLayout.digestLine(digest).utf8) else {
+        if line == Bytes(ArchiveLayout.digestLine(digest).utf8) { return true }
+        let converted = Self.withoutTextConversion(line)
+        // `sha256sum -b` writes an asterisk, and Windows tools write upper case.
+        let spellings = ["\(digest)", "\(digest)".uppercased()].flatMap { hex in
+            ["  ", " *"].map { Bytes("\(hex)\($0)\(ArchiveLayout.manifest)\n".utf8) }
+        }
+        guard spellings.contains(converted) else {
             throw .damaged(
                 path: directory.path(of: ArchiveLayout.manifest),
                 reason: "its SHA-256 \(digest) is not the one in \(ArchiveLayout.manifestDigest)")
         }
+        return false
     }
 
     func expect(_ expected: SHA256Digest?, in directory: ArchiveDirectory) throws(ArchiveError) {

@@ -69,9 +69,17 @@ package struct VerificationReport: Hashable, Sendable {
     /// Problems beyond those listed.
     package private(set) var problemsOmitted = 0
 
+    /// Harmless findings, one line each; at most `ArchiveLimits.problemsMax`.
+    package private(set) var warnings: [String] = []
+
     package var isValid: Bool { problems.isEmpty }
 
     init(directory: String) { self.directory = directory }
+
+    mutating func warn(file: String, _ reason: String) {
+        guard warnings.count < ArchiveLimits.problemsMax else { return }
+        warnings.append(printable("\(file): \(reason)"))
+    }
 
     mutating func add(_ kind: Problem.Kind, file: String, _ reason: String) {
         guard problems.count < ArchiveLimits.problemsMax else {

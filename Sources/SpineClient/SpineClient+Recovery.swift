@@ -1,6 +1,7 @@
 import struct Foundation.Data
 import NIOCore
 import RPC
+import RecordModel
 import SwiftProtobuf
 import WireProtocol
 
@@ -8,7 +9,7 @@ import WireProtocol
 package enum SnapshotEvent: Sendable {
     case keyspaceStart(
         name: String, revision: UInt64, compactRevision: UInt64, historyFloor: UInt64?,
-        timestampMicroseconds: UInt64, clusterID: UInt64)
+        skippedRevisions: SkippedRevisions, timestampMicroseconds: UInt64, clusterID: UInt64)
     /// Whole rows, as `VersionRow` encodes them, one after another.
     case rows(bytes: [UInt8], count: UInt64)
     case keyspaceEnd(rowCount: UInt64, digest: [UInt8])
@@ -24,56 +25,101 @@ package struct RestoreState: Hashable, Sendable {
     package var nextSequence: UInt64
     package var rowCount: UInt64
     package var digest: [UInt8]
+    /// The keyspace's revision right after the restore; 0 until it is active.
+    package var resumedRevision: UInt64
+    /// False while the cluster level, or the server's release, does not allow a safe restore.
+    package var supportsRevisionJump: Bool
+
+    package var isUnfinished: Bool { phase == "loading" || phase == "verified" }
 }
 
 extension SpineClient {
-    /// Streams a recovery point from the first endpoint that opens one. Once anything has come
-    /// there is no fail-over: another node would cut at another revision.
+    /// How often per endpoint a stream that has delivered data may fail before the call does.
+    private static let snapshotRestartsPerEndpoint = 2
+
+    /// Streams a recovery point, failing over between the endpoints. Another node cuts at another
+    /// revision, so a stream cannot be continued, only started over. While the cluster recovers
+    /// from a failure, the endpoints are retried for `Settings.timeout`.
     ///
-    /// - Throws: `SpineError`, or what `receive` threw, which ends the stream.
+    /// - Parameter restart: called when a stream fails after it has delivered events; the caller
+    ///   must discard them. If nil, such a failure is thrown.
+    /// - Throws: `SpineError`, or what a callback threw, which ends the stream.
     package func createSnapshot(
+        restart: ((SpineError) throws -> Void)? = nil,
         _ receive: (SnapshotEvent) async throws -> Void
     ) async throws {
-        let request = try encode(Spine_V1_CreateSnapshotRequest())
-        for attempt in endpoints.indices {
-            let connection = connection((first + attempt) % endpoints.count)
-            var messages = connection.rpc.serverStreaming(
-                MethodPath.Recovery.createSnapshot, request
-            ).makeAsyncIterator()
+        var restartsLeft = Self.snapshotRestartsPerEndpoint * endpoints.count
+        var deadline = ContinuousClock.now + timeout
+        var untried = endpoints.count
+        var mayRecover = false
+        var index = first
+        while true {
             var hasBegun = false
-            var isWhole = false
-            do {
-                while let message = try await messages.next() {
-                    hasBegun = true
-                    let event = try event(message)
-                    if case .end = event { isWhole = true }
-                    try await receive(event)
-                }
-            } catch let error as RPCClientError {
-                let failure = SpineError(error, endpoint: connection.endpoint, .harmless)
-                let isLast = attempt == endpoints.count - 1
-                guard failure.code == .unavailable, !hasBegun, !isLast else { throw failure }
+            let failure = try await streamSnapshot(from: index) { event in
+                hasBegun = true
+                try await receive(event)
+            }
+            guard let failure else { return }
+            guard failure.code == .unavailable, !isClosed, !Task.isCancelled else { throw failure }
+            index = (index + 1) % endpoints.count
+            if hasBegun {
+                guard let restart, restartsLeft > 0 else { throw failure }
+                try restart(failure)
+                restartsLeft -= 1
+                (deadline, untried, mayRecover) = (.now + timeout, endpoints.count, true)
                 continue
             }
-            guard isWhole else {
-                throw SpineError(
-                    code: .protocolViolation,
-                    message: "the recovery point's stream ended before its end",
-                    endpoint: connection.endpoint.description)
-            }
-            return
+            // A node that lost its leader says so, or lets the linearizable read time out.
+            mayRecover =
+                mayRecover || SpineError.passes(failure.message)
+                || failure.message == EtcdError.timedOut.message
+            untried -= 1
+            if untried > 0 { continue }
+            guard mayRecover, ContinuousClock.now < deadline else { throw failure }
+            try await Task.sleep(for: .milliseconds(250))
+            untried = endpoints.count
         }
+    }
+
+    /// Returns the endpoint's failure, or nil if the stream was complete.
+    private func streamSnapshot(
+        from index: Int, _ receive: (SnapshotEvent) async throws -> Void
+    ) async throws -> SpineError? {
+        let connection = connection(index)
+        var messages = connection.rpc.serverStreaming(
+            MethodPath.Recovery.createSnapshot, try encode(Spine_V1_CreateSnapshotRequest())
+        ).makeAsyncIterator()
+        var isWhole = false
+        do {
+            while let message = try await messages.next() {
+                let event = try event(message)
+                if case .end = event { isWhole = true }
+                try await receive(event)
+            }
+        } catch let error as RPCClientError {
+            return isWhole ? nil : SpineError(error, endpoint: connection.endpoint, .harmless)
+        }
+        if isWhole { return nil }
+        return SpineError(
+            code: .protocolViolation, message: "the recovery point's stream ended before its end",
+            endpoint: connection.endpoint.description)
     }
 
     private func event(_ message: ByteBuffer) throws(SpineError) -> SnapshotEvent {
         let chunk: Spine_V1_SnapshotChunk = try decode(message)
         switch chunk.part {
         case .keyspaceStart(let start):
+            guard let skipped = SkippedRevisions(wire: start.skippedRevisions) else {
+                throw SpineError(
+                    code: .protocolViolation,
+                    message: "the skipped revisions of keyspace \(start.keyspace) are invalid")
+            }
             return .keyspaceStart(
                 name: start.keyspace, revision: start.revision,
                 compactRevision: start.compactRevision,
                 historyFloor: start.hasHistoryFloor ? start.historyFloor : nil,
-                timestampMicroseconds: start.timestampUs, clusterID: start.clusterID)
+                skippedRevisions: skipped, timestampMicroseconds: start.timestampUs,
+                clusterID: start.clusterID)
         case .rows(let rows):
             return .rows(bytes: [UInt8](rows.encodedRows), count: UInt64(rows.count))
         case .keyspaceEnd(let end):
@@ -91,7 +137,8 @@ extension SpineClient {
     /// keyspace already stands where the step would lead).
     package func beginRestore(
         keyspace: String, restoreID: String, revision: UInt64, compactRevision: UInt64,
-        historyFloor: UInt64? = nil
+        historyFloor: UInt64? = nil, skippedRevisions: SkippedRevisions = .none,
+        keepsOtherRestore: Bool = false
     ) async throws(SpineError) -> RestoreState {
         var request = Spine_V1_BeginRestoreRequest()
         request.keyspace = keyspace
@@ -99,6 +146,8 @@ extension SpineClient {
         request.revision = revision
         request.compactRevision = compactRevision
         if let historyFloor { request.historyFloor = historyFloor }
+        request.skippedRevisions = skippedRevisions.wire
+        request.keepOtherRestore = keepsOtherRestore
         return try await restoreStep(
             MethodPath.Recovery.beginRestore, request, repetition: .harmful)
     }
@@ -134,6 +183,17 @@ extension SpineClient {
         return try await restoreStep(MethodPath.Recovery.activateRestore, request)
     }
 
+    /// Returns the keyspace to its state before the restore. Does nothing if that restore is not
+    /// the one in progress, and is refused once it is active.
+    package func abortRestore(
+        keyspace: String, restoreID: String
+    ) async throws(SpineError) -> RestoreState {
+        var request = Spine_V1_AbortRestoreRequest()
+        request.keyspace = keyspace
+        request.restoreID = restoreID
+        return try await restoreStep(MethodPath.Recovery.abortRestore, request)
+    }
+
     package func restoreState(keyspace: String) async throws(SpineError) -> RestoreState {
         var request = Spine_V1_RestoreStatusRequest()
         request.keyspace = keyspace
@@ -148,6 +208,7 @@ extension SpineClient {
             path, request, Spine_V1_RestoreStatus.self, repetition: repetition)
         return RestoreState(
             phase: wire.state, restoreID: wire.restoreID, nextSequence: wire.nextSequence,
-            rowCount: wire.rowCount, digest: [UInt8](wire.digest))
+            rowCount: wire.rowCount, digest: [UInt8](wire.digest),
+            resumedRevision: wire.resumedRevision, supportsRevisionJump: wire.supportsRevisionJump)
     }
 }

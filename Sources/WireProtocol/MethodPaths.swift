@@ -96,6 +96,7 @@ package enum MethodPath {
         package static let applyRestoreRows = "/spine.v1.Recovery/ApplyRestoreRows"
         package static let finishRestore = "/spine.v1.Recovery/FinishRestore"
         package static let activateRestore = "/spine.v1.Recovery/ActivateRestore"
+        package static let abortRestore = "/spine.v1.Recovery/AbortRestore"
         package static let status = "/spine.v1.Recovery/Status"
     }
 }

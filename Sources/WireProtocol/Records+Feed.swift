@@ -12,6 +12,7 @@ extension ChangeRead {
             range: isEverything
                 ? .everything : KeyRange(key: Bytes(wire.key), rangeEnd: Bytes(wire.rangeEnd)),
             parts: try RecordParts(wire.parts))
+        isClientPosition = wire.fromRevision != 0
     }
 }
 

@@ -11,7 +11,9 @@ import SpineClient
 struct SnapshotCreateCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "create", abstract: "Streams a recovery point into a directory.",
-        discussion: "The directory must be empty or not there. It holds clear text: protect it.")
+        discussion: "The directory must be new, empty, or left by an interrupted run. "
+            + "If a node fails, the stream starts over from another endpoint. "
+            + "The directory holds clear text: protect it.")
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -36,9 +38,11 @@ struct SnapshotCreateCommand: AsyncParsableCommand {
 
     private func newWriter() throws -> ArchiveWriter {
         let now = UInt64(Date().timeIntervalSince1970 * 1_000_000)
-        return try ArchiveWriter(
+        let writer = try ArchiveWriter(
             creating: directory, created: HybridTimestamp(microseconds: now),
             productVersion: Spinectl.configuration.version)
+        for warning in writer.warnings { complain("warning: \(warning)") }
+        return writer
     }
 
     func run() async throws {
@@ -47,17 +51,23 @@ struct SnapshotCreateCommand: AsyncParsableCommand {
                 // Made when the cluster answers, so that a cluster that does not leaves nothing behind.
                 var begun: ArchiveWriter?
                 var keyspaces: [Keyspace] = []
-                try await client.createSnapshot { event in
+                func startOver(after failure: SpineError) throws {
+                    complain("warning: the stream failed, starting over: \(failure)")
+                    try begun?.restart()
+                    keyspaces = []
+                }
+                try await client.createSnapshot(restart: startOver) { event in
                     let writer = try begun ?? newWriter()
                     begun = writer
                     switch event {
                     case .keyspaceStart(
                         let name, let revision, let compactRevision, let historyFloor,
-                        let timestamp, let cluster):
+                        let skipped, let timestamp, let cluster):
                         try writer.beginKeyspace(
                             name, revision: Revision(Int64(clamping: revision)),
                             compactRevision: Revision(Int64(clamping: compactRevision)),
                             historyFloor: historyFloor.map { Revision(Int64(clamping: $0)) },
+                            skippedRevisions: skipped,
                             timestamp: HybridTimestamp(microseconds: timestamp),
                             clusterID: ClusterID(cluster))
                         keyspaces.append(Keyspace(name: name, revision: revision, versions: 0))

@@ -9,12 +9,7 @@ struct SnapshotVerifyCommand: AsyncParsableCommand {
         commandName: "verify", abstract: "Checks a recovery point without a cluster.")
 
     @OptionGroup var output: OutputOptions
-    @Option(
-        name: .customLong("manifest-sha256"),
-        help: "What `create` printed. Without it only accidents are found, not forgery.")
-    var manifest: String?
-    @Argument(help: "The recovery point.")
-    var directory: String
+    @OptionGroup var point: RecoveryPointOptions
 
     private struct Keyspace: Encodable {
         var name: String
@@ -30,25 +25,16 @@ struct SnapshotVerifyCommand: AsyncParsableCommand {
         var manifest: String?
         var keyspaces: [Keyspace]
         var problems: [String]
+        /// Left out if there are none.
+        var warnings: [String]?
         enum CodingKeys: String, CodingKey {
-            case valid, keyspaces, problems
+            case valid, keyspaces, problems, warnings
             case manifest = "manifest_sha256"
         }
     }
 
-    func validate() throws { _ = try Self.digest(manifest) }
-
-    static func digest(_ text: String?) throws -> SHA256Digest? {
-        guard let text else { return nil }
-        guard let digest = SHA256Digest(hex: text) else {
-            throw ValidationError("--manifest-sha256 is 64 hexadecimal digits")
-        }
-        return digest
-    }
-
     func run() async throws {
-        let report = ArchiveVerifier.verify(
-            directory: directory, expectedManifest: try Self.digest(manifest))
+        let report = point.verify(for: .audit)
         let keyspaces = report.keyspaces.map {
             Keyspace(
                 name: $0.name, revision: $0.revision.rawValue, records: $0.records,
@@ -69,7 +55,14 @@ struct SnapshotVerifyCommand: AsyncParsableCommand {
         try output.print(
             columns: ["KEYSPACE", "REVISION", "RECORDS", "VERSIONS", "BYTES", "DIGEST"], rows: rows,
             json: Answer(
-                valid: report.isValid, manifest: digest, keyspaces: keyspaces, problems: problems))
+                valid: report.isValid, manifest: digest, keyspaces: keyspaces, problems: problems,
+                warnings: report.warnings.isEmpty ? nil : report.warnings))
+        if !report.isValid, report.problemsOmitted == 0,
+            report.problems.allSatisfy({ $0.kind == .unexpected })
+        {
+            complain(
+                "the recovery point itself is intact; `snapshot restore` ignores additional files")
+        }
         if !report.isValid { throw ExitCode(1) }
     }
 }

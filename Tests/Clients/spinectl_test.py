@@ -211,18 +211,20 @@ def check_recovery(checks, spinectl, cluster, binaries, folder):
         spinectl("snapshot", "restore", copy, code=1, endpoints=second.endpoints)
         assert spinectl.json("get", "", "--prefix", endpoints=second.endpoints)["count"] == 0
     with checks.check("restore into an empty cluster keeps the cut and every older revision"):
-        spinectl("snapshot", "restore", point, endpoints=second.endpoints)
+        revision = spinectl.json("snapshot", "restore", point,
+                                 endpoints=second.endpoints)[0]["revision"]
         second.wait_serving()
         restored = etcd.Client(second.endpoints[2])
         pair = restored.get(b"cut/", range_end=b"cut0")
         assert pair["count"] == 2 and pair["kvs"][0]["value"] == pair["kvs"][1]["value"], pair
-        revision = pair["header"]["revision"]
+        resumed = pair["header"]["revision"]
+        assert client.get(b"x")["header"]["revision"] < resumed < 2 ** 53, resumed
         for at in (revision, revision - 1, 300, 100, 3):
             sides = [c.get(b"\0", range_end=b"\0", revision=at)["kvs"]
                      for c in (client, restored)]
             assert sides[0] and sides[0] == sides[1], f"revision {at} differs"
         restored.put(b"after", b"1")
-        assert restored.get(b"after")["kvs"][0]["mod_revision"] == revision + 1
+        assert restored.get(b"after")["kvs"][0]["mod_revision"] == resumed + 1
         restored.close()
     with checks.check("a second restore is refused; the cluster has an identity of its own"):
         spinectl("snapshot", "restore", point, code=1, endpoints=second.endpoints)

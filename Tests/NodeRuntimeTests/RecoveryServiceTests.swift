@@ -21,7 +21,7 @@ import Testing
         let current = Mutex("")
         try await client.createSnapshot { event in
             switch event {
-            case .keyspaceStart(let name, let revision, _, _, _, _):
+            case .keyspaceStart(let name, let revision, _, _, _, _, _):
                 current.withLock { $0 = name }
                 received.withLock { $0[name] = Received(revision: revision) }
             case .rows(let bytes, _):
@@ -150,11 +150,13 @@ import Testing
                     keyspace: "default", restoreID: "r", rowCount: rows.count,
                     digest: rows.digest)
                 await expectNotServing()
-                _ = try await to.activateRestore(keyspace: "default", restoreID: "r")
+                let active = try await to.activateRestore(keyspace: "default", restoreID: "r")
 
                 let original = try await from.get(.all)
                 let restored = try await to.get(.all)
-                #expect(restored == original)
+                #expect(restored.keyValues == original.keyValues)
+                #expect(restored.revision == Int64(active.resumedRevision))
+                #expect(restored.revision > original.revision + 1 << 40)
                 for revision in 2...Int64(rows.revision) {
                     var then = GetOptions()
                     then.revision = revision
@@ -167,11 +169,23 @@ import Testing
                 #expect(again["default"]?.digest == rows.digest)
                 // Life goes on above what was restored; a second restore is refused.
                 let put = try await to.put([9], [9])
-                #expect(put.revision == Int64(rows.revision) + 1)
+                #expect(put.revision == restored.revision + 1)
                 await #expect(throws: SpineError.self) { try await begin() }
                 await to.close()
             }
             await from.close()
+        }
+    }
+
+    @Test func autoCompactionDoesNotCountSkippedRevisions() throws {
+        let skipped = try #require(
+            SkippedRevisions([.init(point: Revision(500), resumed: Revision(9_000))]))
+        var clock = CompactionClock(.revision(100))
+        for (current, expected) in [(9_000, 400), (9_030, 430), (9_100, 500), (9_101, 9_001)] {
+            let through = clock.look(
+                at: MonotonicTime(nanoseconds: 0), revision: Revision(Int64(current)),
+                compacted: .none, skipped: skipped)
+            #expect(through == Revision(Int64(expected)))
         }
     }
 
@@ -214,8 +228,8 @@ import Testing
             _ = try await client.finishRestore(
                 keyspace: "default", restoreID: "r", rowCount: 0,
                 digest: LogicalDigest().bytes)
-            _ = try await client.activateRestore(keyspace: "default", restoreID: "r")
-            #expect(try await client.put([1], [1]).revision == 11)
+            let active = try await client.activateRestore(keyspace: "default", restoreID: "r")
+            #expect(try await client.put([1], [1]).revision == Int64(active.resumedRevision) + 1)
             // Once active it is not begun again, although it holds next to nothing.
             await #expect(throws: SpineError.self) {
                 try await client.beginRestore(

@@ -176,6 +176,23 @@ struct CommandGenerator {
         }
     }
 
+    private mutating func restoreCommand(_ name: String) -> RestoreCommand {
+        switch Int.random(in: 0..<3, using: &random) {
+        case 0: return .activate(restoreID: name, clockMicroseconds: random.next())
+        case 1: return .abort(restoreID: name)
+        default:
+            let gaps = (0..<Int64.random(in: 0...3, using: &random)).map {
+                SkippedRevisions.Gap(
+                    point: Revision($0 << 40 + 2), resumed: Revision(($0 + 1) << 40))
+            }
+            let point = RestoreCommand.Point(
+                revision: revision(), compactRevision: revision(),
+                historyFloor: .random(using: &random) ? revision() : nil,
+                skippedRevisions: SkippedRevisions(gaps) ?? .none)
+            return .begin(restoreID: name, point, keepsOtherRestore: .random(using: &random))
+        }
+    }
+
     mutating func command() -> Command {
         let name = ["", "restore-1", "Wiederherstellung ü"][Int.random(in: 0..<3, using: &random)]
         let body: Command.Body
@@ -201,6 +218,7 @@ struct CommandGenerator {
                 restoreID: name, rowCount: random.next(),
                 digest: LogicalDigest(high: random.next(), low: random.next()))
         case 4: body = .restoreActivate(restoreID: name)
+        case 8: body = .restore(restoreCommand(name))
         case 5, 6: body = .lease(leaseCommand())
         case 7:
             body = .alarms(

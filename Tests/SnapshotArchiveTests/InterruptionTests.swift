@@ -48,9 +48,10 @@ import Testing
                 $0.file == ".partial-manifest.json"
                     && $0.reason == "left by a creation that did not end"
             })
-        #expect(throws: ArchiveError.directoryNotEmpty(path: directory.point)) {
-            try createPoint(at: directory.point, [])
-        }
+        try createPoint(at: directory.point, [TestKeyspace(name: "default", versions: [])])
+        let again = ArchiveVerifier.verify(directory: directory.point)
+        #expect(again.isValid && again.warnings.isEmpty)
+        #expect(directory.packs.isEmpty)
     }
 
     @Test func aManifestThatCannotBeWrittenLeavesNone() throws {

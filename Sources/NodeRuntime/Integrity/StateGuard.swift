@@ -46,7 +46,7 @@ final class StateGuard: Sendable {
     private let roster: PeerRoster
     private let own: NodeID
     private let metrics: NodeMetrics
-    private let logger: Logger
+    let logger: Logger
     private let untrusted: @Sendable (GroupID) -> Void
     private let fatal: @Sendable (String) -> Void
     private let state = Mutex(State())

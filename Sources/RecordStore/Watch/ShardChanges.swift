@@ -15,6 +15,8 @@ package struct ShardChanges: Sendable {
     /// The compaction floor at the end; `Revision.none`: nothing has been compacted.
     package var compactRevision: Revision
     package var events: [WatchEvent] = []
+    /// As they stand at the end.
+    package var skippedRevisions = SkippedRevisions.none
 
     package init(
         after: Revision, through: Revision, compactRevision: Revision, events: [WatchEvent] = []
@@ -29,6 +31,7 @@ package struct ShardChanges: Sendable {
         self.init(
             after: state.watchableRevision, through: state.watchableRevision,
             compactRevision: state.watchableCompactRevision)
+        skippedRevisions = state.watchableSkippedRevisions
     }
 
     /// A command is done. What it gathered stands only if it took the one next revision; a restore
@@ -47,6 +50,7 @@ package struct ShardChanges: Sendable {
         }
         through = now
         compactRevision = state.watchableCompactRevision
+        skippedRevisions = state.watchableSkippedRevisions
     }
 
     /// A key that one revision changes more than once was, for each of its events, before it what it
@@ -81,6 +85,7 @@ package struct ShardChanges: Sendable {
         }
         through = next.through
         compactRevision = next.compactRevision
+        skippedRevisions = next.skippedRevisions
     }
 
     /// Forgets the events: they are on disk.
@@ -94,4 +99,5 @@ extension AppliedState {
     /// What watchers may know of: a keyspace that is being restored stands where an empty one does.
     var watchableRevision: Revision { refusal == nil ? revision : .initial }
     var watchableCompactRevision: Revision { refusal == nil ? compactRevision : .none }
+    var watchableSkippedRevisions: SkippedRevisions { refusal == nil ? skippedRevisions : .none }
 }

@@ -13,6 +13,13 @@ extension WatchHub {
             }
         #endif
         compactRevision = max(compactRevision, changes.compactRevision)
+        if changes.skippedRevisions.end > skippedRevisions.end {
+            // Clients of the source may have reconnected before the restore was activated.
+            skippedRevisions = changes.skippedRevisions
+            for seat in watchers.indices where watchers[seat].place != .none {
+                endIfStartIsSkipped(Int32(seat))
+            }
+        }
         if held != nil {
             held!.append(changes)
             let bytes = held!.events.reduce(0) { $0 + $1.bytes }

@@ -30,7 +30,7 @@ extension WatchHub {
         streams[Int(streamSeat)].seats[id] = seat
         if request.wantsProgress { noteProgress(seat) }
         add(.created(stream, watch: id, revision: current))
-        guard start <= revision else { return }
+        guard !endIfStartIsSkipped(seat), start <= revision else { return }
         fallBehind(seat, next: start)
         guard takesMore(streamSeat) else { return }
         streams[Int(streamSeat)].waiting.removeLast()

@@ -24,6 +24,7 @@ package struct WatchHub {
     /// Everything up to here has been handed to the synced watchers.
     package internal(set) var revision: Revision
     package internal(set) var compactRevision: Revision
+    var skippedRevisions: SkippedRevisions
 
     var watchers: [Watcher] = []
     private var freeWatchers: [Int32] = []
@@ -50,12 +51,14 @@ package struct WatchHub {
     /// - Parameter progressNanoseconds: etcd's `--watch-progress-notify-interval`; up to a tenth is
     ///   added at random for each stream, so that streams made together are not told together.
     package init(
-        revision: Revision, compactRevision: Revision, limits: WatchLimits = WatchLimits(),
+        revision: Revision, compactRevision: Revision, skippedRevisions: SkippedRevisions = .none,
+        limits: WatchLimits = WatchLimits(),
         progressNanoseconds: UInt64, seed: UInt64
     ) {
         self.limits = limits
         self.revision = revision
         self.compactRevision = compactRevision
+        self.skippedRevisions = skippedRevisions
         progressInterval = progressNanoseconds
         index = WatchIndex(seed: seed)
         recent = RecentEvents(after: revision)
@@ -183,6 +186,20 @@ package struct WatchHub {
         answerProgress(stream)
     }
 
+    /// Ends a watcher whose client resumes at a revision that a restore skipped: it may have seen
+    /// events that this cluster does not have. Watchers that reach a gap from below just cross it.
+    ///
+    /// - Returns: whether the watcher was ended.
+    @discardableResult
+    mutating func endIfStartIsSkipped(_ seat: Int32) -> Bool {
+        let watcher = watchers[Int(seat)]
+        guard watcher.options.contains(.namesStart),
+            skippedRevisions.resumption(after: watcher.next) != nil
+        else { return false }
+        endCompacted(seat)
+        return true
+    }
+
     /// Ends a watcher that has lost events.
     mutating func endCompacted(_ seat: Int32) {
         let watcher = watchers[Int(seat)]
@@ -191,7 +208,10 @@ package struct WatchHub {
         }
         streams[Int(watcher.stream)].seats[watcher.id] = Self.goneSeat
         free(seat)
-        add(.compacted(stream, watch: watcher.id, floor: compactRevision))
+        // Clients retry from the revision that they are told, so it must be a valid one.
+        let lowest = max(compactRevision, watcher.next)
+        let floor = skippedRevisions.resumption(after: lowest) ?? compactRevision
+        add(.compacted(stream, watch: watcher.id, floor: floor))
         answerProgress(watcher.stream)
     }
 }

@@ -23,6 +23,8 @@ struct Watcher {
         static let wantsProgress = Options(rawValue: 16)
         /// Had no event since progress was looked at last.
         static let isQuiet = Options(rawValue: 32)
+        /// The client named the start revision.
+        static let namesStart = Options(rawValue: 64)
     }
 
     var range: KeyRange
@@ -51,6 +53,7 @@ extension Watcher.Options {
         if request.leavesOutDeletions { insert(.leavesOutDeletions) }
         if request.wantsPrevious { insert(.wantsPrevious) }
         if request.takesFragments { insert(.takesFragments) }
+        if request.start != nil { insert(.namesStart) }
         if request.wantsProgress { insert(.wantsProgress) }
     }
 

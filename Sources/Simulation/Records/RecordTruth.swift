@@ -149,7 +149,7 @@ struct RecordTruth {
             floor = max(floor, past.floor)
         case .lease(let command): perform(command, entry, time, &outcome)
         case .alarms(let alarms): if alarms.revision > self.alarms.revision { self.alarms = alarms }
-        case .restoreBegin, .restoreRows, .restoreFinish, .restoreActivate:
+        case .restoreBegin, .restoreRows, .restoreFinish, .restoreActivate, .restore:
             preconditionFailure("no workload restores")
         }
     }

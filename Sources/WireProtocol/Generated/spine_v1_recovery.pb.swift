@@ -35,6 +35,21 @@ package nonisolated struct Spine_V1_CreateSnapshotRequest: Sendable {
   package init() {}
 }
 
+/// A restore skipped the revisions strictly between `point` and `resumed`.
+package nonisolated struct Spine_V1_RevisionGap: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var point: Int64 = 0
+
+  package var resumed: Int64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 /// One part of the stream: for each keyspace KeyspaceStart, Rows…, KeyspaceEnd; at last End. A
 /// stream without End is not a snapshot.
 package nonisolated struct Spine_V1_SnapshotChunk: Sendable {
@@ -120,6 +135,9 @@ package nonisolated struct Spine_V1_SnapshotChunk: Sendable {
     /// Clears the value of `historyFloor`. Subsequent reads from it will return its default value.
     package mutating func clearHistoryFloor() {self._historyFloor = nil}
 
+    /// Left by earlier restores, in ascending order.
+    package var skippedRevisions: [Spine_V1_RevisionGap] = []
+
     package var unknownFields = SwiftProtobuf.UnknownStorage()
 
     package init() {}
@@ -192,6 +210,12 @@ package nonisolated struct Spine_V1_BeginRestoreRequest: Sendable {
   /// Clears the value of `historyFloor`. Subsequent reads from it will return its default value.
   package mutating func clearHistoryFloor() {self._historyFloor = nil}
 
+  /// As in KeyspaceStart.
+  package var skippedRevisions: [Spine_V1_RevisionGap] = []
+
+  /// Refuse, instead of discarding an unfinished restore that has another id.
+  package var keepOtherRestore: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -250,6 +274,20 @@ package nonisolated struct Spine_V1_ActivateRestoreRequest: Sendable {
   package init() {}
 }
 
+package nonisolated struct Spine_V1_AbortRestoreRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var keyspace: String = String()
+
+  package var restoreID: String = String()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 package nonisolated struct Spine_V1_RestoreStatusRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -279,6 +317,12 @@ package nonisolated struct Spine_V1_RestoreStatus: Sendable {
   /// The restore that the state speaks of; empty when there was none.
   package var restoreID: String = String()
 
+  /// The keyspace's revision right after the restore; 0 until the restore is active.
+  package var resumedRevision: UInt64 = 0
+
+  /// True if the cluster level allows a restore.
+  package var supportsRevisionJump: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -302,6 +346,41 @@ nonisolated extension Spine_V1_CreateSnapshotRequest: SwiftProtobuf.Message, Swi
   }
 
   package static func ==(lhs: Spine_V1_CreateSnapshotRequest, rhs: Spine_V1_CreateSnapshotRequest) -> Bool {
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_RevisionGap: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".RevisionGap"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}point\0\u{1}resumed\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularInt64Field(value: &self.point) }()
+      case 2: try { try decoder.decodeSingularInt64Field(value: &self.resumed) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.point != 0 {
+      try visitor.visitSingularInt64Field(value: self.point, fieldNumber: 1)
+    }
+    if self.resumed != 0 {
+      try visitor.visitSingularInt64Field(value: self.resumed, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_RevisionGap, rhs: Spine_V1_RevisionGap) -> Bool {
+    if lhs.point != rhs.point {return false}
+    if lhs.resumed != rhs.resumed {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -410,7 +489,7 @@ nonisolated extension Spine_V1_SnapshotChunk: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Spine_V1_SnapshotChunk.KeyspaceStart: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = Spine_V1_SnapshotChunk.protoMessageName + ".KeyspaceStart"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{1}revision\0\u{3}timestamp_us\0\u{3}compact_revision\0\u{3}row_count_hint\0\u{3}cluster_id\0\u{1}digest\0\u{3}history_floor\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{1}revision\0\u{3}timestamp_us\0\u{3}compact_revision\0\u{3}row_count_hint\0\u{3}cluster_id\0\u{1}digest\0\u{3}history_floor\0\u{3}skipped_revisions\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -426,6 +505,7 @@ nonisolated extension Spine_V1_SnapshotChunk.KeyspaceStart: SwiftProtobuf.Messag
       case 6: try { try decoder.decodeSingularUInt64Field(value: &self.clusterID) }()
       case 7: try { try decoder.decodeSingularBytesField(value: &self.digest) }()
       case 8: try { try decoder.decodeSingularUInt64Field(value: &self._historyFloor) }()
+      case 9: try { try decoder.decodeRepeatedMessageField(value: &self.skippedRevisions) }()
       default: break
       }
     }
@@ -460,6 +540,9 @@ nonisolated extension Spine_V1_SnapshotChunk.KeyspaceStart: SwiftProtobuf.Messag
     try { if let v = self._historyFloor {
       try visitor.visitSingularUInt64Field(value: v, fieldNumber: 8)
     } }()
+    if !self.skippedRevisions.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.skippedRevisions, fieldNumber: 9)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -472,6 +555,7 @@ nonisolated extension Spine_V1_SnapshotChunk.KeyspaceStart: SwiftProtobuf.Messag
     if lhs.clusterID != rhs.clusterID {return false}
     if lhs.digest != rhs.digest {return false}
     if lhs._historyFloor != rhs._historyFloor {return false}
+    if lhs.skippedRevisions != rhs.skippedRevisions {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -568,7 +652,7 @@ nonisolated extension Spine_V1_SnapshotChunk.End: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Spine_V1_BeginRestoreRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".BeginRestoreRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{3}restore_id\0\u{1}revision\0\u{3}compact_revision\0\u{3}history_floor\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{3}restore_id\0\u{1}revision\0\u{3}compact_revision\0\u{3}history_floor\0\u{3}skipped_revisions\0\u{3}keep_other_restore\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -581,6 +665,8 @@ nonisolated extension Spine_V1_BeginRestoreRequest: SwiftProtobuf.Message, Swift
       case 3: try { try decoder.decodeSingularUInt64Field(value: &self.revision) }()
       case 4: try { try decoder.decodeSingularUInt64Field(value: &self.compactRevision) }()
       case 5: try { try decoder.decodeSingularUInt64Field(value: &self._historyFloor) }()
+      case 6: try { try decoder.decodeRepeatedMessageField(value: &self.skippedRevisions) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.keepOtherRestore) }()
       default: break
       }
     }
@@ -606,6 +692,12 @@ nonisolated extension Spine_V1_BeginRestoreRequest: SwiftProtobuf.Message, Swift
     try { if let v = self._historyFloor {
       try visitor.visitSingularUInt64Field(value: v, fieldNumber: 5)
     } }()
+    if !self.skippedRevisions.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.skippedRevisions, fieldNumber: 6)
+    }
+    if self.keepOtherRestore != false {
+      try visitor.visitSingularBoolField(value: self.keepOtherRestore, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -615,6 +707,8 @@ nonisolated extension Spine_V1_BeginRestoreRequest: SwiftProtobuf.Message, Swift
     if lhs.revision != rhs.revision {return false}
     if lhs.compactRevision != rhs.compactRevision {return false}
     if lhs._historyFloor != rhs._historyFloor {return false}
+    if lhs.skippedRevisions != rhs.skippedRevisions {return false}
+    if lhs.keepOtherRestore != rhs.keepOtherRestore {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -745,6 +839,41 @@ nonisolated extension Spine_V1_ActivateRestoreRequest: SwiftProtobuf.Message, Sw
   }
 }
 
+nonisolated extension Spine_V1_AbortRestoreRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".AbortRestoreRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{3}restore_id\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.keyspace) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.restoreID) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.keyspace.isEmpty {
+      try visitor.visitSingularStringField(value: self.keyspace, fieldNumber: 1)
+    }
+    if !self.restoreID.isEmpty {
+      try visitor.visitSingularStringField(value: self.restoreID, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_AbortRestoreRequest, rhs: Spine_V1_AbortRestoreRequest) -> Bool {
+    if lhs.keyspace != rhs.keyspace {return false}
+    if lhs.restoreID != rhs.restoreID {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
 nonisolated extension Spine_V1_RestoreStatusRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RestoreStatusRequest"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0")
@@ -777,7 +906,7 @@ nonisolated extension Spine_V1_RestoreStatusRequest: SwiftProtobuf.Message, Swif
 
 nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RestoreStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{3}next_sequence\0\u{1}digest\0\u{3}row_count\0\u{3}restore_id\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{3}next_sequence\0\u{1}digest\0\u{3}row_count\0\u{3}restore_id\0\u{3}resumed_revision\0\u{3}supports_revision_jump\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -790,6 +919,8 @@ nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtob
       case 3: try { try decoder.decodeSingularBytesField(value: &self.digest) }()
       case 4: try { try decoder.decodeSingularUInt64Field(value: &self.rowCount) }()
       case 5: try { try decoder.decodeSingularStringField(value: &self.restoreID) }()
+      case 6: try { try decoder.decodeSingularUInt64Field(value: &self.resumedRevision) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.supportsRevisionJump) }()
       default: break
       }
     }
@@ -811,6 +942,12 @@ nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtob
     if !self.restoreID.isEmpty {
       try visitor.visitSingularStringField(value: self.restoreID, fieldNumber: 5)
     }
+    if self.resumedRevision != 0 {
+      try visitor.visitSingularUInt64Field(value: self.resumedRevision, fieldNumber: 6)
+    }
+    if self.supportsRevisionJump != false {
+      try visitor.visitSingularBoolField(value: self.supportsRevisionJump, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -820,6 +957,8 @@ nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtob
     if lhs.digest != rhs.digest {return false}
     if lhs.rowCount != rhs.rowCount {return false}
     if lhs.restoreID != rhs.restoreID {return false}
+    if lhs.resumedRevision != rhs.resumedRevision {return false}
+    if lhs.supportsRevisionJump != rhs.supportsRevisionJump {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -1,0 +1,90 @@
+import Primitives
+
+/// The restore steps of cluster level 2. Rows and the final check use `Command.Body.restoreRows` and
+/// `restoreFinish`. The level 1 `restoreBegin` and `restoreActivate` are only replayed from old logs.
+package enum RestoreCommand: Hashable, Sendable {
+    /// What a recovery point states about one keyspace.
+    package struct Point: Hashable, Sendable {
+        package var revision: Revision
+        package var compactRevision: Revision
+        /// Nil if it follows from the keyspace's initial retention and `compactRevision`.
+        package var historyFloor: Revision?
+        package var skippedRevisions: SkippedRevisions
+
+        package init(
+            revision: Revision, compactRevision: Revision, historyFloor: Revision? = nil,
+            skippedRevisions: SkippedRevisions = .none
+        ) {
+            self.revision = revision
+            self.compactRevision = compactRevision
+            self.historyFloor = historyFloor
+            self.skippedRevisions = skippedRevisions
+        }
+    }
+
+    /// Takes an empty keyspace out of service, or starts an unfinished restore over. Destroys
+    /// nothing that `abort` cannot bring back.
+    ///
+    /// - Parameter keepsOtherRestore: refuse if a restore with another ID is unfinished.
+    case begin(restoreID: String, Point, keepsOtherRestore: Bool)
+    /// Jumps to a revision derived from the time (`RevisionJump`), and lets the keyspace serve.
+    ///
+    /// - Parameter clockMicroseconds: the proposer's wall clock, since 1970.
+    case activate(restoreID: String, clockMicroseconds: UInt64)
+    /// Returns the keyspace to its state before `begin`.
+    case abort(restoreID: String)
+}
+
+/// The encoding is in docs/formats/command.md.
+extension RestoreCommand {
+    private enum Tag {
+        static let begin: UInt8 = 1
+        static let activate: UInt8 = 2
+        static let abort: UInt8 = 3
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        switch self {
+        case .begin(let restoreID, let point, let keepsOtherRestore):
+            writer.write(Tag.begin)
+            writer.writeLengthPrefixed(restoreID.utf8)
+            writer.writeZigzag(point.revision.rawValue)
+            writer.writeZigzag(point.compactRevision.rawValue)
+            writer.write(point.historyFloor != nil)
+            if let floor = point.historyFloor { writer.writeZigzag(floor.rawValue) }
+            point.skippedRevisions.encode(into: &writer)
+            writer.write(keepsOtherRestore)
+        case .activate(let restoreID, let clockMicroseconds):
+            writer.write(Tag.activate)
+            writer.writeLengthPrefixed(restoreID.utf8)
+            writer.writeVarint(clockMicroseconds)
+        case .abort(let restoreID):
+            writer.write(Tag.abort)
+            writer.writeLengthPrefixed(restoreID.utf8)
+        }
+    }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        let offset = reader.offset
+        let tag = try reader.read(UInt8.self, "restore")
+        let restoreID = try reader.readText("restoreID")
+        switch tag {
+        case Tag.begin:
+            var point = Point(
+                revision: Revision(try reader.readZigzag("revision")),
+                compactRevision: Revision(try reader.readZigzag("compactRevision")))
+            if try reader.readBool("hasHistoryFloor") {
+                point.historyFloor = Revision(try reader.readZigzag("historyFloor"))
+            }
+            point.skippedRevisions = try SkippedRevisions(decoding: &reader)
+            self = .begin(
+                restoreID: restoreID, point,
+                keepsOtherRestore: try reader.readBool("keepsOtherRestore"))
+        case Tag.activate:
+            self = .activate(
+                restoreID: restoreID, clockMicroseconds: try reader.readVarint("clock"))
+        case Tag.abort: self = .abort(restoreID: restoreID)
+        default: throw .invalid(field: "restore", offset: offset)
+        }
+    }
+}
