@@ -144,6 +144,7 @@ package struct HTTPStatusService: Sendable {
         single(
             "etcd_network_peer_received_bytes_total", "Bytes received from peers.", "counter",
             metrics.peerReceivedBytes.value)
+        for line in node.configuration.processLimits.metricLines { line.write(into: &text) }
         MetricLine(
             name: "spine_queue_length", help: "What waits in each queue (docs/overload.md).",
             type: "gauge", samples: queues.map { ("queue=\"\($0.name)\"", "\($0.length)") }

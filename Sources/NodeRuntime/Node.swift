@@ -277,7 +277,8 @@ package final class Node: Sendable {
     package func start() async throws(ConfigurationError) {
         try await outlastEarlierPromise()
         let clocks = try leaseClocks()
-        try await transport.listen(on: configuration.listenPeerURLs)
+        try await transport.listen(
+            on: configuration.listenPeerURLs, limits: configuration.processLimits)
         transport.dial()
         let committer = GroupCommitter(
             log: log, mailbox: logMailbox, consensus: consensusMailbox,

@@ -1,6 +1,7 @@
 import Primitives
 import RecordModel
 import RecordStore
+import ResourceLimits
 import RocksDBEngine
 import TransportSecurity
 
@@ -118,6 +119,8 @@ package struct NodeConfiguration: Sendable {
     package var cacheBytes = NodeConfiguration.cacheBytesDefault
     package static let cacheBytesDefault = RocksDBSettings().cacheBytes
     package static let cacheBytesRange = (64 << 20)...(1 << 50)
+    /// The memory budget and the limits on connections and open files.
+    package var processLimits = ProcessLimits()
     /// Whether records are read past the kernel's page cache.
     package var directReads = false
     package var autoCompaction = AutoCompaction.off
@@ -146,6 +149,7 @@ package struct NodeConfiguration: Sendable {
         var settings = RocksDBSettings()
         settings.cacheBytes = cacheBytes
         settings.directReads = directReads
+        settings.openFilesMax = processLimits.descriptors.tableFiles
         settings.routineDeletionPrefixes = Set(Table.withRoutineDeletions.map(\.rawValue))
         return settings
     }

@@ -3,6 +3,7 @@ import MultiRaft
 import NIOCore
 import Primitives
 import RecordModel
+import ResourceLimits
 import TransportSecurity
 import WireProtocol
 
@@ -193,6 +194,7 @@ final class PeerInboundHandler: ChannelInboundHandler {
             return refuse(
                 context, "member \(hello.from) is not known here yet", telling: .unknown)
         }
+        ConnectionLimiter.handshakeCompleted(on: context.channel)
         keepsLeases = hello.promise >= own.promise
         if !keepsLeases {
             logger.warning(

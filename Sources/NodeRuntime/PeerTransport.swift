@@ -4,6 +4,7 @@ import MultiRaft
 import NIOCore
 import NIOPosix
 import Primitives
+import ResourceLimits
 import Synchronization
 import TransportSecurity
 import WireProtocol
@@ -144,11 +145,17 @@ final class PeerTransport: Sendable {
             silence: silence)
     }
 
-    func listen(on addresses: [HostPort]) async throws(ConfigurationError) {
+    func listen(on addresses: [HostPort], limits: ProcessLimits) async throws(ConfigurationError) {
         for address in addresses {
+            let limiter = limits.makeLimiter(.peer, logger: logger)
             let bootstrap = ServerBootstrap(group: group)
-                .serverChannelOption(.backlog, value: 64)
+                .serverChannelOption(.backlog, value: 1024)
                 .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
+                .serverChannelInitializer { channel in
+                    channel.eventLoop.makeCompletedFuture {
+                        try limiter.attach(toListener: channel)
+                    }
+                }
                 .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
                 .childChannelInitializer { [self] channel in
                     accepted.withLock { $0[ObjectIdentifier(channel)] = channel }
@@ -158,6 +165,7 @@ final class PeerTransport: Sendable {
                         }
                     }
                     return channel.eventLoop.makeCompletedFuture { [self] in
+                        try limiter.admit(channel)
                         if address.isSecure, let security {
                             try channel.pipeline.syncOperations.addHandler(
                                 security.server.makeHandler())

@@ -8,7 +8,7 @@ final class AcceptThrottle: ChannelInboundHandler {
     typealias InboundIn = any Channel
 
     /// Connections beyond the limit that may be open while the limiter decides about them.
-    private static let surplusMax = 4
+    private static let surplusMax = 2
     /// The most descriptors that a listener holds beyond its limit: the surplus, the rest of one
     /// batch of four `accept` calls, and its own socket.
     static let overheadDescriptors = surplusMax + 4

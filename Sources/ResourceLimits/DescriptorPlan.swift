@@ -28,7 +28,7 @@ package struct DescriptorPlan: Equatable, Sendable {
 
     /// Standard streams, lock files, connections to peers and within the process, and files that are
     /// open briefly, such as those of flushes, compactions and group snapshots.
-    private static let miscellaneous = 48
+    private static let miscellaneous = 40
     /// epoll, eventfd and timerfd.
     private static let perEventLoop = 3
     /// RocksDB keeps ten of `max_open_files` for other files and divides the rest among 64 cache
@@ -37,8 +37,8 @@ package struct DescriptorPlan: Equatable, Sendable {
     private static let nonTableFiles = 10
     /// With this many, 4 TiB of tables can stay open.
     private static let tableFilesUnbounded = 65_536
-    /// Three connections from each of eight other members, and half as many for handshakes.
-    private static let peerConnectionsMin = 36
+    /// Three connections from each of six other members, and some for handshakes.
+    private static let peerConnectionsMin = 30
     private static let connectionsMin = 4
 
     /// The plan without a limit on descriptors.

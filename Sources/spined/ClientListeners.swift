@@ -2,6 +2,7 @@ import Logging
 import NIOPosix
 import NodeRuntime
 import RPC
+import ResourceLimits
 import TransportSecurity
 
 /// The client port: etcd's services and recovery over gRPC, and the status pages over HTTP/1.1.
@@ -25,13 +26,16 @@ struct ClientListeners {
             ElectionService(client: local).methods, UpgradeService(node: node).methods,
             ClockService(node: node).methods,
         ].reduce([:]) { $0.merging($1) { first, _ in first } }
-        var settings = RPCServerSettings()
+        var settings = node.configuration.serverSettings
         // A row of a recovery point holds one version of one record, whatever its size.
         settings.requestBytesMax = NodeLimits.requestBytes
         // A request of the largest size in base64, and what is around it.
         settings.http1BodyBytesMax = node.configuration.requestBytesMax * 3 / 2 + (2 << 20)
+        var innerSettings = LocalClient.serverSettings
+        innerSettings.memory = settings.memory
+        innerSettings.enforcesMemoryBudget = false
         let inner = RPCServer(
-            settings: LocalClient.serverSettings, methods: methods, group: eventLoops,
+            settings: innerSettings, methods: methods, group: eventLoops,
             logger: logger)
         local.connect(to: inner)
         let status = HTTPStatusService(node: node, gateway: JSONGateway(client: local))
@@ -39,7 +43,9 @@ struct ClientListeners {
         for url in urls {
             let server = RPCServer(
                 settings: settings, methods: methods, gates: node.gates, http1: status.handler,
-                security: url.isSecure ? security : nil, group: eventLoops, logger: logger)
+                security: url.isSecure ? security : nil,
+                limiter: node.configuration.processLimits.makeLimiter(.client, logger: logger),
+                group: eventLoops, logger: logger)
             try await server.listen(at: url, flag: "--listen-client-urls")
             servers.append(server)
         }

@@ -1,6 +1,7 @@
 import FHIRServer
 import Logging
 import NodeRuntime
+import ResourceLimits
 import TransportSecurity
 
 /// The FHIR port, on the node in this process.
@@ -12,11 +13,12 @@ struct FHIRListeners {
     ) async throws -> FHIRListeners {
         var servers: [FHIRHTTPServer] = []
         for url in urls {
+            var settings = FHIRServerSettings(
+                host: url.host, port: url.port, security: url.isSecure ? security : nil)
+            settings.memory = node.configuration.processLimits.memory
+            settings.limiter = node.configuration.processLimits.makeLimiter(.fhir, logger: logger)
             let server = FHIRHTTPServer(
-                service: NodeRecordService(node: node),
-                settings: FHIRServerSettings(
-                    host: url.host, port: url.port, security: url.isSecure ? security : nil),
-                logger: logger)
+                service: NodeRecordService(node: node), settings: settings, logger: logger)
             do {
                 _ = try await server.start()
             } catch {

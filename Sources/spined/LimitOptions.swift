@@ -1,10 +1,14 @@
 import ArgumentParser
+import Logging
 import NodeRuntime
 import RecordModel
+import ResourceLimits
 
 /// What requests and the disk may hold, and what is compacted without being asked for; etcd's flags where
 /// the meaning is the same.
 struct LimitOptions: ParsableArguments {
+    static let cgroupBytes = CgroupMemory.limitBytes()
+
     @Option(help: "Operations that one transaction may have.")
     var maxTxnOps = 128
     @Option(help: "Bytes that one request to change keys may have.")
@@ -21,9 +25,14 @@ struct LimitOptions: ParsableArguments {
     var diskReserveBytes = 256 << 20
     @Option(
         help:
-            "Bytes of memory for records that were read and for those that are not yet in table files."
+            "Bytes of memory for records that were read and for those that are not yet in table files. The default is at most a quarter of the cgroup's memory limit."
     )
-    var cacheBytes = NodeConfiguration.cacheBytesDefault
+    var cacheBytes = NodeConfiguration.cacheBytes(cgroupBytes: LimitOptions.cgroupBytes)
+    @Option(
+        help:
+            "Bytes of memory for the requests and responses of all listeners. The default is at most an eighth of the cgroup's memory limit."
+    )
+    var requestMemoryBytes = ProcessLimits.requestMemoryBytes(cgroupBytes: LimitOptions.cgroupBytes)
     @Flag(
         help:
             "Read records past the kernel's page cache, so that --cache-bytes is all the memory that caches them."
@@ -59,6 +68,8 @@ struct LimitOptions: ParsableArguments {
         try check("--max-request-bytes", maxRequestBytes, in: 1...NodeConfiguration.recordBytesMax)
         try check("--disk-reserve-bytes", diskReserveBytes, in: 0...(1 << 50))
         try check("--cache-bytes", cacheBytes, in: NodeConfiguration.cacheBytesRange)
+        try check(
+            "--request-memory-bytes", requestMemoryBytes, in: ProcessLimits.requestMemoryRange)
         configuration.cacheBytes = cacheBytes
         configuration.directReads = directReads
         configuration.txnOperationsMax = maxTxnOps
@@ -78,6 +89,9 @@ struct LimitOptions: ParsableArguments {
         configuration.scrubInterval = interval
         configuration.autoCompaction = try AutoCompaction(
             mode: autoCompactionMode, retention: autoCompactionRetention)
+        configuration.setProcessLimits(
+            requestMemoryBytes: requestMemoryBytes, cgroupBytes: Self.cgroupBytes,
+            metricsListeners: 1, fhirListeners: 1, eventLoops: 2, logger: Logger(label: "spined"))
     }
 
     private func check(

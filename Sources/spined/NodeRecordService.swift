@@ -3,6 +3,7 @@ import NodeRuntime
 import Primitives
 import RecordModel
 import RecordStore
+import ResourceLimits
 
 /// The FHIR layer's records, served by the node in this process.
 struct NodeRecordService: RecordService {
@@ -55,12 +56,22 @@ struct NodeRecordService: RecordService {
         try await read { reader throws(RecordReadFailure) in try reader.range(request) }
     }
 
-    private func read<Value: Sendable>(
+    /// Reading is faster than parsing, so results can queue up for their tasks. They count towards the
+    /// memory budget from the reading thread until the task takes them.
+    private func read<Value: ReadResult>(
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value
     ) async throws(RecordServiceError) -> Value {
         guard node.takesReads else { throw RecordServiceError(.overloaded) }
-        switch await node.scan(.fhir, body) {
-        case .success(let value): return value
+        let memory = node.configuration.processLimits.memory
+        let reservation = MemoryReservation(.processing, in: memory)
+        let result = await node.scan(.fhir) { reader throws(RecordReadFailure) -> Value? in
+            let value = try body(reader)
+            return reservation.resize(to: value.valueBytes) ? .some(value) : .none
+        }
+        reservation.forceResize(to: 0)
+        switch result {
+        case .success(.some(let value)): return value
+        case .success(.none): throw .unavailable(reason: memory.exhaustedMessage)
         case .failure(let error): throw RecordServiceError(error)
         }
     }

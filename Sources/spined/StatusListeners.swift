@@ -2,6 +2,7 @@ import Logging
 import NIOPosix
 import NodeRuntime
 import RPC
+import ResourceLimits
 import Synchronization
 import TransportSecurity
 
@@ -31,7 +32,9 @@ final class StatusListeners: Sendable {
         var servers: [RPCServer] = []
         for url in urls {
             let server = RPCServer(
-                methods: [:], http1: service.handler, security: url.isSecure ? security : nil,
+                settings: node.configuration.serverSettings, methods: [:], http1: service.handler,
+                security: url.isSecure ? security : nil,
+                limiter: node.configuration.processLimits.makeLimiter(.metrics, logger: logger),
                 group: eventLoops, logger: logger)
             try await server.listen(at: url, flag: "--listen-metrics-urls")
             servers.append(server)

@@ -55,7 +55,7 @@ import Testing
             plan.clientConnections + plan.peerConnections + plan.metricsConnections
             + plan.fhirConnections
         #expect(plan.missingDescriptors == 0)
-        #expect(connections + tables + 36 + 48 <= descriptors)
+        #expect(connections + tables + 36 + 40 <= descriptors)
         #expect(tables >= 74 && (tables - 10) % 64 == 0)
     }
 
