@@ -49,7 +49,7 @@ final class TLSContextCache: Sendable {
                 built = try Self.build(configuration, authorities, now: now)
             } catch {
                 // The same keys and certificates, all in memory, were accepted at the start.
-                preconditionFailure("cannot rebuild the TLS context: \(error)")
+                preconditionFailure("cannot rebuild the TLS context: \(ErrorText.describe(error))")
             }
             return built.context
         }
@@ -66,7 +66,7 @@ final class TLSContextCache: Sendable {
                 context: try NIOSSLContext(configuration: configuration),
                 period: trust?.period ?? Int.min..<Int.max)
         } catch {
-            throw TransportSecurityError("TLS cannot be set up: \(error)")
+            throw TransportSecurityError("TLS cannot be set up: \(ErrorText.describe(error))")
         }
     }
 }

@@ -30,7 +30,8 @@ struct TrustedAuthorities: Sendable {
                 entries.append(
                     Entry(certificate: certificate, anchor: try Self.anchor(certificate)))
             } catch {
-                throw TransportSecurityError("cannot use a CA certificate in \(file): \(error)")
+                throw TransportSecurityError(
+                    "cannot use a CA certificate in \(file): \(ErrorText.describe(error))")
             }
         }
     }
