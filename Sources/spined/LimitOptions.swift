@@ -1,5 +1,4 @@
 import ArgumentParser
-import Logging
 import NodeRuntime
 import RecordModel
 import ResourceLimits
@@ -89,9 +88,6 @@ struct LimitOptions: ParsableArguments {
         configuration.scrubInterval = interval
         configuration.autoCompaction = try AutoCompaction(
             mode: autoCompactionMode, retention: autoCompactionRetention)
-        configuration.setProcessLimits(
-            requestMemoryBytes: requestMemoryBytes, cgroupBytes: Self.cgroupBytes,
-            metricsListeners: 1, fhirListeners: 1, eventLoops: 2, logger: Logger(label: "spined"))
     }
 
     private func check(

@@ -206,7 +206,12 @@ struct Spined: AsyncParsableCommand {
         let clientPort = try security(["http/1.1", "h2"])
         let fhirPort = try security(["http/1.1"])
 
-        let eventLoops = MultiThreadedEventLoopGroup(numberOfThreads: 2)
+        let eventLoopCount = 2
+        configuration.setProcessLimits(
+            requestMemoryBytes: limits.requestMemoryBytes, cgroupBytes: LimitOptions.cgroupBytes,
+            metricsListeners: metricsURLs.count, fhirListeners: fhirURLs.count,
+            eventLoops: eventLoopCount, logger: logger)
+        let eventLoops = MultiThreadedEventLoopGroup(numberOfThreads: eventLoopCount)
         let listeners = [
             ("--listen-peer-urls", configuration.listenPeerURLs),
             ("--listen-client-urls", configuration.listenClientURLs),
