@@ -21,6 +21,9 @@ extension World {
     func probes(of groups: [Int], without faulty: [Node]) -> [MinorityProbe] {
         var probes: [MinorityProbe] = []
         for node in nodes where node.isUp && !faulty.contains(where: { $0 === node }) {
+            // Leaders drop writes that are forwarded under an incarnation they have seen end. The
+            // daemon replaces a rolled-back node under a new ID; only the simulator gives it new replicas.
+            guard node.incarnation > node.incarnationRolledBack else { continue }
             for (place, seat) in node.seats.enumerated()
             where groups.contains(seat.group) && seat.isRunning && !seat.isWitness {
                 let leader = leadingNode(of: seat.group)?.core?.group(spec(seat).id)

@@ -53,6 +53,8 @@ final class Node {
     // The disk.
     var device = MemoryLogDevice()
     var incarnation: UInt64 = 0
+    /// The highest incarnation that a rollback of the volume has undone.
+    var incarnationRolledBack: UInt64 = 0
     /// What its starts have drawn, the last one first.
     var starts: [UInt64] = []
     /// In truth, whatever the disk says: no two starts draw the same.

@@ -298,6 +298,7 @@ extension World {
         trace.note(now, "node \(node.id) rolls back to incarnation \(image.incarnation)")
         node.device = image.device.copy()
         node.isDiskDamaged = true
+        node.incarnationRolledBack = max(node.incarnationRolledBack, node.incarnation)
         node.incarnation = image.incarnation
         node.starts = image.starts
         node.images = []
