@@ -248,6 +248,7 @@ package struct HTTPStatusService: Sendable {
             } + node.clockAlarmSamples
         ).write(into: &text)
         for line in zoneMetrics + node.probeMetrics { line.write(into: &text) }
+        for line in metrics.stalls.lines { line.write(into: &text) }
         single(
             "etcd_mvcc_db_total_size_in_bytes", "Bytes of the state on disk and in memory.",
             "gauge", node.stateBytes)
