@@ -32,6 +32,16 @@ import Testing
         return clock
     }
 
+    @Test func aLeaseDoesNotExpireWhileItsKeepAliveWaitsForConfirmation() {
+        var clock = leading()
+        clock.keepAliveIsPending(one, now: at(109))
+        #expect(clock.advanced(now: at(110)) == [])
+        clock.keepAliveIsPending(one, now: at(119))
+        #expect(clock.advanced(now: at(128.999)) == [])
+        clock.checkInvariants()
+        #expect(clock.advanced(now: at(129)) == [expiry(term: 5)])
+    }
+
     @Test func aLeaseExpiresOnceItsTimeIsUp() {
         var clock = leading()
         #expect(clock.nextTime == at(110))
