@@ -112,10 +112,10 @@ extension MultiRaft {
         let applied = slots[place].appliedIndex.rawValue
         guard committed <= applied + settings.maxApplyBacklog else { return nil }
         let clock = max(wallClock, slots[place].newestStamp)
+        let proposals = commands.map { Proposal(command: $0, semantics: semantics($0)) }
         var outcome: ProposalOutcome?
         step(at: place) { group in
-            let (result, effects) = group.proposed(
-                commands.map { Proposal(command: $0) }, wallClock: clock)
+            let (result, effects) = group.proposed(proposals, wallClock: clock)
             outcome = result
             return effects
         }

@@ -32,6 +32,8 @@ package struct MultiRaft: Sendable {
     /// Counts this node's starts.
     package let incarnation: UInt64
     package let settings: MultiRaftSettings
+    /// The semantics level that a leader gives the entry of a command.
+    package var semantics: @Sendable (Bytes) -> SemanticsLevel = { _ in .first }
 
     /// In no order that means anything; `places` finds them.
     var slots: [GroupSlot] = []

@@ -75,6 +75,7 @@ final class ConsensusLoop: TurnTaking {
     init(environment: Environment, multi: MultiRaft) {
         self.environment = environment
         self.multi = multi
+        self.multi.semantics = { Command.semantics(ofEncoded: $0) }
         tickAt = monotonicNanoseconds() + environment.tick
         self.multi.started()
     }

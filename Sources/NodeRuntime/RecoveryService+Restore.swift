@@ -34,7 +34,7 @@ extension RecoveryService {
                 Spine_V1_ActivateRestoreRequest.self
             ) { request, call throws(EtcdError) in
                 let command = RestoreCommand.activate(
-                    restoreID: request.restoreID, clockMicroseconds: wallClockMicroseconds())
+                    restoreID: request.restoreID, clockMicroseconds: node.clock.now())
                 run(command, named: "restore activation", in: try keyspace(request.keyspace), call)
             },
             MethodPath.Recovery.abortRestore: etcd.unary(Spine_V1_AbortRestoreRequest.self) {

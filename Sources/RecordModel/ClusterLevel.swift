@@ -1,3 +1,5 @@
+import Primitives
+
 /// The set of peer messages, log commands and row formats that a cluster may use (docs/upgrades.md).
 /// It rises once every member supports the next one, and never falls.
 package struct ClusterLevel: Hashable, Comparable, Sendable, CustomStringConvertible {
@@ -11,6 +13,9 @@ package struct ClusterLevel: Hashable, Comparable, Sendable, CustomStringConvert
     package static let two = ClusterLevel(2)
     /// The highest level that this program supports.
     package static let latest = two
+
+    /// The semantics level of a log entry whose command needs this cluster level.
+    package var semantics: SemanticsLevel { SemanticsLevel(rawValue) }
 
     package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
 

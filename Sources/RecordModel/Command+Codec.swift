@@ -59,6 +59,19 @@ extension Command {
         return writer.bytes
     }
 
+    /// The semantics level for the log entry of an encoded command. A release that does not support the
+    /// level stops at the entry; at level 1 it would skip the command and diverge.
+    package static func semantics(ofEncoded bytes: Bytes) -> SemanticsLevel {
+        // The body's tag follows the version, the node and two varints.
+        var at = 9
+        for _ in 0..<2 {
+            while at < bytes.count, bytes[at] >= 0x80 { at += 1 }
+            at += 1
+        }
+        return at < bytes.count && bytes[at] == BodyTag.restore
+            ? ClusterLevel.two.semantics : .first
+    }
+
     package init(decoding bytes: Bytes) throws(DecodingFailure) {
         try self.init(decoding: bytes[...])
     }

@@ -63,7 +63,7 @@ final class ShardWriter {
     // MARK: Entries
 
     func apply(_ entry: LogEntry) throws(RecordStoreError) -> AppliedEntry {
-        guard entry.semantics <= .first else {
+        guard entry.semantics <= ClusterLevel.latest.semantics else {
             throw .unsupportedSemantics(entry.semantics, entry.index)
         }
         state.appliedIndex = entry.index
@@ -77,7 +77,11 @@ final class ShardWriter {
             return AppliedEntry(index: entry.index, proposalID: nil, outcome: nil)
         }
         let command: Command
-        do {
+        do throws(DecodingFailure) {
+            // A leader of an older release appended it, and skips it as unknown: so must every replica.
+            guard Command.semantics(ofEncoded: bytes) <= entry.semantics else {
+                throw .invalid(field: "semantics", offset: 0)
+            }
             command = try Command(decoding: bytes)
         } catch {
             let outcome = CommandOutcome(

@@ -38,12 +38,33 @@ import Testing
         #expect(try shard.run(put("a", "1")).revision == Revision(2))
     }
 
+    @Test(arguments: [1, 300, UInt64.max])
+    func onlyCommandsOfClusterLevelTwoHaveSemanticsLevelTwo(number: UInt64) {
+        let id = ProposalID(node: NodeID(.max), incarnation: number, sequence: number)
+        func semantics(_ body: Command.Body) -> SemanticsLevel {
+            Command.semantics(ofEncoded: Command(id: id, body: body).encode())
+        }
+        #expect(semantics(.restore(.abort(restoreID: "r"))) == SemanticsLevel(2))
+        #expect(semantics(.restoreActivate(restoreID: "r")) == .first)
+        #expect(semantics(.operation(put("a", "1"))) == .first)
+    }
+
+    @Test func aLevelTwoCommandFromAnOlderLeaderIsSkippedAsThatLeaderSkipsIt() throws {
+        let shard = try Shard()
+        let point = RestoreCommand.Point(revision: Revision(5), compactRevision: .none)
+        let begin = Command.Body.restore(.begin(restoreID: "r", point, keepsOtherRestore: false))
+        var older = entry(1, begin)
+        older.semantics = .first
+        let applied = try shard.store.apply([older, entry(2, begin)])
+        #expect(applied.map { $0.proposalID != nil } == [false, true])
+    }
+
     @Test func aLevelThatIsNotKnownStopsTheShard() throws {
         let shard = try Shard()
         var later = entry(2, .operation(put("a", "1")))
-        later.semantics = SemanticsLevel(2)
+        later.semantics = SemanticsLevel(3)
         #expect(
-            throws: RecordStoreError.unsupportedSemantics(SemanticsLevel(2), LogIndex(2))
+            throws: RecordStoreError.unsupportedSemantics(SemanticsLevel(3), LogIndex(2))
         ) {
             try shard.store.apply([entry(1, .operation(put("b", "1"))), later])
         }

@@ -35,10 +35,11 @@ func entry(
     _ index: UInt64, _ body: Command.Body, stamp: UInt64? = nil
 ) -> LogEntry {
     let id = ProposalID(node: NodeID(1), incarnation: 1, sequence: index)
+    let command = Command(id: id, body: body).encode()
     return LogEntry(
         term: Term(1), index: LogIndex(index),
         timestamp: HybridTimestamp(microseconds: stamp ?? 1_000 + index),
-        payload: .command(Command(id: id, body: body).encode()))
+        semantics: Command.semantics(ofEncoded: command), payload: .command(command))
 }
 
 /// All rows of an engine, but those of the given tables.
