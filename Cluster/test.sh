@@ -1,6 +1,9 @@
 #!/usr/bin/env bash
-# `Cluster/run test`: everything that can be checked on one machine. The last line is the tally.
+# `Cluster/run test [--full]`: everything that can be checked on one machine. The last line is the tally.
 set -uo pipefail
+
+full() { [ "$MODE" = --full ]; }
+MODE="${1:-}"
 
 ROOT="${ROOT:-$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)}"
 export ROOT PYTHONDONTWRITEBYTECODE=1
@@ -186,7 +189,7 @@ single "build ($CONFIGURATION, warnings are errors)" "$BUILD_LIMIT" \
 # The programs are among it: `build_binaries` finds nothing left to do.
 mv ".build/built-$CONFIGURATION.begun" ".build/built-$CONFIGURATION"
 beside computing_build
-beside planted_build
+! full || beside planted_build
 
 # Apart from what computes in the same process, beside which a client or a node would wait for a thread longer than a
 # lease lasts.
@@ -205,6 +208,7 @@ second_lane() {
     script "failures of members" "${apart[@]}" "$PYTHON" Tests/Durability/failures_test.py --bin "$BIN"
     script "integrity" "${apart[@]}" "$PYTHON" Tests/Durability/integrity_test.py --bin "$BIN"
     script "leases under failures" "${apart[@]}" "$PYTHON" Tests/Durability/lease_test.py --bin "$BIN"
+    script "stalled members" "${apart[@]}" "$PYTHON" Tests/Durability/stall_test.py --bin "$BIN"
     script "no space" "${apart[@]}" "$PYTHON" Tests/Durability/space_test.py --bin "$BIN"
     script "group snapshots" "${apart[@]}" "$PYTHON" Tests/Durability/snapshot_test.py --bin "$BIN"
     script "power-loss layer" "${apart[@]}" "$PYTHON" Tests/Durability/lossyfs_test.py
@@ -227,7 +231,18 @@ script "differential test" "$PYTHON" Tests/Differential/differential_test.py --b
 script "JSON gateway, locks and elections" "$PYTHON" Tests/Clients/gateway_test.py --bin "$BIN"
 script "snapshots for etcd" "$PYTHON" Tests/Clients/etcd_snapshot_test.py --bin "$BIN"
 script "TLS" "$PYTHON" Tests/Clients/tls_test.py --bin "$BIN"
-script "benchmarks" "$PYTHON" Tests/Clients/bench_test.py --bin "$BIN"
+script "key-value writes to FHIR keys" "$PYTHON" Tests/Clients/fhir_keys_test.py --bin "$BIN"
+script "restores and backups" "$PYTHON" Tests/Clients/restore_test.py --bin "$BIN"
+script "damaged scans" "$PYTHON" Tests/Durability/damaged_scan_test.py --bin "$BIN"
+script "data directory" "$PYTHON" Tests/Durability/data_directory_test.py --bin "$BIN"
+script "memory and connection limits" "$PYTHON" Tests/Clients/limits_test.py --bin "$BIN"
+script "upgrades" "$PYTHON" Tests/Durability/upgrade_test.py --bin "$BIN"
+script "clocks" "$PYTHON" Tests/Durability/clock_test.py --bin "$BIN"
+script "shutdown" "$PYTHON" Tests/Clients/shutdown_test.py --bin "$BIN"
+script "slow DNS" "$PYTHON" Tests/Clients/dns_test.py --bin "$BIN"
+script "messages" "$PYTHON" Tests/Clients/messages_test.py --bin "$BIN"
+script "scripts" "$PYTHON" Tests/Clients/scripts_test.py
+! full || script "benchmarks" "$PYTHON" Tests/Clients/bench_test.py --bin "$BIN"
 script "watches" "$PYTHON" Tests/Clients/watch_test.py --bin "$BIN"
 script "spinectl" "$PYTHON" Tests/Clients/spinectl_test.py --bin "$BIN"
 single "demo on generated patients" "$SCRIPT_LIMIT" \
@@ -242,7 +257,7 @@ if joined computing_build; then
     script "simulator" "$PYTHON" Tests/Simulation/simulate_test.py --program "$shipped"
 fi
 planted="$PLANTED_PLACE/release/simulate"
-if joined planted_build; then
+if full && joined planted_build; then
     single "planted bugs are found (docs/planted-bugs.md)" "$SCRIPT_LIMIT" \
         "$planted" --planted --table docs/planted-bugs.md
     script "planted bugs do not ship" "$PYTHON" Tests/Simulation/planted_test.py --bin "$BIN" \
@@ -252,6 +267,6 @@ build=()
 [ "$CONFIGURATION" != debug ] || build=(--debug-build)
 single "idle groups have a leader as soon as they are asked" "$SCRIPT_LIMIT" \
     "$PYTHON" Cluster/idle-groups.py --bin "$BIN" --groups 300 --seconds 20 "${build[@]}"
-single "10,000 idle groups cost hardly anything" "$SCRIPT_LIMIT" \
+! full || single "10,000 idle groups cost hardly anything" "$SCRIPT_LIMIT" \
     "$PYTHON" Cluster/idle-groups.py --bin "$BIN" --slow-elections "${build[@]}"
 finish

@@ -119,7 +119,9 @@ package actor FHIRHTTPServer {
         do {
             try await task.value
         } catch {
-            logger.error("fhir server ended with an error", metadata: ["error": "\(error)"])
+            logger.error(
+                "fhir server ended with an error",
+                metadata: ["error": "\(ErrorText.describe(error))"])
         }
     }
 }

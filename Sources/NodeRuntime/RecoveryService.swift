@@ -7,6 +7,7 @@ import RecordModel
 import RecordStore
 import SwiftProtobuf
 import Synchronization
+import TransportSecurity
 import WireProtocol
 
 /// `spine.v1.Recovery`: streams a recovery point out of a running cluster, and takes one into an
@@ -133,7 +134,9 @@ package struct RecoveryService: Sendable {
         case let error as RecordStoreError:
             writer.finish(Self.status(EtcdError(node.failed(.store(error), of: reader))))
         default:
-            writer.finish(RPCStatus(.internalError, "spine: the stream ended early: \(error)"))
+            writer.finish(
+                RPCStatus(
+                    .internalError, "spine: the stream ended early: \(ErrorText.describe(error))"))
         }
     }
 

@@ -23,7 +23,7 @@ struct FHIRListeners {
                 _ = try await server.start()
             } catch {
                 throw ConfigurationError(
-                    "--listen-fhir-urls: cannot listen on \(url): \(error); is another process "
+                    "--listen-fhir-urls: cannot listen on \(url): \(ErrorText.describe(error)); is another process "
                         + "using the port?")
             }
             servers.append(server)
