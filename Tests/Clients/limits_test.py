@@ -17,9 +17,9 @@ from pathlib import Path
 import grpc
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import HOST, LocalCluster  # noqa: E402
+from lib import etcd, processes
+from lib.checks import Checks
+from lib.cluster import HOST, LocalCluster
 
 SECONDS = 60
 MIB = 1 << 20

@@ -10,9 +10,9 @@ from datetime import datetime
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, fhir, processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import LocalCluster  # noqa: E402
+from lib import etcd, fhir, processes
+from lib.checks import Checks
+from lib.cluster import LocalCluster
 
 YEAR = 365 * 86400
 
@@ -39,7 +39,7 @@ class ShiftedCluster(LocalCluster):
     def alarms(self, node):
         done = subprocess.run(
             [self.spinectl, "alarm", "list", "-o", "json", "--endpoints", node.endpoint],
-            capture_output=True, text=True, timeout=60)
+            capture_output=True, text=True, timeout=60, check=False)
         return json.loads(done.stdout) if done.returncode == 0 else None
 
 

@@ -15,10 +15,10 @@ from pathlib import Path
 import grpc
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import LocalCluster  # noqa: E402
-from lib.failover import KeyWriter, PatientWriter  # noqa: E402
+from lib import etcd, processes
+from lib.checks import Checks
+from lib.cluster import LocalCluster
+from lib.failover import KeyWriter, PatientWriter
 
 
 class MixedCluster(LocalCluster):
@@ -44,7 +44,8 @@ class MixedCluster(LocalCluster):
     def upgrade(self, verb):
         return subprocess.run(
             [self.binaries / "spinectl", "--endpoints", ",".join(self.endpoints), "--timeout", "60",
-             "upgrade", verb, "-o", "json"], capture_output=True, text=True, timeout=120)
+             "upgrade", verb, "-o", "json"], capture_output=True, text=True, timeout=120,
+            check=False)
 
     def wait_status(self, level, held, supported):
         seen = []
