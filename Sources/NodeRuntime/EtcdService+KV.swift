@@ -2,6 +2,7 @@ import Primitives
 import RPC
 import RecordModel
 import RecordStore
+import ResourceLimits
 import SwiftProtobuf
 import WireProtocol
 
@@ -19,13 +20,20 @@ extension EtcdService {
         ]
     }
 
+    /// A response beyond the memory budget could never be sent, so it is not built.
+    private var answerLimits: AnswerLimits {
+        AnswerLimits(
+            bytesMax: min(
+                AnswerLimits.read.bytesMax, node.configuration.processLimits.memory.limitBytes))
+    }
+
     private func range(_ wire: Etcdserverpb_RangeRequest, _ call: Call) throws(EtcdError) {
         let keyspace = try call.keyspace()
         let request = try RangeRequest(wire)
         @Sendable func answer(
             _ reader: RecordReader
         ) throws(RecordReadFailure) -> Etcdserverpb_RangeResponse {
-            let result = try reader.range(request)
+            let result = try reader.range(request, answerLimits)
             return Etcdserverpb_RangeResponse(
                 result, header: header(revision: reader.revision, keyspace: keyspace))
         }
@@ -69,7 +77,7 @@ extension EtcdService {
             @Sendable func answer(
                 _ reader: RecordReader
             ) throws(RecordReadFailure) -> Etcdserverpb_TxnResponse {
-                let result = try reader.compare(request)
+                let result = try reader.compare(request, answerLimits)
                 return Etcdserverpb_TxnResponse(
                     result, header: header(revision: reader.revision, keyspace: keyspace))
             }

@@ -35,8 +35,8 @@ struct RequestBytes: Equatable {
 extension ServerConnection {
     /// A call's own objects, roughly.
     private static let callBytes = 512
-    /// An open stream whose headers are larger than gRPC's usual limit can be evicted.
-    private static let streamHeaderBytesMax = 8 << 10
+    /// An open stream with larger headers can be evicted: its client decides how long they are held.
+    private static let streamHeaderBytesMax = 1 << 10
     /// Unary responses up to this size are never dropped: they report what a write has done.
     private static let smallResponseBytes = 1 << 10
 
@@ -60,7 +60,11 @@ extension ServerConnection {
             call.reader.bufferedBytes + call.decompressingBytes
             + (call.request?.readableBytes ?? 0) + (call.decompressed?.readableBytes ?? 0)
         if call.requestEnded || call.readingPaused {
-            return RequestBytes(processing: head + buffered + call.dispatchedBytes)
+            let body = buffered + call.dispatchedBytes
+            if case .unary = call.method { return RequestBytes(processing: head + body) }
+            return call.headerBytes > Self.streamHeaderBytesMax
+                ? RequestBytes(receiving: head, processing: body)
+                : RequestBytes(processing: head + body)
         }
         if case .bidirectional = call.method, call.headerBytes <= Self.streamHeaderBytesMax {
             return RequestBytes(receiving: buffered, processing: head)

@@ -46,8 +46,10 @@ package struct DescriptorPlan: Equatable, Sendable {
 
     package init(descriptors: Int, listeners: Listeners, eventLoops: Int, logSegments: Int) {
         let listenerCount = listeners.client + listeners.peer + listeners.metrics + listeners.fhir
+        // A very long log must not leave clients without connections: the shortfall is reported.
+        let forLog = min(logSegments, descriptors / 2)
         var free =
-            descriptors - Self.miscellaneous - Self.perEventLoop * eventLoops - logSegments
+            descriptors - Self.miscellaneous - Self.perEventLoop * eventLoops - forLog
             - AcceptThrottle.overheadDescriptors * listenerCount
         let tableFilesMin = Self.nonTableFiles + Self.tableShards
         let forTables = max(tableFilesMin, free / 3)
@@ -67,7 +69,7 @@ package struct DescriptorPlan: Equatable, Sendable {
         fhirConnections = take(free / 3, among: listeners.fhir, each: least...fhirConnections)
         clientConnections = take(free, among: listeners.client, each: least...clientConnections)
 
-        missingDescriptors = max(0, -free)
+        missingDescriptors = max(0, -free) + logSegments - forLog
         let tables = forTables + max(0, free) - Self.nonTableFiles
         if tables < Self.tableFilesUnbounded {
             tableFiles = Self.nonTableFiles + tables - tables % Self.tableShards

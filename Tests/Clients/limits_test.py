@@ -111,15 +111,22 @@ class RawHTTP2:
                 self.ended.add(stream)
             self.input = self.input[end:]
 
-    def hold_put(self):
+    def open(self, path, flags=4, extra=b""):
         self.stream += 2
-        stream = self.stream
-        self.windows[stream] = MIB
-        fields = [(":method", "POST"), (":scheme", "http"), (":path", PUT),
+        self.windows[self.stream] = MIB
+        fields = [(":method", "POST"), (":scheme", "http"), (":path", path),
                   ("content-type", "application/grpc")]
-        self.send(1, 4, stream, b"".join(
+        self.send(1, flags, self.stream, b"".join(
             bytes([0, len(name)]) + name.encode() + bytes([len(value)]) + value.encode()
-            for name, value in fields))
+            for name, value in fields) + extra)
+        return self.stream
+
+    def hold_watch(self):
+        """A half-closed watch with a header of 127 + 3 * 2**14 bytes."""
+        self.open("/etcdserverpb.Watch/Watch", 5, b"\0\1x\x7f\x80\x80\3" + b"h" * 49_279)
+
+    def hold_put(self):
+        stream = self.open(PUT)
         message = etcd.encode("PutRequest", {"key": b"held", "value": VALUE})
         rest = memoryview(struct.pack(">BI", 0, len(message)) + message)
         while rest and stream not in self.ended:
@@ -208,6 +215,12 @@ def check_memory(checks, node, client):
         grown = resident_bytes(node) - before
         assert grown < 4 * BUDGET, f"the process grew by {grown // MIB} MiB"
 
+    with holding("half-closed watches with large headers") as stack:
+        for _ in range(2):
+            raw = stack.enter_context(contextlib.closing(RawHTTP2(node.client_port)))
+            for _ in range(700):
+                raw.hold_watch()
+
     for name, port, path, size, status in (("JSON", node.client_port, "/v3/kv/put", 4, 429),
                                            ("FHIR", node.fhir_port, "/fhir/Patient", 15, 503)):
         with holding(f"half-sent {name} bodies") as stack:
@@ -228,6 +241,18 @@ def check_memory(checks, node, client):
             connection.connect((HOST, node.fhir_port))
             connection.sendall(b"GET /fhir/Patient/big HTTP/1.1\r\nHost: x\r\n\r\n")
             assert read_status(connection) in (200, 503)
+
+
+def check_range_beyond_budget(checks, client):
+    with checks.check("a range larger than the budget is refused as too large, not as worth a retry"):
+        for number in range(BUDGET // len(VALUE) + 2):
+            client.put(b"range/%d" % number, VALUE, SECONDS)
+        try:
+            client.get(b"range/", SECONDS, range_end=b"range0")
+        except grpc.RpcError as error:
+            assert f"the answer takes more than {BUDGET} bytes" in error.details(), error
+        else:
+            raise AssertionError("the range was served")
 
 
 def check_accept_failure(checks, node):
@@ -315,6 +340,7 @@ def main():
         with contextlib.closing(etcd.Client(node.endpoint)) as client:
             check_gzip(checks, client)
             check_memory(checks, node, client)
+            check_range_beyond_budget(checks, client)
         cluster.stop()
         for secure in (False, True):
             check_descriptors(checks, Path(folder) / f"two-{secure}", server, secure)

@@ -59,6 +59,14 @@ import Testing
         #expect(tables >= 74 && (tables - 10) % 64 == 0)
     }
 
+    @Test func aVeryLongLogLeavesConnectionsForClientsAndIsReported() {
+        let plan = DescriptorPlan(
+            descriptors: 1024, listeners: .init(client: 1, peer: 1, metrics: 1, fhir: 1),
+            eventLoops: 4, logSegments: 1028)
+        #expect(plan.clientConnections > 100)
+        #expect(plan.missingDescriptors == 1028 - 512)
+    }
+
     @Test func aHighLimitRestrictsNothingAndALowOneIsReported() {
         #expect(plan(1 << 20) == DescriptorPlan())
         #expect(plan(64).missingDescriptors > 0)
