@@ -84,8 +84,12 @@ struct EtcdDatabase {
     }
 
     private func writeFloor(to file: inout BoltWriter) {
-        guard reader.compactRevision > .none else { return }
-        let floor = Self.key(reader.compactRevision, 0, isDeletion: false)
+        // etcd resumes at its newest row or its floor. Right after a restore no row has the current
+        // revision, and etcd would issue the skipped ones again.
+        let isJustRestored = reader.skippedRevisions.end == reader.revision
+        let revision = isJustRestored ? reader.revision : reader.compactRevision
+        guard revision > .none else { return }
+        let floor = Self.key(revision, 0, isDeletion: false)
         // Begun and done: what the floor hides is not in the file.
         for name in ["finishedCompactRev", "scheduledCompactRev"] {
             file.add(Bytes(name.utf8), floor)

@@ -78,7 +78,8 @@ extension RecoveryService {
                 guard await node.awaitLevel(.two) else {
                     throw EtcdError.precondition(
                         "a restore needs cluster level 2: every member must be upgraded and "
-                            + "started, and the level not held (spinectl upgrade status)")
+                            + "started (or removed), and the level not held (spinectl upgrade status)"
+                    )
                 }
                 submit(.restore(command), named: operation, to: keyspace, call)
             } catch {

@@ -82,6 +82,7 @@ extension ShardWriter {
             throw .refused(.compacted(floor: state.historyFloor))
         }
         if revision > state.revision { throw .refused(.futureRevision(current: state.revision)) }
+        try shard.refuseSkipped(revision)
         let holds = try reading { () throws(RecordStoreError) in try shard.holds() }
         if state.alarms.active.contains(.corrupt),
             holds.contains(where: { $0.name == name && $0.revision < revision })

@@ -183,6 +183,8 @@ final class ShardWriter {
         if revision > state.revision {
             throw .refused(.futureRevision(current: state.revision))
         }
+        // "The current revision minus n" would erase all history from before a restore.
+        try shard.refuseSkipped(revision)
         state.compactRevision = revision
         state.digest.add(Effect.compact)
         state.digest.add(UInt64(bitPattern: revision.rawValue))

@@ -168,7 +168,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
                 throw SpineError(
                     code: .refused,
                     message: "a restore needs cluster level 2: every member must be upgraded and "
-                        + "started, and the level not held (see `spinectl upgrade status`); nothing "
+                        + "started (or removed), and the level not held (see `spinectl upgrade status`); nothing "
                         + "was done")
             }
             try await Task.sleep(for: .milliseconds(100))

@@ -211,6 +211,29 @@ def check_unread(checks, cluster, client, saved):
         assert highest < before + 20, f"{before:.0f} MiB before, {highest:.0f} MiB at most"
 
 
+def check_after_revision_jump(checks, folder, binaries, source, servers):
+    jumped = LocalCluster(folder / "jumped", binaries / "spined", nodes=1)
+    jumped.start()
+    jumped.wait_serving()
+    endpoint = jumped.nodes[0].endpoint
+    for verb, at in (("create", source.nodes[0].endpoint), ("restore", endpoint)):
+        subprocess.run([binaries / "spinectl", "snapshot", verb, folder / "point", "--endpoints", at,
+                        "--timeout", "60"], check=True, capture_output=True, timeout=300)
+    ours = Client(endpoint)
+    etcdctl("--endpoints", endpoint, "snapshot", "save", folder / "jumped.db")
+    for version, server in servers.items():
+        with checks.check(f"etcd {version} keeps the revision jump of a restored keyspace"):
+            cluster = restore(folder / f"jumped-{version}", server, folder / "jumped.db")
+            theirs = Client(cluster.nodes[0].endpoint)
+            wanted, found = (c.call("Range", everything(SMALL)) for c in (ours, theirs))
+            same(wanted["kvs"], found["kvs"], "records")
+            same(wanted["header"]["revision"], found["header"]["revision"], "revision")
+            theirs.close()
+            cluster.stop()
+    ours.close()
+    jumped.stop()
+
+
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--bin", type=Path, required=True)
@@ -249,6 +272,7 @@ def main():
                 restored.append((name, cluster, Client(cluster.nodes[0].endpoint)))
         for name, _, client in restored:
             compare(checks, name, ours, client, floor)
+        check_after_revision_jump(checks, folder, options.bin, source, servers)
         live_on(checks, ours, restored, folder)
         for version, why in missing.items():
             checks.skip(f"etcd {version}", why, 6)

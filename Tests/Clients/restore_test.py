@@ -189,6 +189,10 @@ def check_jump(checks, source, start, folder):
             assert response["canceled"] and response["compact_revision"] == floor, response
             expect_compacted(lambda at=skipped: third.kv.get(b"k", revision=at, timeout=30))
             expect_compacted(lambda at=skipped: list(third.kv.feed(30, from_revision=at)))
+            expect_compacted(lambda at=skipped: third.kv.versions(b"k", revision=at))
+            expect_compacted(lambda at=skipped: third.kv.call("Compact", {"revision": at}, 30))
+            expect_compacted(lambda at=skipped: third.kv.records(
+                "Hold", {"name": b"h", "revision": at, "seconds": 60}, 30))
         assert [e["kv"]["mod_revision"] for e in third.watch(2)["events"]] == [2, kept, newest]
         assert third.kv.get(b"k", revision=2, timeout=30)["kvs"][0]["value"] == b"old"
         third.expect_logged("restore activated", str(resumed))

@@ -70,6 +70,7 @@ import Testing
         #expect(try reader.version(of: bytes("a"), at: Revision(5)) == nil)
         for skipped in [5, Self.resumed.rawValue - 1] {
             #expect(try reopened.refusal(range(at: skipped)) == Self.compacted)
+            #expect(try reopened.refusal(.compact(through: Revision(skipped))) == Self.compacted)
             #expect(throws: RecordReadFailure.refused(Self.compacted)) {
                 try reader.record(bytes("a"), at: Revision(skipped))
             }
