@@ -272,11 +272,11 @@ def main():
                 restored.append((name, cluster, Client(cluster.nodes[0].endpoint)))
         for name, _, client in restored:
             compare(checks, name, ours, client, floor)
-        check_after_revision_jump(checks, folder, options.bin, source, servers)
         live_on(checks, ours, restored, folder)
         for version, why in missing.items():
             checks.skip(f"etcd {version}", why, 6)
         check_unread(checks, source, ours, saved)
+        check_after_revision_jump(checks, folder, options.bin, source, servers)
         for cluster in [source, *(cluster for _, cluster, _ in restored)]:
             cluster.stop()
     checks.finish()
