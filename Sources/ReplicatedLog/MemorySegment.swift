@@ -38,7 +38,8 @@ struct MemorySegment: Sendable {
                 unsynced[sector, default: []].append(before)
             }
             if !unreadable.isEmpty { unreadable.remove(sector) }
-            if !harmed.isEmpty { harmed.remove(sector) }
+            // The sync of a sector's lost content says nothing about the content that replaces it.
+            if !harmed.isEmpty, harmed.remove(sector) != nil { syncNumbers[sector] = nil }
         }
         current.withUnsafeMutableBytes { raw in
             UnsafeMutableRawBufferPointer(rebasing: raw[offset..<offset + bytes.count])
