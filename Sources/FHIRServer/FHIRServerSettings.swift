@@ -22,7 +22,7 @@ package struct FHIRServerSettings: Sendable {
     package init(
         host: String = "127.0.0.1", port: Int = 0, baseURL: String? = nil,
         security: ServerSecurity? = nil,
-        limits: FHIRLimits = FHIRLimits(), softwareVersion: String = "0.1.0"
+        limits: FHIRLimits = FHIRLimits(), softwareVersion: String = "0.2.0-dev"
     ) {
         self.host = host
         self.port = port

@@ -11,7 +11,7 @@ struct Spinectl: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "spinectl",
         abstract: "Reads, writes and looks after a Spine record store.",
-        version: "spinectl 0.1.0",
+        version: "spinectl 0.2.0-dev",
         subcommands: [
             PutCommand.self, GetCommand.self, DeleteCommand.self, TxnCommand.self,
             QueryCommand.self, HistoryCommand.self, StatusCommand.self, MembersCommand.self,

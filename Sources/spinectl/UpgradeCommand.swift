@@ -62,7 +62,15 @@ struct UpgradeHoldCommand: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
 
     func run() async throws {
-        try await connection.run { try UpgradeCommand.print(try await $0.holdUpgrade(), output) }
+        try await connection.run { client in
+            let status = try await client.holdUpgrade()
+            try UpgradeCommand.print(status, output)
+            if status.members.allSatisfy({ $0.supportedLevel ?? 0 <= status.level }) {
+                complain(
+                    "warning: the cluster is already at level \(status.level); the hold applies to the "
+                        + "next level, and does not allow a rollback to an earlier one")
+            }
+        }
     }
 }
 

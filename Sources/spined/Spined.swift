@@ -19,7 +19,7 @@ struct Spined: AsyncParsableCommand {
         commandName: "spined",
         abstract:
             "One node of a Spine record store. Flags and ports are etcd's where the meaning is.",
-        version: "spined 0.1.0 (etcd API \(EtcdService.version))")
+        version: "spined 0.2.0-dev (etcd API \(EtcdService.version))")
 
     @Option(help: "Human-readable name of this member.")
     var name = "default"

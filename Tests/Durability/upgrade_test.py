@@ -112,7 +112,8 @@ def check_rolling_upgrade(checks, cluster):
         cluster.wait_status(1, False, [1, 1, 2])
         cluster.restart(n2, old=False)
         cluster.wait_status(1, False, [1, 2, 2])
-        assert cluster.upgrade("hold").returncode == 0
+        held = cluster.upgrade("hold")
+        assert (held.returncode, held.stderr) == (0, ""), held
         refused = cluster.upgrade("finalize")
         assert refused.returncode == 1 and "(n1) supports level 1" in refused.stderr, refused
         cluster.wait_status(1, True, [1, 2, 2])
@@ -141,6 +142,10 @@ def check_rolling_upgrade(checks, cluster):
         cluster.wait_status(2, False, [2, 2, 2])
         processes.wait_until(
             "the directories", lambda: cluster.directory_versions() == ["version 2"] * 3, 60)
+
+    with checks.check("a hold that comes too late for a rollback says so"):
+        assert "already at level 2" in cluster.upgrade("hold").stderr
+        assert cluster.upgrade("finalize").returncode == 0
 
 
 def check_old_release_is_refused(checks, cluster):

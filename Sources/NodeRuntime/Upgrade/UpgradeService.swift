@@ -46,7 +46,7 @@ package struct UpgradeService: Sendable {
         }
         return .precondition(
             "cannot raise the cluster to level \(level): \(reasons.joined(separator: ", ")); "
-                + "upgrade, start or remove each of them first")
+                + "first upgrade, start or remove each of them, or drop its --max-cluster-level")
     }
 }
 
