@@ -52,6 +52,7 @@ extension Node {
             case .success(let found): record = found
             case .failure(let error): return .failure(.node(error))
             }
+            publish(record)
             let (alarms, alarm) = change.applied(to: record.alarms)
             guard alarms.count <= Self.alarmsMax else { return .failure(.node(.overloaded)) }
             guard alarms != record.alarms else {
@@ -67,6 +68,8 @@ extension Node {
                 // Somebody else has changed them meanwhile: once more, from what they are now.
                 guard result.succeeded else { continue }
                 let written = AlarmRecord(alarms: alarms, revision: outcome.revision)
+                // Before the response: the client may ask for this member's status next.
+                publish(written)
                 return await give(written.forShards).map { alarm }
             }
         }
@@ -94,6 +97,22 @@ extension Node {
         return store.alarms.revision < alarms.revision
     }
 
+    /// Makes a newer record the one that Status, `/health` and the metrics report.
+    private func publish(_ record: AlarmRecord) {
+        let raised = alarmBoard.withLock { board -> [Alarm] in
+            guard board.revision < record.revision else { return [] }
+            defer { board = record }
+            return record.alarms.filter { !board.alarms.contains($0) }
+        }
+        for alarm in raised {
+            logger.warning(
+                alarm.stopsWrites
+                    ? "alarm: writes are refused until it ends"
+                    : "alarm: a member's data are wrong and being replaced; the others go on",
+                metadata: ["alarm": "\(alarm.kind.name)", "member": "\(alarm.member)"])
+        }
+    }
+
     /// Learns what group 0 says here and now. Called whenever it may have changed.
     ///
     /// - Returns: whether some group has not taken it.
@@ -102,17 +121,7 @@ extension Node {
             try AlarmRecord.read(reader)
         }
         guard case .success(.success(let record)) = read else { return true }
-        let before = alarmBoard.withLock { board in
-            defer { if board.revision < record.revision { board = record } }
-            return board
-        }
-        for alarm in record.alarms where !before.alarms.contains(alarm) {
-            logger.warning(
-                alarm.stopsWrites
-                    ? "alarm: writes are refused until it ends"
-                    : "alarm: a member's data are wrong and being replaced; the others go on",
-                metadata: ["alarm": "\(alarm.kind.name)", "member": "\(alarm.member)"])
-        }
+        publish(record)
         guard record.revision > .none, board.status(of: .system)?.role == .leader else {
             return false
         }
