@@ -207,10 +207,6 @@ struct Spined: AsyncParsableCommand {
         let fhirPort = try security(["http/1.1"])
 
         let eventLoopCount = 2
-        configuration.setProcessLimits(
-            requestMemoryBytes: limits.requestMemoryBytes, cgroupBytes: LimitOptions.cgroupBytes,
-            metricsListeners: metricsURLs.count, fhirListeners: fhirURLs.count,
-            eventLoops: eventLoopCount, logger: logger)
         let eventLoops = MultiThreadedEventLoopGroup(numberOfThreads: eventLoopCount)
         let listeners = [
             ("--listen-peer-urls", configuration.listenPeerURLs),
@@ -218,6 +214,10 @@ struct Spined: AsyncParsableCommand {
             ("--listen-metrics-urls", metricsURLs), ("--listen-fhir-urls", fhirURLs),
         ]
         try PortCheck.run(listeners.flatMap { flag, urls in urls.map { (flag: flag, url: $0) } })
+        configuration.setProcessLimits(
+            requestMemoryBytes: limits.requestMemoryBytes, cgroupBytes: LimitOptions.cgroupBytes,
+            metricsListeners: metricsURLs.count, fhirListeners: fhirURLs.count,
+            eventLoops: eventLoopCount, logger: logger)
         let joining = try await ClusterJoining.run(
             configuration, eventLoops: eventLoops, logger: logger)
         let raise = signals.raise
