@@ -121,6 +121,7 @@ extension RaftGroup {
         concludeTransfer()
         settleMembership()
         announceQuarantined()
+        sendHeldAppendsToWitnesses()
         sendCommitNotices()
         handOut()
         issueWork()

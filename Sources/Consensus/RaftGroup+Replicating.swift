@@ -8,6 +8,33 @@ extension RaftGroup {
         for i in leadership!.progress.indices { sendAppends(toPosition: i) }
     }
 
+    /// The last entry that a witness may be sent; nil: any. Where every election needs a witness's vote,
+    /// an entry that only witnesses hold would make them refuse every candidate for good. So they get
+    /// only entries that are durable at a full voter.
+    private var witnessLimit: LogIndex? {
+        guard configuration.voters.outcome({ !configuration.isWitness($0) }) != .won else {
+            return nil
+        }
+        return leadership!.progress.reduce(log.durableIndex) { limit, progress in
+            progress.isWitness || !configuration.voters.contains(progress.replica)
+                ? limit : max(limit, progress.matchIndex)
+        }
+    }
+
+    /// Sends the entries that `witnessLimit` no longer holds back. Called at the end of every event.
+    mutating func sendHeldAppendsToWitnesses() {
+        guard leadership?.progress.contains(where: \.isWitness) == true, let limit = witnessLimit
+        else { return }
+        for i in leadership!.progress.indices {
+            let progress = leadership!.progress[i]
+            if progress.isWitness, progress.flow == .replicate,
+                progress.nextIndex >= log.cache.firstIndex, progress.nextIndex <= limit
+            {
+                sendAppends(toPosition: i)
+            }
+        }
+    }
+
     /// All that the follower's window takes.
     private mutating func sendAppends(toPosition i: Int) {
         while sendAppend(toPosition: i, evenEmpty: false) {}
@@ -36,7 +63,12 @@ extension RaftGroup {
         var bytes = 0
         if next <= log.lastIndex && !leadership!.progress[i].inflight.isFull(settings) {
             if next >= log.cache.firstIndex {
-                (entries, bytes) = slice(from: next)
+                if leadership!.progress[i].isWitness, let limit = witnessLimit {
+                    (entries, bytes) = log.cache.slice(
+                        from: next, through: limit, maxBytes: settings.maxEntryBytesPerAppend)
+                } else {
+                    (entries, bytes) = slice(from: next)
+                }
             } else if !isProbing {
                 fetch(forPosition: i)
                 return false

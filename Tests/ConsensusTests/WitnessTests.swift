@@ -53,6 +53,43 @@ import Testing
         #expect(cluster.checker.violations == [])
     }
 
+    private static func halfWitnesses() -> Cluster {
+        let members = Cluster.members([1, 2, 3, 4], witnesses: [3, 4])
+        let cluster = Cluster(
+            Configuration(
+                voters: JointConfiguration(incoming: members.map(\.replica)), members: members))
+        cluster.elect(1)
+        cluster.settle()
+        return cluster
+    }
+
+    @Test func anEntryThatNoFullVoterStoredDoesNotBlockElections() {
+        let cluster = Self.halfWitnesses()
+        cluster[1].diskIsStuck = true
+        cluster[2].diskIsStuck = true
+        cluster.propose("lost", at: 1)
+        cluster.settle()
+        for id in [1, 2] {
+            cluster.crash(id)
+            cluster[id].diskIsStuck = false
+            cluster.start(id)
+        }
+        cluster.tickAll(times: 100)
+        #expect([1, 2].contains { cluster.raft($0).role == .leader })
+        #expect(cluster.checker.violations == [])
+    }
+
+    @Test(arguments: [1, 2])
+    func witnessesGetAnEntryOnceAnyFullVoterHasStoredIt(stuck: Int) {
+        let cluster = Self.halfWitnesses()
+        let before = cluster.raft(1).commitIndex
+        cluster[stuck].diskIsStuck = true
+        cluster.propose("a", at: 1)
+        cluster.settle()
+        #expect(cluster.raft(1).commitIndex == before.next)
+        #expect(cluster.checker.violations == [])
+    }
+
     @Test func itsVoteAndItsAcknowledgementCount() {
         let cluster = Self.group()
         cluster.elect(1)
