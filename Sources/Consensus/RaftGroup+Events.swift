@@ -167,7 +167,9 @@ extension RaftGroup {
                 messagesAfterDurable: work.messages)
             append.peers = work.peers
             append.start = work.start
-            append.repaired = work.repaired
+            // One event can repair an entry and then truncate the log past it.
+            let start = work.start?.index ?? .zero
+            append.repaired = work.repaired.filter { $0.index > start }
             effects.append = append
             log.issued(nextTicket)
             nextTicket = AppendTicket(nextTicket.rawValue + 1)

@@ -2,6 +2,7 @@
 /// all, and fails when one of them does, or when a fault or a path is missing.
 package enum CommittedSeeds {
     /// The single ones reach what is rarest: an acknowledgement of entries that others have replaced, a
-    /// configuration that is taken back, a log that has forgotten, a snapshot that breaks off.
-    package static let list = [1, 11, 13, 18, 2007, 3034] + Array(UInt64(1000)..<1070)
+    /// configuration that is taken back, a log that has forgotten, a snapshot that breaks off, an entry
+    /// that is repaired and truncated in one event.
+    package static let list = [1, 11, 13, 18, 2007, 3034, 9_100_179] + Array(UInt64(1000)..<1070)
 }
