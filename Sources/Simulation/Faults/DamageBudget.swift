@@ -167,7 +167,10 @@ extension Seat {
         // A witness has no state that could lag.
         if isWitness { return true }
         if mustRebuild { return false }
-        if ledger.base == .zero { return ledger.lastIndex >= base }
+        // A damaged entry that is applied but not flushed is lost at the next restart.
+        if ledger.base == .zero, !ledger.damaged.contains(where: { $0.lowerBound <= base }) {
+            return ledger.lastIndex >= base
+        }
         do throws(MachineFailure) {
             return try machine.persistedIndex() >= max(base, ledger.base)
         } catch {
