@@ -7,6 +7,8 @@ struct GroupSlot: Sendable {
     private(set) var raft: RaftGroup
     /// Of `raft`, after its latest event.
     private(set) var outline = GroupOutline()
+    /// The first term that this replica has led since the slot was created.
+    private(set) var firstTermLed: Term?
     /// The one in force.
     var configuration: Configuration
     /// Of the configuration in force.
@@ -54,14 +56,19 @@ struct GroupSlot: Sendable {
         self.raft = raft
         configuration = raft.configuration
         appliedIndex = raft.appliedIndex
-        outline.follow(&self.raft)
+        followRaft()
     }
 
     /// Tells the group what happened, where it is: a copy of so large a value costs more than most
     /// events do.
     mutating func tell(_ event: (inout RaftGroup) -> Effects) -> Effects {
-        defer { outline.follow(&raft) }
+        defer { followRaft() }
         return event(&raft)
+    }
+
+    private mutating func followRaft() {
+        outline.follow(&raft)
+        if firstTermLed == nil, outline.role == .leader { firstTermLed = outline.term }
     }
 
     mutating func pass(_ quietTicks: Int, now: MonotonicTime?) {

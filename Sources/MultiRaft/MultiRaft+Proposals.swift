@@ -37,9 +37,14 @@ extension MultiRaft {
             let isNew = isFirst
         #endif
         guard isNew else { return }
-        guard let place = places[forward.group],
-            forward.sequences.count == forward.commands.count, !forward.commands.isEmpty
+        guard forward.sequences.count == forward.commands.count, !forward.commands.isEmpty
         else { return refuse(forward, to: origin, .notLeader) }
+        // A refusal makes the origin send the commands again. If this node led the term before a
+        // restart, it may have appended them already, so it stays silent. The origin learns their
+        // fate when it applies an entry of a later term.
+        guard let place = places[forward.group], let firstTermLed = slots[place].firstTermLed,
+            forward.term >= firstTermLed
+        else { return }
         slots[place].proposals.forwardedHere.append((forward: forward, origin: origin))
         wait(place)
     }

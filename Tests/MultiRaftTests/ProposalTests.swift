@@ -37,6 +37,28 @@ import Testing
         #expect(world.commands(GroupID(1), at: leader).count == 1)
     }
 
+    @Test func aForwardRepeatedAfterTheLeadersRestartIsAppendedOnce() throws {
+        let world = Self.elected()
+        let group = GroupID(1)
+        let leader = world.leader(of: group)!
+        let follower = world.running.first { $0 != leader }!
+        world.stalledApply = [follower]
+        let sequence = world.propose(at: follower)
+        let forward = try #require(world.network.first { !$0.batch.forwards.isEmpty })
+        world.settle()
+        #expect(world.commands(group, at: leader).count == 1)
+
+        world.crash(leader)
+        world.start(leader)
+        world.network.append(forward)
+        world.tickAll(5 * Self.raft.electionTimeoutTicks)
+        world.stalledApply = []
+        world.tickAll(5)
+        #expect(world.hasLeaders())
+        for id in world.ids { #expect(world.commands(group, at: id).count == 1) }
+        #expect(world[follower].answered == [sequence])
+    }
+
     @Test func aRepeatedRefusalSendsNothingAgainThatWasTakenSince() throws {
         let world = Self.elected()
         let group = GroupID(1)
