@@ -13,7 +13,7 @@ POWER_PACKAGES=(fuse3 libfuse3-dev gcc libc6-dev)
 BENCHMARK_PACKAGES=(etcd-server nghttp2-client rocksdb-tools fio valgrind)
 PROFILE_PACKAGES=(linux-perf)
 TEST_PACKAGES=("${POWER_PACKAGES[@]}" etcd-client etcd-server nghttp2-client strace openssl rocksdb-tools
-    curl python3-grpcio python3-etcd3 python3-pip)
+    curl iproute2 python3-grpcio python3-etcd3 python3-pip)
 
 # Prints those of its arguments that are not installed.
 missing_packages() {

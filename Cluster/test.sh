@@ -29,6 +29,9 @@ export SPINE_TALLY="$scratch/tally"
 # Seconds and title of each step.
 steps="$scratch/steps"
 : >"$steps"
+# The titles of the steps that failed, and the failed checks of scripts, for the summary at the end.
+export SPINE_FAILURES="$scratch/failures"
+: >"$SPINE_FAILURES"
 child=
 # Processes of the functions that run beside this one, by name.
 declare -A lanes=()
@@ -45,7 +48,10 @@ trap 'exit 130' INT
 trap 'exit 143' TERM HUP
 
 failures() { awk '{ failed += $2 } END { print failed + 0 }' "$SPINE_TALLY"; }
-tally() { echo "$1 $2 $3" >>"$SPINE_TALLY"; }
+tally() {
+    echo "$1 $2 $3" >>"$SPINE_TALLY"
+    [ "$2" -eq 0 ] || echo "FAILED  ${title:-preparation}" >>"$SPINE_FAILURES"
+}
 
 # Runs the command of the step `title` in the background and waits, so that a signal is handled at once. Says how
 # long it took.
@@ -117,6 +123,11 @@ finish() {
     echo
     echo "== the longest steps, in seconds (some went beside others)"
     sort -rn "$steps" | head -n 20
+    if [ -s "$SPINE_FAILURES" ]; then
+        echo
+        echo "== failures"
+        cat "$SPINE_FAILURES"
+    fi
     echo
     awk '{ p += $1; f += $2; s += $3 }
         END { printf "%d passed, %d failed, %d skipped\n", p, f, s; exit f > 0 }' "$SPINE_TALLY"
@@ -152,6 +163,7 @@ unit_tests() {
         tail -n 30 "$log"
         failed=$((failed + 1))
     fi
+    grep -E 'recorded an issue|Fatal error' "$log" | head -n 10 | cut -c 1-400 >>"$SPINE_FAILURES"
     tally "$passed" "$failed" "$skipped"
 }
 

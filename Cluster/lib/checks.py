@@ -16,7 +16,7 @@ class Checks:
     """Counts what passed, failed and was skipped.
 
     With SPINE_TALLY set, `finish` appends "passed failed skipped" to that file, which
-    `Cluster/run test` adds up.
+    `Cluster/run test` adds up. With SPINE_FAILURES set, each failure is also appended to that file.
     """
 
     def __init__(self, title):
@@ -31,6 +31,9 @@ class Checks:
     def fail(self, name, why):
         self.failed += 1
         print(f"FAILED  {name}\n        " + str(why).replace("\n", "\n        "), flush=True)
+        if os.environ.get("SPINE_FAILURES"):
+            with open(os.environ["SPINE_FAILURES"], "a") as file:
+                file.write(f"FAILED  {self.title}: {name}\n        {' '.join(str(why).split())[-600:]}\n")
 
     def skip(self, name, why, count=1):
         self.skipped += count

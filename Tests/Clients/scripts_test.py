@@ -90,7 +90,7 @@ def check_build(checks):
 
 def python(source):
     return subprocess.run([sys.executable, "-c", source], cwd=CLUSTER, capture_output=True, text=True,
-                          env={**os.environ, "SPINE_TALLY": os.devnull}, timeout=120, check=False)
+                          env={**os.environ, "SPINE_TALLY": os.devnull, "SPINE_FAILURES": os.devnull}, timeout=120, check=False)
 
 
 def check_limits(checks):
