@@ -18,6 +18,8 @@ import sys
 import time
 from pathlib import Path
 
+import grpc
+
 ROOT = Path(__file__).resolve().parent.parent.parent
 sys.path[:0] = [str(ROOT / "Cluster"), str(ROOT / "Tests" / "Differential")]
 import references  # noqa: E402
@@ -199,6 +201,11 @@ def check_unread(checks, cluster, client, saved):
     with checks.check("a snapshot that nobody reads takes bounded memory"):
         for number in range(40):
             client.put(b"large/%d" % number, bytes([number]) * (1 << 20), timeout=20)
+        # A restart flushes the puts, so that no flush allocates memory during the measurement.
+        cluster.stop()
+        cluster.start()
+        cluster.wait_serving()
+        grpc.channel_ready_future(client.channel).result(timeout=60)
         # What reading the keyspace costs by itself: caches.
         etcdctl("--endpoints", cluster.nodes[0].endpoint, "snapshot", "save", saved)
         before = highest = resident()

@@ -94,6 +94,7 @@ class RawHTTP2:
         self.windows = {0: 65_535}
         self.ended = set()
         self.stream = -1
+        self.pongs = 0
 
     def send(self, kind, flags, stream, payload):
         self.socket.sendall(len(payload).to_bytes(3, "big") + struct.pack(">BBI", kind, flags, stream)
@@ -109,7 +110,16 @@ class RawHTTP2:
                 self.windows[stream] += int.from_bytes(self.input[9:end], "big")
             elif kind in (1, 3):
                 self.ended.add(stream)
+            elif kind == 6:
+                self.pongs += 1
             self.input = self.input[end:]
+
+    def synchronize(self):
+        """Returns when the server has processed every frame sent so far."""
+        expected = self.pongs + 1
+        self.send(6, 0, 0, bytes(8))
+        while self.pongs < expected:
+            self.receive()
 
     def open(self, path, flags=4, extra=b""):
         self.stream += 2
@@ -220,6 +230,9 @@ def check_memory(checks, node, client):
             raw = stack.enter_context(contextlib.closing(RawHTTP2(node.client_port)))
             for _ in range(700):
                 raw.hold_watch()
+            # Once this connection counts as stalled, the next one evicts it and keeps all its streams.
+            raw.synchronize()
+            time.sleep(0.2)
 
     for name, port, path, size, status in (("JSON", node.client_port, "/v3/kv/put", 4, 429),
                                            ("FHIR", node.fhir_port, "/fhir/Patient", 15, 503)):

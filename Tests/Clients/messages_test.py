@@ -122,7 +122,7 @@ def check_member_add(checks, spinectl, cluster):
                                      "--endpoints", cluster.endpoints[0], *options)).returncode != 1 else None),
             PATIENCE, pause=0.5)
         assert result.returncode == 0, result
-        cluster.ctl("member", "remove", cluster.id_of(node))
+        cluster.ctl("member", "remove", cluster.members(at=cluster.nodes[:1])[node.peer][0])
         return result.stdout
 
     with checks.check("member add prints the given zone, quoted for a shell"):

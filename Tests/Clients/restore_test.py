@@ -212,16 +212,23 @@ def check_create(checks, site, folder):
     random = Random(1)
     for number in range(12):
         site.put(b"bulk/%d" % number, random.randbytes(1 << 20))
-    leader = etcd.leader_of(site.cluster.nodes)
+    leader = processes.wait_until("a leader", lambda: etcd.leader_of(site.cluster.nodes), SECONDS)
     endpoints = sorted(site.cluster.endpoints, key=lambda endpoint: endpoint != leader.endpoint)
 
     def frozen_create(point):
         """Stopped in mid-stream: the point is several flow-control windows long."""
-        process = subprocess.Popen(site.command("snapshot", "create", point, endpoints=endpoints),
-                                   stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
-        processes.wait_until("the stream", (point / "packs").exists, SECONDS, pause=0.001)
-        process.send_signal(signal.SIGSTOP)
-        return process
+        for _ in range(5):
+            process = subprocess.Popen(site.command("snapshot", "create", point, endpoints=endpoints),
+                                       stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
+            processes.wait_until("the stream", (point / "packs").exists, SECONDS, pause=0.001)
+            process.send_signal(signal.SIGSTOP)
+            if sum(pack.stat().st_size for pack in (point / "packs").iterdir()) < 2 << 20:
+                return process
+            # This script was descheduled, and the signal came too late.
+            process.kill()
+            process.communicate(timeout=SECONDS)
+            shutil.rmtree(point)
+        raise AssertionError("create could not be stopped in mid-stream")
 
     def expect_whole(point):
         report = json.loads(subprocess.check_output(

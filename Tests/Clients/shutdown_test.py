@@ -110,6 +110,8 @@ def check_removed_leader(cluster):
         "member", "remove", member, at=others, code=None), PATIENCE, 0.2)
     processes.wait_until("its exit", lambda: not node.running(), PATIENCE)
     cluster.nodes.remove(node)
+    processes.wait_until("the follower's new configuration", lambda: re.search(
+        r"group=1 .*configuration changed", log_of(others[0])[start:]), PATIENCE)
     events = [line for line in log_of(others[0])[start:].splitlines()
               if re.search(r"group=1 .*(role|configuration) changed", line)]
     assert "role changed" in events[0] and "configuration changed" in events[-1], "\n".join(events)

@@ -73,7 +73,8 @@ def catch_up(cluster, node):
 
     def has_caught_up():
         assert node.running(), node.log_tail()
-        if "] serving" in node.log_tail(20) or list(node.data.glob("**/state.incoming/*")):
+        is_receiving = any(path.parent.name == "state.incoming" for path in entries(node))
+        if "] serving" in node.log_tail(20) or is_receiving:
             assert_private(node)
         return cluster.serves(node) and metric(node, INSTALLED) > 0
 
