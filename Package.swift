@@ -16,6 +16,10 @@ func pure(_ name: String, _ dependencies: [Target.Dependency] = []) -> Target {
     .target(name: name, dependencies: dependencies, swiftSettings: strict)
 }
 
+func api(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
+    .target(name: name, dependencies: ["StoreAPI"] + dependencies, swiftSettings: strict)
+}
+
 func test(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
     .testTarget(name: name, dependencies: dependencies, swiftSettings: strict)
 }
@@ -116,9 +120,14 @@ let package = Package(
             swiftSettings: strict),
         .target(
             name: "WireProtocol",
-            dependencies: ["Primitives", "Consensus", "MultiRaft", "RecordModel", protobuf],
+            dependencies: ["Primitives", "RecordModel", protobuf],
             exclude: ["Protos"],
             swiftSettings: strict),
+        .target(
+            name: "PeerProtocol",
+            dependencies: ["Primitives", "Consensus", "MultiRaft", "RecordModel"],
+            swiftSettings: strict),
+        .target(name: "Threading", swiftSettings: strict),
         .target(
             name: "TransportSecurity", dependencies: [nioCore, nioPosix, nioSSL, log],
             swiftSettings: strict),
@@ -130,15 +139,48 @@ let package = Package(
             ],
             swiftSettings: strict),
 
+        // The store protocol, and the APIs that see nothing of the node but that protocol.
+        .target(
+            name: "StoreAPI",
+            dependencies: [
+                "Primitives", "Consensus", "MultiRaft", "RecordModel", "RecordStore",
+                "WireProtocol", "ResourceLimits", nioCore,
+            ],
+            swiftSettings: strict),
+        api(
+            "ServiceSupport",
+            ["Primitives", "RPC", "RecordModel", "WireProtocol", nioCore, protobuf]),
+        api(
+            "EtcdAPI",
+            [
+                "Consensus", "MultiRaft", "Primitives", "RPC", "RecordModel", "RecordStore",
+                "ResourceLimits", "ServiceSupport", "Threading", "TransportSecurity",
+                "WireProtocol", nioCore, nioHTTP1, nioPosix, protobuf,
+            ]),
+        api(
+            "RecordsAPI",
+            [
+                "Primitives", "RPC", "RecordModel", "RecordStore", "ServiceSupport", "WireProtocol",
+                nioCore, protobuf,
+            ]),
+        api(
+            "AdminAPI",
+            [
+                "BoltFile", "Consensus", "MultiRaft", "Primitives", "RPC", "RecordModel",
+                "RecordStore", "ServiceSupport", "SnapshotArchive", "Threading",
+                "TransportSecurity", "WireProtocol", log, nioCore, protobuf,
+            ]),
+        api(
+            "FHIRAPI", ["FHIRServer", "Primitives", "RecordModel", "RecordStore", "ResourceLimits"]),
+
         // Shell ring: threads, clocks, files, sockets.
         .target(
             name: "NodeRuntime",
             dependencies: [
                 "Primitives", "Consensus", "MultiRaft", "ReplicatedLog", "RecordModel",
                 "StorageEngine", "RecordStore", "RocksDBEngine", "WireProtocol", "RPC",
-                "TransportSecurity", "ResourceLimits", "Gzip", "BoltFile", "SnapshotArchive",
-                nioCore, nioPosix, nioHTTP1,
-                protobuf, log,
+                "TransportSecurity", "ResourceLimits", "Gzip", "PeerProtocol", "StoreAPI",
+                "Threading", nioCore, nioPosix, log,
             ],
             swiftSettings: strict),
         .target(
@@ -170,7 +212,8 @@ let package = Package(
             name: "spined",
             dependencies: [
                 "NodeRuntime", "FHIRServer", "FHIRCore", "RPC", "TransportSecurity", "RecordModel",
-                "RecordStore", "Primitives", "ResourceLimits", "CJemalloc", nioCore, nioPosix,
+                "RecordStore", "Primitives", "ResourceLimits", "CJemalloc", "StoreAPI",
+                "ServiceSupport", "EtcdAPI", "RecordsAPI", "AdminAPI", "FHIRAPI", nioCore, nioPosix,
                 arguments, log,
             ],
             swiftSettings: strict),
@@ -258,9 +301,10 @@ let package = Package(
                 "Primitives", hummingbirdTesting,
             ]),
         test("SnapshotArchiveTests", ["SnapshotArchive", "RecordModel", "Primitives"]),
+        test("WireProtocolTests", ["WireProtocol", "RecordModel", "Primitives", protobuf]),
         test(
-            "WireProtocolTests",
-            ["WireProtocol", "RecordModel", "Consensus", "MultiRaft", "Primitives", protobuf]),
+            "PeerProtocolTests",
+            ["PeerProtocol", "RecordModel", "Consensus", "MultiRaft", "Primitives"]),
         test(
             "RPCTests",
             [
@@ -274,7 +318,9 @@ let package = Package(
                 "NodeRuntime", "Consensus", "MultiRaft", "ReplicatedLog", "RecordModel",
                 "RecordStore",
                 "StorageEngine", "RocksDBEngine", "WireProtocol", "RPC", "SpineClient",
-                "SnapshotArchive", "Primitives", nioCore, nioPosix, protobuf, log,
+                "SnapshotArchive", "Primitives", "PeerProtocol", "Threading", "StoreAPI",
+                "ServiceSupport", "EtcdAPI", "RecordsAPI", "AdminAPI", nioCore, nioPosix, protobuf,
+                log,
             ]),
         test(
             "SpineClientTests",

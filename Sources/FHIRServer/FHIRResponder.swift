@@ -19,6 +19,14 @@ struct FHIRResponder: HTTPResponder {
     private var limits: FHIRLimits { service.limits }
 
     func respond(to request: Request, context: Context) async throws -> Response {
+        let requestID = request.headers.first { $0.name.canonicalName == "x-request-id" }
+        let caller = FHIRCaller(peer: context.channel.remoteAddress, requestID: requestID?.value)
+        return try await FHIRCaller.$current.withValue(caller) {
+            try await serve(request, context: context)
+        }
+    }
+
+    private func serve(_ request: Request, context: Context) async throws -> Response {
         let head = RequestHead(request.head, settings: service.settings)
         var upload = Upload(request, channel: context.channel)
         var response: Response

@@ -1,3 +1,4 @@
+import struct Foundation.Data
 import FHIRCore
 import Primitives
 import RecordModel
@@ -100,40 +101,17 @@ struct PageToken: Hashable, Sendable {
 
 /// RFC 4648 section 5, without padding.
 enum Base64URL {
-    private static let alphabet = Array(
-        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_".utf8)
-
     static func encode(_ bytes: Bytes) -> String {
-        var text: [UInt8] = []
-        var bits: UInt32 = 0
-        var count = 0
-        for byte in bytes {
-            bits = bits << 8 | UInt32(byte)
-            count += 8
-            while count >= 6 {
-                count -= 6
-                text.append(alphabet[Int(bits >> UInt32(count) & 63)])
-            }
-        }
-        if count > 0 { text.append(alphabet[Int(bits << UInt32(6 - count) & 63)]) }
-        return String(decoding: text, as: UTF8.self)
+        Data(bytes).base64EncodedString().replacing("+", with: "-").replacing("/", with: "_")
+            .replacing("=", with: "")
     }
 
     /// nil for other characters, and for bits left over that are not zero.
     static func decode(_ text: String) -> Bytes? {
-        var bytes: Bytes = []
-        var bits: UInt32 = 0
-        var count = 0
-        for character in text.utf8 {
-            guard let value = alphabet.firstIndex(of: character) else { return nil }
-            bits = bits << 6 | UInt32(value)
-            count += 6
-            if count >= 8 {
-                count -= 8
-                bytes.append(UInt8(truncatingIfNeeded: bits >> UInt32(count)))
-            }
-        }
-        guard count < 6, bits & ((1 << UInt32(count)) - 1) == 0 else { return nil }
+        var standard = text.replacing("-", with: "+").replacing("_", with: "/")
+        while standard.utf8.count % 4 != 0 { standard += "=" }
+        guard let bytes = Data(base64Encoded: standard).map(Bytes.init), encode(bytes) == text
+        else { return nil }
         return bytes
     }
 }

@@ -116,7 +116,7 @@ extension Node {
     static func openState(
         _ directory: DataDirectory, _ mark: inout RebuildMark, settings: RocksDBSettings,
         mergingLeaves: UInt64, hasPeers: Bool, logger: Logger
-    ) throws(ConfigurationError) -> (RocksDBEngine, [GroupID: RecordStore]) {
+    ) throws(ConfigurationError) -> (RocksDBEngine, KeyspaceRegistry) {
         directory.restrictPermissions(logger: logger)
         directory.warnOfUnnestedVolume(logger: logger)
         var isAnew = false
@@ -151,7 +151,7 @@ extension Node {
 
     /// Whom to ask for another state stands in this one: it must be readable.
     private static func checkMembership(
-        _ stores: [GroupID: RecordStore]
+        _ stores: KeyspaceRegistry
     ) throws(RecordStoreError) {
         guard let reader = try stores[.system]?.makeReader() else { return }
         do throws(RecordReadFailure) {
@@ -177,7 +177,7 @@ extension Node {
     private static func openStores(
         _ directory: DataDirectory, _ settings: RocksDBSettings, mergingLeaves: UInt64,
         createIfMissing: Bool
-    ) throws(RecordStoreError) -> (RocksDBEngine, [GroupID: RecordStore]) {
+    ) throws(RecordStoreError) -> (RocksDBEngine, KeyspaceRegistry) {
         var settings = settings
         settings.createIfMissing = createIfMissing
         let engine: RocksDBEngine
@@ -191,10 +191,10 @@ extension Node {
         } catch {
             throw .storage(error)
         }
-        var stores: [GroupID: RecordStore] = [:]
+        let stores: KeyspaceRegistry = [:]
         for group in groupIDs {
-            stores[group] = try RecordStore(
-                engine: engine, group: group, keyspace: KeyspaceID(group: group))
+            stores.insert(
+                try RecordStore(engine: engine, group: group, keyspace: KeyspaceID(group: group)))
         }
         return (engine, stores)
     }

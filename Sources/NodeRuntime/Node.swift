@@ -3,6 +3,7 @@ import Logging
 import MultiRaft
 import NIOCore
 import NIOPosix
+import PeerProtocol
 import Primitives
 import RPC
 import RecordModel
@@ -10,11 +11,13 @@ import RecordStore
 import ReplicatedLog
 import RocksDBEngine
 import StorageEngine
+import StoreAPI
 import Synchronization
+import Threading
 import WireProtocol
 
-/// One node of the cluster: its log, its state, its groups and the threads that run them. Services
-/// (etcd, FHIR, recovery) stand on `submit` and `read`.
+/// One node of the cluster: its log, its state, its groups and the threads that run them. The APIs
+/// reach it through `NodeStore`.
 package final class Node: Sendable {
     package let configuration: NodeConfiguration
     package let id: NodeID
@@ -30,7 +33,7 @@ package final class Node: Sendable {
     let remover: Remover
     let stateGuard: StateGuard
     let engine: RocksDBEngine
-    let stores: [GroupID: RecordStore]
+    let stores: KeyspaceRegistry
     let directory: DataDirectory
     let directories: MemberDirectories
     /// Serves watchers.
@@ -92,7 +95,7 @@ package final class Node: Sendable {
         var integrity: [DedicatedThread] = []
     }
 
-    /// Groups of every node: one a keyspace.
+    /// The groups that a node opens at its start, one for each built-in keyspace.
     static let groupIDs: [GroupID] = KeyspaceID.all.map(\.group)
 
     /// Opens the node's directory and brings back what it holds; serves nobody yet.
@@ -140,7 +143,7 @@ package final class Node: Sendable {
     private init(
         _ configuration: NodeConfiguration, origin: ClusterOrigin, directory: DataDirectory,
         log: ReplicatedLog, recovered: [GroupID: RecoveredGroup], engine: RocksDBEngine,
-        stores: [GroupID: RecordStore], mark: RebuildMark, disputes: [GroupID: Dispute],
+        stores: KeyspaceRegistry, mark: RebuildMark, disputes: [GroupID: Dispute],
         members: [ClusterMember], eventLoops: any EventLoopGroup, logger: Logger,
         removed: @escaping @Sendable (String) -> Void,
         fatal: @escaping @Sendable (String) -> Void
@@ -198,7 +201,7 @@ package final class Node: Sendable {
         watching = WatchService(
             stores: stores,
             environment: WatchService.Environment(
-                cluster: origin.cluster, own: origin.node, board: board,
+                board: board,
                 progressInterval: configuration.watchProgressInterval,
                 electionTimeout: configuration.electionTimeout, stateGuard: stateGuard))
 
@@ -307,7 +310,7 @@ package final class Node: Sendable {
             completions: completions, board: board,
             metrics: metrics, logger: logger, stateGuard: stateGuard, clock: clock,
             tick: Self.tickNanoseconds(configuration),
-            served: Set(Self.groupIDs), membershipChanged: { [keeper] in keeper.wake() },
+            served: Set(stores.keys), membershipChanged: { [keeper] in keeper.wake() },
             fatal: fatal)
         let multi = multi
         watching.start()
@@ -485,11 +488,12 @@ package final class Node: Sendable {
         _ body: Command.Body, to keyspace: KeyspaceID,
         completion: @escaping @Sendable (Result<CommandOutcome, NodeError>) -> Void
     ) {
+        let store = stores[keyspace.group]
         // It would be carried out, and its client could not be told how.
-        guard stores[keyspace.group]?.takes(body) != false else {
+        guard store?.takes(body) != false else {
             return completion(.failure(.untrusted))
         }
-        guard stores[keyspace.group]?.alarms.refusal(of: body) != nil else {
+        guard store?.alarms.refusal(of: body) != nil else {
             return propose(body, to: keyspace, completion: completion)
         }
         refusalByAlarms(of: body, in: keyspace) { [self] refusal in
@@ -524,8 +528,8 @@ package final class Node: Sendable {
         let command = Command(
             id: ProposalID(node: id, incarnation: incarnation, sequence: sequence), body: body
         ).encode()
-        guard command.count <= NodeLimits.commandBytes else {
-            return refuse(.tooLarge(bytes: command.count, limit: NodeLimits.commandBytes))
+        guard command.count <= RequestLimits.commandBytes else {
+            return refuse(.tooLarge(bytes: command.count, limit: RequestLimits.commandBytes))
         }
         guard completions.insert(completion, sequence: sequence, bytes: command.count) else {
             return refuse(.overloaded)

@@ -31,6 +31,7 @@ final class ConnectionOutbox: @unchecked Sendable {
 
     var eventLoop: any EventLoop { queue.eventLoop }
     let peer: SocketAddress?
+    let isInProcess: Bool
     /// Set by the connection while more than its high mark waits to be written.
     let isBlocked = Atomic(false)
     private let lastTakenNanoseconds = Atomic<UInt64>(0)
@@ -47,9 +48,10 @@ final class ConnectionOutbox: @unchecked Sendable {
     /// Actions in the queue: what comes later must not overtake them.
     private let queued = Atomic(0)
 
-    init(queue: EventLoopQueue, peer: SocketAddress?) {
+    init(queue: EventLoopQueue, peer: SocketAddress?, isInProcess: Bool = false) {
         self.queue = queue
         self.peer = peer
+        self.isInProcess = isInProcess
     }
 
     /// Any thread. On the event loop, while the connection reads, the action is done at once: the

@@ -11,6 +11,8 @@ package struct HTTP1Request: Sendable {
     package var query: String?
     package var headers: [(name: String, value: String)]
     package var body: ByteBuffer
+    /// The client's address.
+    package var peer: SocketAddress?
     /// Told when the client goes before its answer.
     package let disconnection = HTTP1Disconnection()
 

@@ -209,9 +209,10 @@ final class HTTP1Connection: ChannelInboundHandler {
                 keepAlive: head.isKeepAlive)
         }
         let (path, query) = Self.split(head.uri)
-        let request = HTTP1Request(
+        var request = HTTP1Request(
             method: head.method.rawValue, path: path, query: query,
             headers: head.headers.map { (name: $0.name, value: $0.value) }, body: body)
+        request.peer = context.remoteAddress
         disconnection = request.disconnection
         let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
         let eventLoop = context.eventLoop

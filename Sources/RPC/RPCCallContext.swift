@@ -16,6 +16,8 @@ package final class RPCCallContext: @unchecked Sendable {
     package var eventLoop: any EventLoop { outbox.eventLoop }
     /// Where the client is, for logs.
     package var peer: SocketAddress? { outbox.peer }
+    /// `RPCServerSettings.isInProcess`.
+    package var isInProcess: Bool { outbox.isInProcess }
     /// The client cancelled, its deadline passed or its connection broke: nobody waits for the
     /// answer, which still has to be given and is dropped.
     package var isCancelled: Bool { cancelled.load(ordering: .acquiring) }

@@ -237,7 +237,8 @@ package final class RPCServer: Sendable {
 
     private func configureHTTP2(_ channel: any Channel) throws {
         let outbox = ConnectionOutbox(
-            queue: queue(of: channel.eventLoop), peer: channel.remoteAddress)
+            queue: queue(of: channel.eventLoop), peer: channel.remoteAddress,
+            isInProcess: settings.isInProcess)
         let connection = ServerConnection(
             settings: settings, methods: methods, outbox: outbox, unreadAnswers: unreadAnswers,
             logger: logger)

@@ -6,7 +6,7 @@ package struct EtcdError: Error, Hashable, Sendable {
     package var code: Int
     package var message: String
 
-    init(_ code: Int, _ message: String) {
+    package init(_ code: Int, _ message: String) {
         self.code = code
         self.message = message
     }

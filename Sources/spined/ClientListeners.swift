@@ -1,8 +1,13 @@
+import AdminAPI
+import EtcdAPI
 import Logging
 import NIOPosix
 import NodeRuntime
 import RPC
+import RecordsAPI
 import ResourceLimits
+import ServiceSupport
+import StoreAPI
 import TransportSecurity
 
 /// The client port: etcd's services and recovery over gRPC, and the status pages over HTTP/1.1.
@@ -15,20 +20,21 @@ struct ClientListeners {
     private let node: Node
 
     static func start(
-        node: Node, urls: [HostPort], security: ServerSecurity?,
+        node: Node, store: any Store, urls: [HostPort], security: ServerSecurity?,
         eventLoops: MultiThreadedEventLoopGroup, logger: Logger
     ) async throws -> ClientListeners {
-        let recovery = RecoveryService(node: node, logger: logger)
-        let local = LocalClient(configuration: node.configuration)
+        let recovery = RecoveryService(store: store, logger: logger)
+        let local = LocalClient(limits: node.configuration.storeLimits)
         let methods = [
-            EtcdService(node: node).methods, recovery.methods, RecordsService(node: node).methods,
-            ZoneService(node: node).methods, LockService(client: local).methods,
-            ElectionService(client: local).methods, UpgradeService(node: node).methods,
-            ClockService(node: node).methods,
+            EtcdService(store: store).methods, recovery.methods,
+            RecordsService(store: store).methods,
+            ZoneService(store: store).methods, LockService(client: local).methods,
+            ElectionService(client: local).methods, UpgradeService(store: store).methods,
+            ClockService(store: store).methods,
         ].reduce([:]) { $0.merging($1) { first, _ in first } }
         var settings = node.configuration.serverSettings
         // A row of a recovery point holds one version of one record, whatever its size.
-        settings.requestBytesMax = NodeLimits.requestBytes
+        settings.requestBytesMax = RequestLimits.requestBytes
         // A request of the largest size in base64, and what is around it.
         settings.http1BodyBytesMax = node.configuration.requestBytesMax * 3 / 2 + (2 << 20)
         var innerSettings = LocalClient.serverSettings
@@ -38,11 +44,11 @@ struct ClientListeners {
             settings: innerSettings, methods: methods, group: eventLoops,
             logger: logger)
         local.connect(to: inner)
-        let status = HTTPStatusService(node: node, gateway: JSONGateway(client: local))
+        let status = HTTPStatusService(store: store, gateway: JSONGateway(client: local))
         var servers: [RPCServer] = []
         for url in urls {
             let server = RPCServer(
-                settings: settings, methods: methods, gates: node.gates, http1: status.handler,
+                settings: settings, methods: methods, gates: store.gates, http1: status.handler,
                 security: url.isSecure ? security : nil,
                 limiter: node.configuration.processLimits.makeLimiter(.client, logger: logger),
                 group: eventLoops, logger: logger)

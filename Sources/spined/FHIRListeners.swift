@@ -1,7 +1,9 @@
+import FHIRAPI
 import FHIRServer
 import Logging
 import NodeRuntime
 import ResourceLimits
+import StoreAPI
 import TransportSecurity
 
 /// The FHIR port, on the node in this process.
@@ -9,7 +11,7 @@ struct FHIRListeners {
     private let servers: [FHIRHTTPServer]
 
     static func start(
-        node: Node, urls: [HostPort], security: ServerSecurity?, logger: Logger
+        node: Node, store: any Store, urls: [HostPort], security: ServerSecurity?, logger: Logger
     ) async throws -> FHIRListeners {
         var servers: [FHIRHTTPServer] = []
         for url in urls {
@@ -18,7 +20,7 @@ struct FHIRListeners {
             settings.memory = node.configuration.processLimits.memory
             settings.limiter = node.configuration.processLimits.makeLimiter(.fhir, logger: logger)
             let server = FHIRHTTPServer(
-                service: NodeRecordService(node: node), settings: settings, logger: logger)
+                service: StoreRecordService(store: store), settings: settings, logger: logger)
             do {
                 _ = try await server.start()
             } catch {

@@ -1,4 +1,5 @@
 import ArgumentParser
+import EtcdAPI
 import FHIRCore
 import FHIRServer
 import Foundation
@@ -234,15 +235,17 @@ struct Spined: AsyncParsableCommand {
         }
         try await node.start()
         let stop = signals.first { node.stopWaiting() }
+        let store = NodeStore(node)
         let status = try await StatusListeners.start(
-            node: node, urls: metricsURLs, security: clientPort, eventLoops: eventLoops,
+            node: node, store: store, urls: metricsURLs, security: clientPort,
+            eventLoops: eventLoops,
             logger: logger)
         await node.caughtUp()
         let clients = try await ClientListeners.start(
-            node: node, urls: configuration.listenClientURLs, security: clientPort,
+            node: node, store: store, urls: configuration.listenClientURLs, security: clientPort,
             eventLoops: eventLoops, logger: logger)
         let fhir = try await FHIRListeners.start(
-            node: node, urls: fhirURLs, security: fhirPort, logger: logger)
+            node: node, store: store, urls: fhirURLs, security: fhirPort, logger: logger)
         status.clientsAreServed()
         logger.info(
             "serving",

@@ -1,8 +1,10 @@
+import EtcdAPI
 import Logging
 import NIOPosix
 import NodeRuntime
 import RPC
 import ResourceLimits
+import StoreAPI
 import Synchronization
 import TransportSecurity
 
@@ -22,11 +24,11 @@ final class StatusListeners: Sendable {
     }
 
     static func start(
-        node: Node, urls: [HostPort], security: ServerSecurity?,
+        node: Node, store: any Store, urls: [HostPort], security: ServerSecurity?,
         eventLoops: MultiThreadedEventLoopGroup, logger: Logger
     ) async throws(ConfigurationError) -> StatusListeners {
         let readiness = Readiness()
-        let service = HTTPStatusService(node: node) {
+        let service = HTTPStatusService(store: store) {
             readiness.servesClients.load(ordering: .relaxed)
         }
         var servers: [RPCServer] = []

@@ -153,6 +153,22 @@ class RawHTTP2:
         self.socket.close()
 
 
+def check_forwarded_headers(checks, node):
+    with checks.check("headers that cannot be forwarded fail only their own request"):
+        for path in ("/v3lockpb.Lock/Lock", "/v3electionpb.Election/Observe"):
+            with contextlib.closing(RawHTTP2(node.client_port)) as raw:
+                stream = raw.open(path, extra=b"\0\x0espine-keyspace\2\xc3\xa9")
+                raw.send(0, 1, stream, bytes(5))
+                while stream not in raw.ended:
+                    raw.receive()
+                raw.synchronize()
+        for name, status in (("Grpc-Metadata-Spine-Keyspace", 400), ("X-Request-Id", 200)):
+            with connect(node.client_port) as connection:
+                body = b'{"key":"aw=="}'
+                connection.sendall(head("/v3/kv/range", len(body), f"{name}: {'x' * 65_400}\r\n") + body)
+                assert read_status(connection) == status, name
+
+
 def check_expect(checks, node):
     put = json.dumps({"key": base64.b64encode(b"k").decode()})
     for name, port, path, body, status in (
@@ -350,6 +366,7 @@ def main():
         cluster.wait_serving()
         check_accept_failure(checks, node)
         check_expect(checks, node)
+        check_forwarded_headers(checks, node)
         with contextlib.closing(etcd.Client(node.endpoint)) as client:
             check_gzip(checks, client)
             check_memory(checks, node, client)

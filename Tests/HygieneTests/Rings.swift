@@ -30,9 +30,20 @@ enum Rings {
         "NIOSSL": "TransportSecurity",
     ]
 
-    static let edge: Set<String> = ["RocksDBEngine", "SnapshotArchive", "WireProtocol", "RPC"]
+    static let edge: Set<String> = [
+        "RocksDBEngine", "SnapshotArchive", "WireProtocol", "PeerProtocol", "RPC",
+    ]
     /// What the edge itself stands on.
-    static let beneathEdge: Set<String> = ["TransportSecurity", "ResourceLimits", "Gzip"]
+    static let beneathEdge: Set<String> = [
+        "TransportSecurity", "ResourceLimits", "Gzip", "Threading",
+    ]
+    /// The store protocol: above the edge, below the node and the APIs.
+    static let store: Set<String> = ["StoreAPI"]
+    /// The APIs, each with the targets outside the edge and the store protocol that it may import.
+    static let apis: [String: Set<String>] = [
+        "ServiceSupport": [], "EtcdAPI": ["ServiceSupport"], "RecordsAPI": ["ServiceSupport"],
+        "AdminAPI": ["ServiceSupport"], "FHIRAPI": ["FHIRServer"],
+    ]
     static let shell: Set<String> = ["NodeRuntime", "SpineClient", "FHIRServer"]
     /// What tests of other packages link: above the shell, like executables.
     static let testing: Set<String> = ["SpineTesting"]
@@ -42,9 +53,13 @@ enum Rings {
     static let mustNotKnow: [String: Set<String>] = [
         "RocksDBEngine": ["RecordModel", "RecordStore", "Consensus"],
         "SnapshotArchive": ["Consensus", "ReplicatedLog", "RecordStore"],
+        "WireProtocol": ["Consensus", "MultiRaft"],
         "RPC": ["SwiftProtobuf", "Gzip", "RecordModel", "RecordStore", "Consensus"],
         "NodeRuntime": ["FHIRCore"],
-        "SpineClient": ["Consensus", "ReplicatedLog", "RecordStore", "StorageEngine"],
+        "SpineClient": [
+            "Consensus", "MultiRaft", "PeerProtocol", "StoreAPI", "ReplicatedLog", "RecordStore",
+            "StorageEngine",
+        ],
         "FHIRServer": ["Consensus", "ReplicatedLog", "RecordStore", "StorageEngine"],
         // Whoever tests a service need not install what a server needs.
         "SpineTesting": ["NodeRuntime", "FHIRServer", "RocksDBEngine", "SnapshotArchive"],
@@ -52,7 +67,7 @@ enum Rings {
 
     static var all: Set<String> {
         Set(pure.keys).union(doors.keys).union(beneathEdge).union(edge).union(shell)
-            .union(testing).union(executables)
+            .union(testing).union(executables).union(store).union(apis.keys)
     }
 
     /// Why `target` may not import `module`; `nil` when it may.
@@ -77,10 +92,16 @@ enum Rings {
                 []
             } else if edge.contains(target) {
                 beneathEdge
-            } else if shell.contains(target) {
+            } else if store.contains(target) {
                 edge.union(beneathEdge)
+            } else if let others = apis[target] {
+                edge.union(beneathEdge).union(store).union(others).subtracting([
+                    "RocksDBEngine", "PeerProtocol",
+                ])
+            } else if shell.contains(target) {
+                edge.union(beneathEdge).union(store)
             } else {
-                edge.union(beneathEdge).union(shell)
+                edge.union(beneathEdge).union(store).union(shell).union(apis.keys)
             }
         return below.contains(module)
             ? nil : "\(module) is not below \(target): imports go downwards only"

@@ -6,11 +6,15 @@ import Primitives
 import RPC
 import RecordModel
 import RecordStore
+import StoreAPI
 import Synchronization
 import Testing
+import Threading
 import WireProtocol
 
+@testable import EtcdAPI
 @testable import NodeRuntime
+@testable import ServiceSupport
 
 /// A long read stops when its client no longer waits for it.
 @Suite(.serialized) struct AbandonedScanTests {
@@ -55,7 +59,8 @@ import WireProtocol
             let node = try #require(cluster.running["n1"]?.node)
             let scan = EndlessScan()
             let task = Task {
-                await node.scan(.fhir) { reader -> Int in
+                let origin = HTTPRequestOrigin(peer: nil, requestID: nil)
+                return await NodeStore(node).scan(.fhir, for: origin) { reader -> Int in
                     scan.run(reader)
                     return 0
                 }
@@ -72,7 +77,7 @@ import WireProtocol
         try await TestCluster.with(nodes: 1) { cluster in
             let node = try #require(cluster.running["n1"]?.node)
             let scan = EndlessScan()
-            let etcd = EtcdService(node: node)
+            let etcd = EtcdService(store: NodeStore(node))
             let range = etcd.unary(Etcdserverpb_RangeRequest.self) { _, call in
                 etcd.read(.default, linearizable: false, isScan: true, call) { reader in
                     scan.run(reader)
@@ -81,10 +86,12 @@ import WireProtocol
             }
             let loops = MultiThreadedEventLoopGroup.singleton
             let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
-            let local = LocalClient(configuration: node.configuration)
+            let local = LocalClient(limits: node.configuration.storeLimits)
             let server = RPCServer(
                 methods: [MethodPath.KV.range: range],
-                http1: HTTPStatusService(node: node, gateway: JSONGateway(client: local)).handler,
+                http1: HTTPStatusService(
+                    store: NodeStore(node), gateway: JSONGateway(client: local)
+                ).handler,
                 group: loops, logger: logger)
             local.connect(to: server)
             let port = try #require(try await server.start(host: "127.0.0.1", port: 0).port)

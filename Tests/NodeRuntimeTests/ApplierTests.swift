@@ -7,8 +7,10 @@ import RecordModel
 import RecordStore
 import ReplicatedLog
 import StorageEngine
+import StoreAPI
 import Synchronization
 import Testing
+import Threading
 
 @testable import NodeRuntime
 
@@ -37,7 +39,7 @@ import Testing
             let fatal: @Sendable (String) -> Void = { Issue.record("\($0)") }
             let engine = MemoryEngine()
             store = try RecordStore(engine: engine, group: group, keyspace: .default)
-            let stores = [group: store]
+            let stores: KeyspaceRegistry = [group: store]
             let consensus = Mailbox<NodeEvent>(capacity: 10)
             let told = Mailbox<LogIndex>(capacity: 10)
             self.told = told
@@ -91,7 +93,8 @@ import Testing
             let last = LogIndex(UInt64(2 * ApplyLine.catchingUpEntries))
             parts.board.update(
                 GroupStatus(
-                    role: role, term: Term(1), leader: ReplicaID(1), isLearner: false,
+                    role: role, term: Term(1), leader: ReplicaID(1), leaderNode: nil,
+                    isLearner: false,
                     commitIndex: last, lastIndex: last, appliedIndex: .zero), of: Self.group)
             parts.mailbox.postRegardless(.release(Self.group, restsUntil: .max))
             parts.post(1...last.rawValue)

@@ -1,5 +1,6 @@
 import Foundation
 import MultiRaft
+import PeerProtocol
 import Primitives
 import Testing
 import WireProtocol

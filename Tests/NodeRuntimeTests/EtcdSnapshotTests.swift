@@ -10,6 +10,7 @@ import SwiftProtobuf
 import Testing
 import WireProtocol
 
+@testable import AdminAPI
 @testable import NodeRuntime
 
 /// What the clients of etcd do not look at; `Tests/Clients/etcd_snapshot_test.py` has them restore it.
@@ -18,7 +19,8 @@ import WireProtocol
         of node: Node, bytesMax: Int
     ) async throws -> [Etcdserverpb_SnapshotResponse] {
         let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
-        let service = RecoveryService(node: node, logger: logger, etcdSnapshotBytesMax: bytesMax)
+        let service = RecoveryService(
+            store: NodeStore(node), logger: logger, etcdSnapshotBytesMax: bytesMax)
         let server = RPCServer(
             methods: service.methods, group: MultiThreadedEventLoopGroup.singleton, logger: logger)
         let client = server.makeLocalClient()

@@ -4,6 +4,7 @@ import ReplicatedLog
 import StorageEngine
 import Synchronization
 import Testing
+import Threading
 
 @testable import MultiRaft
 @testable import NodeRuntime

@@ -4,6 +4,7 @@ import RecordModel
 import RocksDBEngine
 import SpineClient
 import StorageEngine
+import StoreAPI
 import Synchronization
 import Testing
 
@@ -244,7 +245,7 @@ import Testing
         func alarm(_ cause: Alarm.Cause) -> Alarm {
             Alarm(member: node, kind: .corrupt, cause: cause)
         }
-        func change(_ alarm: Alarm?, _ trust: StateTrust) -> Node.AlarmChange? {
+        func change(_ alarm: Alarm?, _ trust: StateTrust) -> AlarmChange? {
             IntegrityWatch.change(of: alarm, for: trust, at: node)
         }
         #expect(change(nil, .trusted) == nil)

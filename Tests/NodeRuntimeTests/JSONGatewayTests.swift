@@ -2,10 +2,13 @@ import struct Foundation.Data
 import Logging
 import NIOCore
 import NIOPosix
+import StoreAPI
 import SwiftProtobuf
 import Testing
+import Threading
 import WireProtocol
 
+@testable import EtcdAPI
 @testable import NodeRuntime
 @testable import RPC
 
@@ -17,7 +20,7 @@ import WireProtocol
         + #""http_status":"Service Unavailable"}}"# + "\n"
 
     private static func client() throws -> LocalClient {
-        LocalClient(configuration: try TestCluster(nodes: 1).configuration("n1"))
+        LocalClient(limits: try TestCluster(nodes: 1).configuration("n1").storeLimits)
     }
 
     /// Runs `body` while the client's calls are answered by these methods alone.
@@ -89,7 +92,7 @@ import WireProtocol
             MethodPath.Lease.keepAlive: answering, MethodPath.Watch.watch: answering,
         ]
         try await Self.serving(methods) { client in
-            let watches = (0..<NodeLimits.gatewayStreams).map { _ in client.jsonStreams.take() }
+            let watches = (0..<RequestLimits.gatewayStreams).map { _ in client.jsonStreams.take() }
             let another = await Self.post("/v3/watch", "{}", client)
             #expect(another.status == 429)
             let keepAlive = await Self.post("/v3/lease/keepalive", #"{"ID":"7"}"#, client)
@@ -115,7 +118,7 @@ import WireProtocol
             var observer = try observe().makeAsyncIterator()
             let first = try await observer.next()
             #expect(first != nil)
-            let others = (0..<NodeLimits.lockWaiters).map { _ in client.waiters.take() }
+            let others = (0..<RequestLimits.lockWaiters).map { _ in client.waiters.take() }
             #expect(others.count { $0 == nil } == 1)
 
             var another = try observe().makeAsyncIterator()

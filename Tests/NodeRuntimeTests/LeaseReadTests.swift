@@ -2,15 +2,18 @@ import Dispatch
 import Logging
 import NIOCore
 import NIOPosix
+import PeerProtocol
 import Primitives
 import RPC
 import RecordModel
 import RecordStore
+import StoreAPI
 import SwiftProtobuf
 import Synchronization
 import Testing
 import WireProtocol
 
+@testable import EtcdAPI
 @testable import NodeRuntime
 
 @Suite(.serialized) struct LeaseReadTests {
@@ -48,7 +51,7 @@ import WireProtocol
             settings.connectionOutboundBytesHigh = 1 << 20
             // However long this machine takes, the client has not stopped reading.
             settings.outboundPauseMax = .seconds(3_600)
-            var methods = EtcdService(node: node).methods
+            var methods = EtcdService(store: NodeStore(node)).methods
             methods["/t.T/Long"] = .serverStreaming { _, _, writer in
                 for _ in 0..<80 { writer.write(ByteBuffer(repeating: 1, count: 100_000)) }
             }

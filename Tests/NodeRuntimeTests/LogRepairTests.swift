@@ -8,8 +8,10 @@ import RecordStore
 import ReplicatedLog
 import SpineClient
 import StorageEngine
+import StoreAPI
 import Synchronization
 import Testing
+import Threading
 
 @testable import NodeRuntime
 

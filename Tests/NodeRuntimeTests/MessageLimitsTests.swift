@@ -5,7 +5,9 @@ import RPC
 import Testing
 import WireProtocol
 
+@testable import EtcdAPI
 @testable import NodeRuntime
+@testable import ServiceSupport
 
 /// Requests that would take many times their bytes once decoded, on threads that others wait for.
 @Suite(.serialized) struct MessageLimitsTests {
@@ -31,8 +33,8 @@ import WireProtocol
     @Test func whatEtcdsTransportRefusesIsNotDecoded() async throws {
         try await TestCluster.with(nodes: 1) { cluster in
             let node = try #require(cluster.running["n1"]?.node)
-            let local = LocalClient(configuration: node.configuration)
-            let methods = EtcdService(node: node).methods
+            let local = LocalClient(limits: node.configuration.storeLimits)
+            let methods = EtcdService(store: NodeStore(node)).methods
                 .merging(LockService(client: local).methods) { first, _ in first }
                 .merging(ElectionService(client: local).methods) { first, _ in first }
             let server = RPCServer(
@@ -71,7 +73,7 @@ import WireProtocol
     /// The same in JSON.
     @Test func aTransactionWithTooManyObjectsIsNotRead() async throws {
         let configuration = try TestCluster(nodes: 1).configuration("n1")
-        let gateway = JSONGateway(client: LocalClient(configuration: configuration))
+        let gateway = JSONGateway(client: LocalClient(limits: configuration.storeLimits))
         let text = "{\"compare\":[" + String(repeating: "{},", count: 5_000)
         let request = HTTP1Request(
             method: "POST", path: "/v3/kv/txn", body: ByteBuffer(string: text))

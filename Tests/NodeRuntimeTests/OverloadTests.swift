@@ -4,11 +4,14 @@ import Primitives
 import RPC
 import RecordModel
 import RecordStore
+import StoreAPI
 import SwiftProtobuf
 import Synchronization
 import Testing
+import Threading
 import WireProtocol
 
+@testable import EtcdAPI
 @testable import NodeRuntime
 
 /// What a node does whose backlog has reached its limit: one that the tests make, of requests that nobody sent.
@@ -121,7 +124,7 @@ import WireProtocol
                     { _ in }, sequence: UInt64(sequence), bytes: 1)
                 #expect(isTaken)
             }
-            let handler = HTTPStatusService(node: running.node).handler
+            let handler = HTTPStatusService(store: NodeStore(running.node)).handler
             let response: HTTP1Response = await withCheckedContinuation { continuation in
                 handler(HTTP1Request(method: "GET", path: "/metrics")) {
                     continuation.resume(returning: $0)

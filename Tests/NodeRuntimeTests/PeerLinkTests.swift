@@ -1,9 +1,11 @@
 import Logging
 import NIOCore
 import NIOPosix
+import PeerProtocol
 import Primitives
 import Synchronization
 import Testing
+import Threading
 import WireProtocol
 
 @testable import NodeRuntime

@@ -2,6 +2,7 @@ import NIOCore
 import RPC
 import Testing
 
+@testable import EtcdAPI
 @testable import NodeRuntime
 
 /// What kubelets and load balancers ask a member, in etcd's words.
@@ -14,7 +15,7 @@ import Testing
     private static func ask(
         _ node: Node, _ path: String, _ query: String? = nil, servesClients: Bool = true
     ) async -> Answer {
-        let handler = HTTPStatusService(node: node) { servesClients }.handler
+        let handler = HTTPStatusService(store: NodeStore(node)) { servesClients }.handler
         let response: HTTP1Response = await withCheckedContinuation { continuation in
             handler(HTTP1Request(method: "GET", path: path, query: query)) {
                 continuation.resume(returning: $0)

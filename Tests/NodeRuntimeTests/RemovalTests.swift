@@ -6,7 +6,9 @@ import RecordStore
 import RocksDBEngine
 import SpineClient
 import StorageEngine
+import StoreAPI
 import Testing
+import Threading
 import WireProtocol
 
 @testable import NodeRuntime

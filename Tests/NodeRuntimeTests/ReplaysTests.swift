@@ -1,6 +1,7 @@
 import Consensus
 import Primitives
 import RecordModel
+import StoreAPI
 import Testing
 
 @testable import NodeRuntime
@@ -14,7 +15,7 @@ import Testing
     private static let turn = Replays.Turn(
         entries: 20, through: .zero,
         status: GroupStatus(
-            role: .follower, term: Term(1), leader: ReplicaID(1), isLearner: true,
+            role: .follower, term: Term(1), leader: ReplicaID(1), leaderNode: nil, isLearner: true,
             commitIndex: LogIndex(backlog), lastIndex: .zero, appliedIndex: .zero),
         requests: 7, restDue: second / 10)
 

@@ -7,11 +7,14 @@ import Primitives
 import RPC
 import RecordModel
 import RecordStore
+import StoreAPI
 import SwiftProtobuf
 import Synchronization
 import Testing
+import Threading
 import WireProtocol
 
+@testable import EtcdAPI
 @testable import NodeRuntime
 
 /// What would take long must cost nobody else.
@@ -27,10 +30,12 @@ import WireProtocol
             let end = monotonicNanoseconds() + 20_000_000_000
             let (ends, continuation) = AsyncStream.makeStream(of: Result<Int, NodeError>.self)
             for _ in 0..<count {
-                node.scan(
-                    .default, linearizable: false,
-                    isWanted: { monotonicNanoseconds() < end && !isOver.withLock { $0 } },
-                    Self.endlessScan, completion: { continuation.yield($0) })
+                node.read(.default, linearizable: false) { found in
+                    node.scan(
+                        found, of: .default,
+                        isWanted: { monotonicNanoseconds() < end && !isOver.withLock { $0 } },
+                        Self.endlessScan, completion: { continuation.yield($0) })
+                }
             }
             let start = ContinuousClock.now
             let read = await node.read(.default, linearizable: false) { reader in reader.revision }
@@ -162,7 +167,7 @@ import WireProtocol
                 let put = PutRequest(key: Array("k\(number)".utf8), value: [])
                 _ = try await node.submit(.operation(.put(put)), to: .default).get()
             }
-            var service = EtcdService(node: node)
+            var service = EtcdService(store: NodeStore(node))
             service.keysReadByWritesMax = 3
             let logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() }
             let server = RPCServer(

@@ -19,7 +19,7 @@ import Testing
         let own = NodeID(2)
         let directory = try DataDirectory.open(path: path, cluster: ClusterID(1), node: own)
         let engine = try RocksDBEngine.open(directory: directory.statePath)
-        var stores: [GroupID: RecordStore] = [:]
+        let stores: KeyspaceRegistry = [:]
         for keyspace in [KeyspaceID.default, .fhir] {
             let store = try RecordStore(engine: engine, group: keyspace.group, keyspace: keyspace)
             let put = Command(
@@ -29,7 +29,7 @@ import Testing
                 term: Term(1), index: LogIndex(1), timestamp: HybridTimestamp(microseconds: 1),
                 payload: .command(put.encode()))
             _ = try store.apply([entry])
-            stores[store.group] = store
+            stores.insert(store)
         }
         try engine.flush()
         let log = try ReplicatedLog.open(

@@ -2,6 +2,7 @@ import Consensus
 import Glibc
 import Logging
 import MultiRaft
+import PeerProtocol
 import Primitives
 import RecordModel
 import RecordStore
@@ -24,7 +25,7 @@ import WireProtocol
         let consensus = Mailbox<NodeEvent>(capacity: 10)
         let logger = Logger(label: "pace") { _ in SwiftLogNoOpLogHandler() }
         let fatal: @Sendable (String) -> Void = { Issue.record("\($0)") }
-        let stores: [GroupID: RecordStore]
+        let stores: KeyspaceRegistry
         let stateGuard: StateGuard
 
         init(path: String) throws {

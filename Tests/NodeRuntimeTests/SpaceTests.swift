@@ -1,5 +1,6 @@
 import Primitives
 import RecordModel
+import StoreAPI
 import Testing
 
 @testable import NodeRuntime
@@ -68,14 +69,14 @@ import Testing
 
     /// The watch over the disk must not end what an operator has asked for.
     @Test func anOperatorsAlarmIsAnOperatorsToEnd() {
-        let asked = Node.AlarmChange.raise(own(.request)).applied(to: [own(.disk)])
+        let asked = AlarmChange.raise(own(.request)).applied(to: [own(.disk)])
         #expect(asked.0 == [own(.request)])
-        let again = Node.AlarmChange.raise(own(.disk)).applied(to: asked.0)
+        let again = AlarmChange.raise(own(.disk)).applied(to: asked.0)
         #expect(again.0 == asked.0)
-        let watch = Node.AlarmChange.clear(member: NodeID(1), .noSpace, raisedBy: .disk)
+        let watch = AlarmChange.clear(member: NodeID(1), .noSpace, raisedBy: .disk)
         #expect(watch.applied(to: asked.0).0 == asked.0)
         #expect(watch.applied(to: [own(.disk)]).0.isEmpty)
-        let end = Node.AlarmChange.clear(member: NodeID(1), .noSpace)
+        let end = AlarmChange.clear(member: NodeID(1), .noSpace)
         #expect(end.applied(to: asked.0).0.isEmpty)
     }
 

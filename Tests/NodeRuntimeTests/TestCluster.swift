@@ -6,9 +6,14 @@ import Primitives
 import RPC
 import RecordModel
 import SpineClient
+import StoreAPI
 import Testing
 
+@testable import AdminAPI
+@testable import EtcdAPI
 @testable import NodeRuntime
+@testable import RecordsAPI
+@testable import ServiceSupport
 
 /// Nodes in this process, each on real files and real sockets of its own. `stop` and `start` are
 /// what a clean restart is; crashes are tested on real processes (`Tests/Durability`).
@@ -90,11 +95,14 @@ final class TestCluster {
         let node = try Node.open(
             try configuration(name), eventLoops: loops, logger: logger, fatal: fatal)
         try await node.start()
-        let methods = EtcdService(node: node).methods
-            .merging(RecoveryService(node: node, logger: logger).methods) { first, _ in first }
-            .merging(RecordsService(node: node).methods) { first, _ in first }
+        let methods = EtcdService(store: NodeStore(node)).methods
+            .merging(RecoveryService(store: NodeStore(node), logger: logger).methods) { first, _ in
+                first
+            }
+            .merging(RecordsService(store: NodeStore(node)).methods) { first, _ in first }
         let server = RPCServer(
-            methods: methods, gates: node.gates, http1: HTTPStatusService(node: node).handler,
+            methods: methods, gates: NodeStore(node).gates,
+            http1: HTTPStatusService(store: NodeStore(node)).handler,
             group: loops, logger: logger)
         guard let index = names.firstIndex(of: name) else { preconditionFailure("no \(name)") }
         _ = try await server.start(host: "127.0.0.1", port: clientPorts[index])

@@ -4,6 +4,7 @@ import NIOPosix
 import Primitives
 import Synchronization
 import Testing
+import Threading
 
 @testable import NodeRuntime
 

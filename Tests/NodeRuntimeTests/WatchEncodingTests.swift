@@ -2,10 +2,12 @@ import Foundation
 import NIOCore
 import Primitives
 import RecordModel
+import StoreAPI
 import SwiftProtobuf
 import Testing
 import WireProtocol
 
+@testable import EtcdAPI
 @testable import NodeRuntime
 @testable import RecordStore
 
@@ -90,7 +92,7 @@ import WireProtocol
         #expect(WatchRequest(wire).leavesOutPuts && WatchRequest(wire).leavesOutDeletions)
         #expect(WatchRequest(wire).start == Revision(-3))
         #expect(WatchRequest(wire).id == -7)
-        #expect(WatchInput.Request(Etcdserverpb_WatchRequest()) == nil)
+        #expect(WatchStreamRequest(Etcdserverpb_WatchRequest()) == nil)
     }
 
     @Test(arguments: [

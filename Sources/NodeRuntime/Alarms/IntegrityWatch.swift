@@ -1,6 +1,7 @@
 import Logging
 import Primitives
 import RecordStore
+import StoreAPI
 
 /// Raises and ends this member's alarm CORRUPT as its state is given up, disputed and sound again.
 enum IntegrityWatch {
@@ -10,7 +11,7 @@ enum IntegrityWatch {
     /// - Returns: nil: it is as it is to be.
     static func change(
         of alarm: Alarm?, for trust: StateTrust, at node: NodeID
-    ) -> Node.AlarmChange? {
+    ) -> AlarmChange? {
         let cause: Alarm.Cause? =
             switch trust {
             case .trusted: nil

@@ -4,29 +4,17 @@ import MultiRaft
 import Primitives
 import RecordModel
 import RecordStore
+import StoreAPI
 import Synchronization
-
-/// Why a change of the alarms is not known to hold.
-package enum AlarmFailure: Error, Hashable, Sendable {
-    case node(NodeError)
-    /// Group 0 has it. These keyspaces have not taken it yet, and will once they can.
-    case notTaken([KeyspaceID])
-}
 
 /// Alarms: group 0 owns them, and every keyspace's group takes them from its own log. Whoever changes them
 /// gives them to the groups at once; the member that leads group 0 gives them to those that lack them,
 /// however the change ended.
 extension Node {
-    package enum AlarmChange: Hashable, Sendable {
-        case raise(Alarm)
-        /// - Parameter cause: an alarm that was raised for another one stays; nil ends any.
-        case clear(member: NodeID, Alarm.Kind, raisedBy: Alarm.Cause? = nil)
-    }
-
     /// Beyond it another is refused: every change writes all of them.
     private static let alarmsMax = 100
     /// What clients read and write.
-    private static let alarmedKeyspaces = KeyspaceID.all.filter { $0 != .system }
+    private var alarmedKeyspaces: [KeyspaceID] { stores.keyspaces.filter { $0 != .system } }
 
     /// The alarms as this node has heard of them, without asking anybody.
     package var knownAlarms: [Alarm] { alarmBoard.withLock { $0.alarms } }
@@ -77,7 +65,7 @@ extension Node {
 
     private func give(_ alarms: ShardAlarms) async -> Result<Void, AlarmFailure> {
         let missing = await withTaskGroup(of: KeyspaceID?.self) { group in
-            for keyspace in Self.alarmedKeyspaces where lacks(alarms, keyspace) {
+            for keyspace in alarmedKeyspaces where lacks(alarms, keyspace) {
                 group.addTask {
                     guard case .success = await self.submit(.alarms(alarms), to: keyspace) else {
                         return keyspace
@@ -153,7 +141,7 @@ extension Node {
     }
 }
 
-extension Node.AlarmChange {
+extension AlarmChange {
     /// - Returns: the alarms afterwards, and the one that this is about.
     func applied(to alarms: [Alarm]) -> ([Alarm], Alarm?) {
         switch self {

@@ -1,5 +1,7 @@
 import Logging
 import Primitives
+import StoreAPI
+import Threading
 
 /// What there is on a file system that a member writes to.
 struct DiskSpace: Hashable, Sendable {

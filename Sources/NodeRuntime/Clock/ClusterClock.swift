@@ -1,6 +1,8 @@
 import MultiRaft
+import PeerProtocol
 import Primitives
 import Synchronization
+import Threading
 import WireProtocol
 
 /// `QuorumClock` on this machine's clocks: the source of every timestamp that the node assigns.

@@ -1,7 +1,9 @@
 import Logging
 import MultiRaft
+import PeerProtocol
 import Primitives
 import RecordModel
+import Threading
 import WireProtocol
 
 /// The exchange of probes, which carry each member's cluster level and clock.
@@ -52,11 +54,6 @@ extension Node {
         for member in cleared {
             logger.notice("alarm CLOCK ended", metadata: ["member": "\(member)"])
         }
-    }
-
-    /// As Status lists them among a member's errors.
-    var clockAlarmTexts: [String] {
-        clock.alarms.map { "memberID:\($0.member.rawValue) alarm:CLOCK " }
     }
 
     var clockAlarmSamples: [(labels: String, value: String)] {

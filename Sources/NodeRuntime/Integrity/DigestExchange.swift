@@ -2,6 +2,7 @@ import MultiRaft
 import Primitives
 import RecordModel
 import RecordStore
+import Threading
 
 /// The thread that compares this node's replicas with the other members' (docs/integrity.md): effect
 /// digests whenever something has been applied, and pieces of the logical state as the scrubber reads
@@ -22,7 +23,7 @@ final class DigestExchange {
 
     struct Environment: Sendable {
         var own: NodeID
-        var stores: [GroupID: RecordStore]
+        var stores: KeyspaceRegistry
         var mailbox: Mailbox<Event>
         var roster: PeerRoster
         var stateGuard: StateGuard
@@ -63,7 +64,7 @@ final class DigestExchange {
     /// - Parameter firstQuestion: differs between starts, so that a late answer fits no other question.
     init(environment: Environment, firstQuestion: UInt64) {
         self.environment = environment
-        order = environment.stores.keys.sorted()
+        order = environment.stores.keys
         nextComparison = firstQuestion
         disputes = environment.stateGuard.disputes
         for group in disputes.keys { toJudge[group] = 0 }

@@ -1,6 +1,7 @@
 import Primitives
 import RecordModel
 import RecordStore
+import Threading
 
 /// A piece of a group's records that the other voters are asked about.
 struct PieceComparison {

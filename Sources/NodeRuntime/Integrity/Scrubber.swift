@@ -7,7 +7,9 @@ import RecordStore
 import ReplicatedLog
 import RocksDBEngine
 import StorageEngine
+import StoreAPI
 import Synchronization
+import Threading
 
 /// The thread that reads everything that this node has on disk, at a bounded rate, so that damage is
 /// found while other members still have what is lost (docs/integrity.md). A pass reads
@@ -44,7 +46,7 @@ final class Scrubber: Sendable {
     private static let unreadable = String(cString: strerror(EIO))
 
     struct Environment: Sendable {
-        var stores: [GroupID: RecordStore]
+        var stores: KeyspaceRegistry
         var engine: RocksDBEngine
         var log: ReplicatedLog
         var board: StatusBoard
@@ -93,7 +95,7 @@ final class Scrubber: Sendable {
     func pass() throws(Stopped) {
         pace.store(bytesPerSecond(), ordering: .relaxed)
         notedAt.store(monotonicNanoseconds(), ordering: .relaxed)
-        let groups = environment.stores.keys.sorted()
+        let groups = environment.stores.keys
         var place = ScrubPlace.read(in: environment.path) ?? .beginning
         while true {
             switch place {

@@ -5,6 +5,7 @@ import Primitives
 import RecordStore
 import StorageEngine
 import Synchronization
+import Threading
 
 /// What this node does about its own state when that is damaged, or contradicts the others'
 /// (docs/integrity.md): it says so, shows nothing of it, and takes it anew from another member. Where it
@@ -40,7 +41,7 @@ final class StateGuard: Sendable {
         var unneeded: [GroupID] = []
     }
 
-    private let stores: [GroupID: RecordStore]
+    private let stores: KeyspaceRegistry
     private let directory: DataDirectory
     private let consensus: Mailbox<NodeEvent>
     private let roster: PeerRoster
@@ -59,7 +60,7 @@ final class StateGuard: Sendable {
     ///   - disputes: likewise.
     ///   - untrusted: called on any thread, and must not block, when a group's state is not to be shown any more.
     init(
-        stores: [GroupID: RecordStore], directory: DataDirectory, mark: RebuildMark,
+        stores: KeyspaceRegistry, directory: DataDirectory, mark: RebuildMark,
         disputes: [GroupID: Dispute],
         consensus: Mailbox<NodeEvent>, roster: PeerRoster, own: NodeID, metrics: NodeMetrics,
         logger: Logger, untrusted: @escaping @Sendable (GroupID) -> Void = { _ in },

@@ -1,6 +1,7 @@
 import Logging
 import MultiRaft
 import NIOCore
+import PeerProtocol
 import Primitives
 import WireProtocol
 

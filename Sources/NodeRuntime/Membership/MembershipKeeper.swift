@@ -1,4 +1,5 @@
 import MultiRaft
+import PeerProtocol
 import Primitives
 import Synchronization
 import WireProtocol

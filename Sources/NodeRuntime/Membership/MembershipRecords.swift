@@ -2,6 +2,7 @@ import MultiRaft
 import Primitives
 import RecordModel
 import RecordStore
+import StoreAPI
 import TransportSecurity
 
 /// What group 0 says of the members (docs/formats/system-records.md): who is to belong to the cluster,
@@ -67,7 +68,7 @@ struct MembershipRecords: Sendable {
 extension Node {
     /// As this node's state has them before more is applied.
     static func membershipRecords(
-        _ stores: [GroupID: RecordStore]
+        _ stores: KeyspaceRegistry
     ) throws(ConfigurationError) -> MembershipRecords {
         guard let store = stores[.system] else { preconditionFailure("no group 0") }
         // What the founders were told, or other members say, has to do.

@@ -9,7 +9,7 @@ extension Node {
     package func caughtUp() async {
         guard !origin.isFounder, committedAtOpen.values.allSatisfy({ $0 == .zero }) else { return }
         var lastSaid = ContinuousClock.now
-        for keyspace in KeyspaceID.all {
+        for keyspace in stores.keyspaces {
             while keeper.mayWait {
                 let read = await read(keyspace, isProbe: true) { _ throws(RecordReadFailure) in }
                 if case .success = read { break }

@@ -1,16 +1,11 @@
 import Consensus
 import MultiRaft
+import PeerProtocol
 import Primitives
 import RecordModel
 import RecordStore
+import StoreAPI
 import WireProtocol
-
-/// Why a change of membership was not made.
-package enum MembershipFailure: Error, Hashable, Sendable {
-    case refused(MembershipRefusal)
-    /// Nothing is known to have been done, or it goes on (`NodeError`).
-    case node(NodeError)
-}
 
 /// Changes of membership, as operators ask for them of any member.
 extension Node {
@@ -107,7 +102,7 @@ extension Node {
         let led = answers.values.reduce(0) { $0 + Int($1.led) }
         return MembershipHealth(
             started: [], alive: Set(answers.keys),
-            isInStep: led >= Self.groupIDs.count + origin.idleGroups
+            isInStep: led >= self.stores.keys.count + origin.idleGroups
                 && answers.values.allSatisfy(\.behind.isEmpty))
     }
 

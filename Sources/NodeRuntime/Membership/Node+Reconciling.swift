@@ -1,10 +1,13 @@
 import Consensus
 import Logging
 import MultiRaft
+import PeerProtocol
 import Primitives
 import RecordModel
 import RecordStore
+import StoreAPI
 import Synchronization
+import Threading
 import WireProtocol
 
 /// Follows what group 0 says of the alarms and the members, and brings the groups there when this node leads it.
@@ -229,14 +232,5 @@ extension Membership {
         let members = members.map { "\($0.node) \($0.role)" }.joined(separator: ", ")
         let turn = shrinking.map { "; group \($0.group) loses a voter" } ?? ""
         return members + turn
-    }
-}
-
-extension ZoneID {
-    init(naming name: String) {
-        var hash = StableHash()
-        hash.add("zone")
-        hash.add(name)
-        self.init(hash.value)
     }
 }

@@ -2,6 +2,7 @@ import Consensus
 import MultiRaft
 import Primitives
 import RecordModel
+import StoreAPI
 import Synchronization
 
 /// Whether writes can come to as many zones as they must, for whoever watches over the cluster.
@@ -16,7 +17,7 @@ extension Node {
         while (try? await Task.sleep(for: Self.zoneInterval)) != nil {
             let standings = await withGroups { multi in
                 var standings: [GroupID: ZoneStanding] = [:]
-                for group in Self.groupIDs { standings[group] = multi.zoneStanding(of: group) }
+                for group in self.stores.keys { standings[group] = multi.zoneStanding(of: group) }
                 return standings
             }
             guard let standings else { return }
@@ -25,17 +26,17 @@ extension Node {
     }
 }
 
-extension HTTPStatusService {
+extension Node {
     /// docs/zones.md, "What to watch".
     var zoneMetrics: [MetricLine] {
-        let standings = node.zoneStandings
+        let standings = zoneStandings
         func line(
             _ name: String, _ help: String, byLeaders: Bool = false, _ value: (ZoneStanding) -> Int
         ) -> MetricLine {
             var line = MetricLine(name: name, help: help, type: "gauge", samples: [])
-            for keyspace in KeyspaceID.all {
+            for keyspace in stores.keyspaces {
                 guard let standing = standings[keyspace.group],
-                    !byLeaders || node.board.status(of: keyspace.group)?.role == .leader
+                    !byLeaders || board.status(of: keyspace.group)?.role == .leader
                 else { continue }
                 line.samples.append(
                     (labels: "keyspace=\"\(keyspace)\"", value: "\(value(standing))"))

@@ -1,31 +1,12 @@
 import Consensus
 import Logging
 import MultiRaft
+import PeerProtocol
 import Primitives
 import RecordModel
 import RecordStore
+import StoreAPI
 import WireProtocol
-
-/// Availability zones as an operator sees them.
-struct ZoneReport: Sendable {
-    struct Seat: Sendable {
-        var member: MemberRecord
-        /// A voter that has just answered.
-        var answers: Bool
-    }
-
-    /// By id.
-    var members: [Seat]
-    var policy: ZonePolicy
-    /// As `spined --zone` has it; empty: none.
-    var preferred: String
-    /// In force: of the keyspace whose group asks for least, and overridden where any is.
-    var rule: ZoneRule
-    /// Writes wait for a zone now.
-    var isWaiting: Bool
-    /// Zones in which every write that is acknowledged now is, at least.
-    var zonesAssured: Int
-}
 
 /// What operators see and ask of availability zones (docs/zones.md). What they wish stands in group 0's record
 /// of the members. An override cannot: while writes wait for a zone, that record's would as well. So it stands
@@ -77,7 +58,7 @@ extension Node {
         while true {
             let seats = await withGroups { multi in
                 var seats: [(view: GroupView, leader: NodeID?)] = []
-                for group in Self.groupIDs {
+                for group in self.stores.keys {
                     guard let view = multi.view(of: group) else { continue }
                     let leader = multi.group(group)?.leader
                     seats.append((view, leader.flatMap { multi.node(of: $0, in: group) }))
@@ -176,7 +157,7 @@ extension Node {
     private func keyspaceViews() async -> [GroupView]? {
         await withGroups { multi in
             var views: [GroupView] = []
-            for group in Self.groupIDs {
+            for group in self.stores.keys {
                 if let view = multi.view(of: group) { views.append(view) }
             }
             return views

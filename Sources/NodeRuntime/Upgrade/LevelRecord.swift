@@ -1,6 +1,7 @@
 import Primitives
 import RecordModel
 import RecordStore
+import StoreAPI
 
 /// The cluster level as group 0 stores it (docs/formats/system-records.md). It is written by an ordinary
 /// transaction, which members of every release apply alike.

@@ -1,6 +1,7 @@
 import Primitives
 import RecordModel
 import Synchronization
+import Threading
 
 /// The cluster level as this node knows it, and the level that each peer offers. Any thread.
 final class LevelTracker: Sendable {

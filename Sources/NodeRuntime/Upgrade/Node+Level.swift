@@ -4,32 +4,20 @@ import MultiRaft
 import Primitives
 import RecordModel
 import RecordStore
+import StoreAPI
+import Threading
 
 /// The cluster level and the level that each member offers.
 struct UpgradeState: Sendable {
-    struct Member: Sendable {
-        var id: NodeID
-        /// Empty until the member has started.
-        var name: String
-        /// nil: not connected to this node.
-        var offered: ClusterLevel?
-    }
-
     var record: LevelRecord
     var membershipRevision: UInt64
     /// Learners and leaving members too: they apply the same log.
-    var members: [Member]
+    var members: [MemberLevel]
 
     /// The highest level that every member offers, and at least the current one.
     var attainable: ClusterLevel {
         max(record.level, members.map { $0.offered ?? .one }.min() ?? .one)
     }
-}
-
-enum UpgradeFailure: Error, Sendable {
-    case node(NodeError)
-    /// These members do not offer the level, or are not connected. Nothing was changed.
-    case notOffered(ClusterLevel, by: [UpgradeState.Member])
 }
 
 /// Raises and follows the cluster level (docs/upgrades.md).
@@ -72,7 +60,7 @@ extension Node {
         UpgradeState(
             record: record, membershipRevision: records.revision,
             members: (records.membership ?? founding).members.map { member in
-                UpgradeState.Member(
+                MemberLevel(
                     id: member.node,
                     name: records.members.first { $0.id == member.node }?.name ?? "",
                     offered: member.node == id

@@ -1,0 +1,166 @@
+import struct Foundation.Data
+import Primitives
+import RPC
+import RecordModel
+import RecordStore
+import ServiceSupport
+import StoreAPI
+import SwiftProtobuf
+import WireProtocol
+
+/// The restore RPCs of `spine.v1.Recovery` (docs/formats/recovery-point.md, "Restore").
+extension RecoveryService {
+    var restoreMethods: [String: RPCMethod] {
+        return [
+            MethodPath.Recovery.beginRestore: unary(
+                Spine_V1_BeginRestoreRequest.self, beginRestore),
+            MethodPath.Recovery.applyRestoreRows: unary(
+                Spine_V1_ApplyRestoreRowsRequest.self, limits: .command()
+            ) { request, call throws(EtcdError) in
+                let body = Command.Body.restoreRows(
+                    restoreID: request.restoreID, sequence: request.sequence,
+                    rows: Bytes(request.encodedRows))
+                submit(body, named: "restore rows", to: try keyspace(request.keyspace), call)
+            },
+            MethodPath.Recovery.finishRestore: unary(Spine_V1_FinishRestoreRequest.self) {
+                request, call throws(EtcdError) in
+                guard let digest = LogicalDigest(bytes: Bytes(request.digest)) else {
+                    throw .malformed("the digest of a keyspace has 16 bytes")
+                }
+                let body = Command.Body.restoreFinish(
+                    restoreID: request.restoreID, rowCount: request.rowCount, digest: digest)
+                submit(body, named: "restore finish", to: try keyspace(request.keyspace), call)
+            },
+            MethodPath.Recovery.activateRestore: unary(
+                Spine_V1_ActivateRestoreRequest.self
+            ) { request, call throws(EtcdError) in
+                let command = RestoreCommand.activate(
+                    restoreID: request.restoreID, clockMicroseconds: store.clockMicroseconds)
+                run(command, named: "restore activation", in: try keyspace(request.keyspace), call)
+            },
+            MethodPath.Recovery.abortRestore: unary(Spine_V1_AbortRestoreRequest.self) {
+                request, call throws(EtcdError) in
+                let command = RestoreCommand.abort(restoreID: request.restoreID)
+                run(command, named: "restore abort", in: try keyspace(request.keyspace), call)
+            },
+            MethodPath.Recovery.status: unary(
+                Spine_V1_RestoreStatusRequest.self, restoreStatus),
+        ]
+    }
+
+    private func beginRestore(
+        _ request: Spine_V1_BeginRestoreRequest, _ call: ServiceCall
+    ) throws(EtcdError) {
+        guard let skipped = SkippedRevisions(wire: request.skippedRevisions) else {
+            throw .malformed("skipped_revisions overlap, are out of order or are too many")
+        }
+        let point = RestoreCommand.Point(
+            revision: Revision(Int64(clamping: request.revision)),
+            compactRevision: Revision(Int64(clamping: request.compactRevision)),
+            historyFloor: request.hasHistoryFloor
+                ? Revision(Int64(clamping: request.historyFloor)) : nil,
+            skippedRevisions: skipped)
+        let command = RestoreCommand.begin(
+            restoreID: request.restoreID, point, keepsOtherRestore: request.keepOtherRestore)
+        run(command, named: "restore", in: try keyspace(request.keyspace), call)
+    }
+
+    /// Checks the preconditions that lie outside the keyspace, then proposes the command.
+    private func run(
+        _ command: RestoreCommand, named operation: String, in keyspace: KeyspaceID,
+        _ call: ServiceCall
+    ) {
+        store.auditRequest(operation, call.context(keyspace))
+        Task {
+            do throws(EtcdError) {
+                if case .begin = command { try await requireEmptyCluster(call) }
+                guard await store.awaitLevel(.two, call.context(keyspace)) else {
+                    throw EtcdError.precondition(
+                        "a restore needs cluster level 2: every member must be upgraded and "
+                            + "started (or removed), and the level not held (spinectl upgrade status)"
+                    )
+                }
+                submit(.restore(command), named: operation, to: keyspace, call)
+            } catch {
+                store.auditRefusal(operation, because: error.message, call.context(keyspace))
+                call.fail(error)
+            }
+        }
+    }
+
+    /// Keeps a restore from taking an empty keyspace of a live cluster out of service. A write can
+    /// still follow this check; its keyspace then refuses to begin, and the client aborts the others.
+    private func requireEmptyCluster(_ call: ServiceCall) async throws(EtcdError) {
+        for keyspace in Self.keyspaces {
+            switch await store.value(
+                .linearizable, call.context(keyspace), { ($0.revision, $0.restoreProgress.phase) })
+            {
+            case .success(let (revision, phase)):
+                guard phase == .none, revision > .initial else { continue }
+                throw .precondition(
+                    "keyspace is not empty (\(keyspace), revision \(revision)): restore into a new "
+                        + "cluster")
+            // The read is harmless, so its timeout must not look like a write of unknown outcome.
+            case .failure(.readTimedOut): throw .noLeader
+            case .failure(let error): throw EtcdError(error)
+            }
+        }
+    }
+
+    private func submit(
+        _ body: Command.Body, named operation: String, to keyspace: KeyspaceID,
+        _ call: ServiceCall
+    ) {
+        store.submit(body, call.context(keyspace)) { result in
+            switch result {
+            case .success(let outcome):
+                switch outcome.result {
+                case .success(.restore(let progress)): call.succeed(message(progress))
+                case .success:
+                    preconditionFailure("a restore step was answered as something else")
+                case .failure(let refusal):
+                    let error = EtcdError(refusal)
+                    store.auditRefusal(operation, because: error.message, call.context(keyspace))
+                    call.fail(error)
+                }
+            case .failure(let error): call.fail(error)
+            }
+        }
+    }
+
+    private func restoreStatus(
+        _ request: Spine_V1_RestoreStatusRequest, _ call: ServiceCall
+    ) throws(EtcdError) {
+        let keyspace = try keyspace(request.keyspace)
+        store.read(.linearizable, call.context(keyspace)) { result in
+            switch result {
+            case .success(let reader): call.succeed(message(reader.restoreProgress))
+            case .failure(let error): call.fail(error)
+            }
+        }
+    }
+
+    private func keyspace(_ name: String) throws(EtcdError) -> KeyspaceID {
+        guard let keyspace = KeyspaceID(name: name), Self.keyspaces.contains(keyspace) else {
+            throw .unknownKeyspace(name)
+        }
+        return keyspace
+    }
+
+    private func message(_ progress: RestoreProgress) -> Spine_V1_RestoreStatus {
+        var status = Spine_V1_RestoreStatus()
+        switch progress.phase {
+        case .none: status.state = "none"
+        case .loading: status.state = "loading"
+        case .verified: status.state = "verified"
+        case .active: status.state = "active"
+        }
+        status.nextSequence = progress.nextSequence
+        status.rowCount = progress.rowCount
+        status.digest = Data(progress.digest.bytes)
+        status.restoreID = progress.restoreID
+        status.resumedRevision = UInt64(progress.resumedRevision.rawValue)
+        status.supportsRevisionJump = store.clusterLevel >= .two
+        return status
+    }
+}

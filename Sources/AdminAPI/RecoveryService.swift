@@ -1,0 +1,208 @@
+import struct Foundation.Data
+import Logging
+import NIOCore
+import Primitives
+import RPC
+import RecordModel
+import RecordStore
+import ServiceSupport
+import StoreAPI
+import SwiftProtobuf
+import Synchronization
+import Threading
+import TransportSecurity
+import WireProtocol
+
+/// `spine.v1.Recovery`: streams a recovery point out of a running cluster, and takes one into an
+/// empty one (recovery-point.md). Serves etcd's snapshots as well.
+package struct RecoveryService: StoreService {
+    /// What clients see is what is kept: group 0 describes this cluster, not its records.
+    static let keyspaces: [KeyspaceID] = [.default, .fhir]
+    /// Bytes of rows in one message of the stream; one larger row travels alone.
+    private static let chunkBytes = 1 << 20
+    /// A client that does not read for this long has its stream ended.
+    private static let stallTimeout: Duration = .seconds(60)
+
+    package let store: any Store
+    /// The largest database of etcd that is made of a keyspace.
+    let etcdSnapshotBytesMax: Int
+    private let logger: Logger
+    private let running: SnapshotCount
+
+    package init(
+        store: any Store, logger: Logger,
+        etcdSnapshotBytesMax: Int = RequestLimits.etcdSnapshotBytes
+    ) {
+        self.store = store
+        self.logger = logger
+        self.etcdSnapshotBytesMax = etcdSnapshotBytesMax
+        running = SnapshotCount()
+    }
+
+    /// Streams under way; at `RequestLimits.concurrentSnapshots` another is refused.
+    private final class SnapshotCount: Sendable {
+        private let count = Mutex(0)
+        func begin() -> Bool {
+            count.withLock { count in
+                guard count < RequestLimits.concurrentSnapshots else { return false }
+                count += 1
+                return true
+            }
+        }
+        func end() { count.withLock { $0 -= 1 } }
+        var isIdle: Bool { count.withLock { $0 == 0 } }
+    }
+
+    /// Waits until no stream reads the node's state any more; then the node may be stopped. To be
+    /// called when the clients' connections are closed, which ends the streams.
+    package func drained() async {
+        while !running.isIdle { try? await Task.sleep(for: .milliseconds(20)) }
+    }
+
+    package var methods: [String: RPCMethod] {
+        let streams: [String: RPCMethod] = [
+            MethodPath.Recovery.createSnapshot: .serverStreaming { _, call, writer in
+                createSnapshot(call, writer)
+            },
+            MethodPath.Maintenance.snapshot: .serverStreaming { _, context, writer in
+                saveSnapshot(context, writer)
+            },
+        ]
+        return streams.merging(restoreMethods) { first, _ in first }
+    }
+
+    // MARK: - Create
+
+    /// Each keyspace is cut by one view of the engine, at the revision that a linearizable read
+    /// found or later; later writes do not show. The keyspaces' cuts are moments apart.
+    private func createSnapshot(_ call: RPCCallContext, _ writer: RPCStreamWriter) {
+        begin(writer) {
+            var readers: [RecordReader] = []
+            for keyspace in Self.keyspaces {
+                let context = RequestContext(call, keyspace: keyspace)
+                switch await store.value(.linearizable, context, { reader in reader }) {
+                case .success(let reader): readers.append(reader)
+                case .failure(let error): return .failure(error)
+                }
+            }
+            let cut = readers
+            return .success { stream(cut, to: writer) }
+        }
+    }
+
+    /// Answers on a thread of its own, unless this node has enough of these.
+    ///
+    /// - Parameter prepare: makes what the thread is to do.
+    func begin(
+        _ writer: RPCStreamWriter,
+        _ prepare: @escaping @Sendable () async -> Result<@Sendable () -> Void, NodeError>
+    ) {
+        guard running.begin() else {
+            return writer.finish(
+                RPCStatus(
+                    .resourceExhausted,
+                    "spine: this node streams \(RequestLimits.concurrentSnapshots) recovery points "
+                        + "already; wait, or ask another node"))
+        }
+        Task {
+            switch await prepare() {
+            case .success(let answer):
+                _ = DedicatedThread(name: "spine-snapshot") {
+                    answer()
+                    running.end()
+                }
+            case .failure(let error):
+                running.end()
+                writer.finish(Self.status(EtcdError(error)))
+            }
+        }
+    }
+
+    private func stream(_ readers: [RecordReader], to writer: RPCStreamWriter) {
+        for reader in readers {
+            do {
+                guard try stream(reader, to: writer) else { return }
+            } catch {
+                return finish(writer, after: error, of: reader)
+            }
+        }
+        var end = Spine_V1_SnapshotChunk()
+        end.end = Spine_V1_SnapshotChunk.End()
+        guard send(end, to: writer) else { return }
+        writer.finish()
+    }
+
+    func finish(_ writer: RPCStreamWriter, after error: any Error, of reader: RecordReader) {
+        switch error {
+        case let error as RecordReadFailure:
+            writer.finish(Self.status(EtcdError(store.failed(error, of: reader))))
+        case let error as RecordStoreError:
+            writer.finish(Self.status(EtcdError(store.failed(.store(error), of: reader))))
+        default:
+            writer.finish(
+                RPCStatus(
+                    .internalError, "spine: the stream ended early: \(ErrorText.describe(error))"))
+        }
+    }
+
+    /// False when the client has gone.
+    private func stream(_ reader: RecordReader, to writer: RPCStreamWriter) throws -> Bool {
+        var start = Spine_V1_SnapshotChunk.KeyspaceStart()
+        start.keyspace = reader.keyspace.name
+        start.revision = UInt64(reader.revision.rawValue)
+        start.compactRevision = UInt64(clamping: reader.compactRevision.rawValue)
+        if let floor = reader.statedHistoryFloor {
+            start.historyFloor = UInt64(clamping: floor.rawValue)
+        }
+        start.skippedRevisions = reader.skippedRevisions.wire
+        start.timestampUs = reader.newestTimestamp.microseconds
+        start.clusterID = store.cluster.rawValue
+        var chunk = Spine_V1_SnapshotChunk()
+        chunk.keyspaceStart = start
+        guard send(chunk, to: writer) else { return false }
+
+        var export = try reader.exportRows()
+        var sent: UInt64 = 0
+        while true {
+            let rows = try export.nextRows(maxBytes: Self.chunkBytes)
+            if rows.isEmpty { break }
+            var part = Spine_V1_SnapshotChunk.Rows()
+            part.encodedRows = Data(rows)
+            part.count = UInt32(export.count - sent)
+            sent = export.count
+            chunk.rows = part
+            guard send(chunk, to: writer) else { return false }
+        }
+        var end = Spine_V1_SnapshotChunk.KeyspaceEnd()
+        end.rowCount = export.count
+        end.digest = Data(export.digest.bytes)
+        chunk.keyspaceEnd = end
+        return send(chunk, to: writer)
+    }
+
+    /// Waits until the client has room, so that a slow one costs the node one window.
+    func send(_ chunk: some SwiftProtobuf.Message, to writer: RPCStreamWriter) -> Bool {
+        switch writer.waitUntilWritable(timeout: Self.stallTimeout) {
+        case .writable: break
+        case .closed: return false
+        case .timedOut:
+            writer.finish(
+                RPCStatus(.deadlineExceeded, "spine: the client has not read for 60 seconds"))
+            return false
+        }
+        do {
+            let bytes: [UInt8] = try chunk.serializedBytes()
+            return writer.write(ByteBuffer(bytes: bytes))
+        } catch {
+            writer.finish(RPCStatus(.internalError, "spine: a chunk cannot be encoded"))
+            return false
+        }
+    }
+
+    static func status(_ error: EtcdError) -> RPCStatus {
+        guard let code = RPCStatusCode(rawValue: error.code) else {
+            preconditionFailure("gRPC has no code \(error.code)")
+        }
+        return RPCStatus(code, error.message)
+    }
+}

@@ -1,0 +1,201 @@
+import Primitives
+import RPC
+import RecordModel
+import RecordStore
+import ResourceLimits
+import ServiceSupport
+import StoreAPI
+import SwiftProtobuf
+import WireProtocol
+
+/// `etcdserverpb.KV`. Reads without `serializable` are linearizable; a transaction that only reads
+/// makes no log entry.
+extension EtcdService {
+    var kvMethods: [String: RPCMethod] {
+        [
+            MethodPath.KV.range: unary(Etcdserverpb_RangeRequest.self, range),
+            MethodPath.KV.put: unary(Etcdserverpb_PutRequest.self, put),
+            MethodPath.KV.deleteRange: unary(Etcdserverpb_DeleteRangeRequest.self, deleteRange),
+            MethodPath.KV.txn: unary(
+                Etcdserverpb_TxnRequest.self, limits: .txn(store.limits), txn),
+            MethodPath.KV.compact: unary(Etcdserverpb_CompactionRequest.self, compact),
+        ]
+    }
+
+    /// A response beyond the memory budget could never be sent, so it is not built.
+    private var answerLimits: AnswerLimits {
+        AnswerLimits(
+            bytesMax: min(
+                AnswerLimits.read.bytesMax, store.limits.memory.limitBytes))
+    }
+
+    private func range(_ wire: Etcdserverpb_RangeRequest, _ call: ServiceCall) throws(EtcdError) {
+        let keyspace = try call.keyspace()
+        let request = try RangeRequest(wire)
+        @Sendable func answer(
+            _ reader: RecordReader
+        ) throws(RecordReadFailure) -> Etcdserverpb_RangeResponse {
+            let result = try reader.range(request, answerLimits)
+            return Etcdserverpb_RangeResponse(
+                result, header: header(revision: reader.revision, keyspace: keyspace))
+        }
+        let isScan = request.range.end != .single
+        read(keyspace, linearizable: !wire.serializable, isScan: isScan, call, answer)
+    }
+
+    private func put(_ wire: Etcdserverpb_PutRequest, _ call: ServiceCall) throws(EtcdError) {
+        let keyspace = try call.writableKeyspace()
+        let request = try PutRequest(wire)
+        try write(.put(request), to: keyspace, call) { outcome, result in
+            guard case .put(let previous) = result else { return false }
+            call.succeed(
+                Etcdserverpb_PutResponse(
+                    previous: previous,
+                    header: header(revision: outcome.revision, keyspace: keyspace)))
+            return true
+        }
+    }
+
+    private func deleteRange(
+        _ wire: Etcdserverpb_DeleteRangeRequest, _ call: ServiceCall
+    ) throws(EtcdError) {
+        let keyspace = try call.writableKeyspace()
+        let request = try DeleteRangeRequest(wire)
+        try write(.deleteRange(request), to: keyspace, call) { outcome, result in
+            guard case .deleteRange(let deleted, let previous) = result else { return false }
+            call.succeed(
+                Etcdserverpb_DeleteRangeResponse(
+                    deleted: deleted, previous: previous,
+                    header: header(revision: outcome.revision, keyspace: keyspace)))
+            return true
+        }
+    }
+
+    private func txn(_ wire: Etcdserverpb_TxnRequest, _ call: ServiceCall) throws(EtcdError) {
+        let request = try TxnRequest(wire, operationsMax: store.limits.txnOperationsMax)
+        guard Operation.txn(request).changesState else {
+            let keyspace = try call.keyspace()
+            guard store.takesReads else { throw .tooManyRequests }
+            @Sendable func answer(
+                _ reader: RecordReader
+            ) throws(RecordReadFailure) -> Etcdserverpb_TxnResponse {
+                let result = try reader.compare(request, answerLimits)
+                return Etcdserverpb_TxnResponse(
+                    result, header: header(revision: reader.revision, keyspace: keyspace))
+            }
+            return read(keyspace, linearizable: !wire.isSerializable, isScan: true, call, answer)
+        }
+        let keyspace = try call.writableKeyspace()
+        try write(.txn(request), to: keyspace, call) { outcome, result in
+            guard case .txn(let txn) = result else { return false }
+            call.succeed(
+                Etcdserverpb_TxnResponse(
+                    txn, header: header(revision: outcome.revision, keyspace: keyspace)))
+            return true
+        }
+    }
+
+    private func compact(
+        _ wire: Etcdserverpb_CompactionRequest, _ call: ServiceCall
+    ) throws(EtcdError) {
+        let keyspace = try call.writableKeyspace()
+        let revision = Revision(wire.revision)
+        store.submit(.compact(through: revision), call.context(keyspace)) { result in
+            switch result {
+            case .success(let outcome):
+                if case .failure(let refusal) = outcome.result {
+                    return call.fail(EtcdError(refusal))
+                }
+                var response = Etcdserverpb_CompactionResponse()
+                response.header = header(revision: outcome.revision, keyspace: keyspace)
+                guard wire.physical else { return call.succeed(response) }
+                let answer = response
+                store.whenRemoved(through: revision, call.context(keyspace)) { result in
+                    switch result {
+                    case .success: call.succeed(answer)
+                    case .failure(let error): call.fail(error)
+                    }
+                }
+            case .failure(let error): call.fail(error)
+            }
+        }
+    }
+
+    /// - Parameter isScan: it may go through the whole keyspace (`Store.scan`).
+    func read<Response: SwiftProtobuf.Message>(
+        _ keyspace: KeyspaceID, linearizable: Bool, isScan: Bool, _ call: ServiceCall,
+        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Response
+    ) {
+        if isScan {
+            return store.scan(
+                mode: ReadMode(linearizable: linearizable), call.context(keyspace), body,
+                completion: { result in
+                    switch result {
+                    case .success(let response): call.succeed(response)
+                    case .failure(let error): call.fail(error)
+                    }
+                })
+        }
+        store.read(ReadMode(linearizable: linearizable), call.context(keyspace)) { result in
+            switch result {
+            case .success(let reader):
+                do throws(RecordReadFailure) {
+                    call.succeed(try body(reader))
+                } catch {
+                    call.fail(store.failed(error, of: reader))
+                }
+            case .failure(let error): call.fail(error)
+            }
+        }
+    }
+
+    /// - Parameter answer: false when the result is not of the operation's kind.
+    private func write(
+        _ operation: Operation, to keyspace: KeyspaceID, _ call: ServiceCall,
+        _ answer: @escaping @Sendable (CommandOutcome, OperationResult) -> Bool
+    ) throws(EtcdError) {
+        if let refusal = operation.validate() { throw EtcdError(refusal) }
+        guard operation.contentBytes <= store.limits.requestBytesMax else {
+            throw .requestTooLarge
+        }
+        let ranges = operation.rangesRead
+        if ranges.isEmpty { return propose(operation, to: keyspace, call, answer) }
+        @Sendable func keysRead(_ reader: RecordReader) throws(RecordReadFailure) -> Int {
+            var count = 0
+            for range in ranges {
+                count += try reader.range(RangeRequest(range: range, countOnly: true)).count
+            }
+            return count
+        }
+        store.scan(
+            mode: .serializable, call.context(keyspace), keysRead,
+            completion: { result in
+                switch result {
+                case .success(let keys) where keys > keysReadByWritesMax:
+                    call.fail(EtcdError.rangesTooLarge(limit: keysReadByWritesMax))
+                case .success: propose(operation, to: keyspace, call, answer)
+                case .failure(let error): call.fail(error)
+                }
+            })
+    }
+
+    private func propose(
+        _ operation: Operation, to keyspace: KeyspaceID, _ call: ServiceCall,
+        _ answer: @escaping @Sendable (CommandOutcome, OperationResult) -> Bool
+    ) {
+        store.submit(.operation(operation), call.context(keyspace)) { result in
+            switch result {
+            case .success(let outcome):
+                switch outcome.result {
+                case .success(.operation(let result)):
+                    let answered = answer(outcome, result)
+                    precondition(answered, "the result is not of the operation's kind")
+                case .success:
+                    preconditionFailure("an operation was answered as something else")
+                case .failure(let refusal): call.fail(EtcdError(refusal))
+                }
+            case .failure(let error): call.fail(error)
+            }
+        }
+    }
+}

@@ -1,0 +1,157 @@
+import Primitives
+import RPC
+import RecordModel
+import RecordStore
+import StoreAPI
+
+/// What `/livez` and `/readyz` look at, with etcd's names (`server/etcdserver/api/etcdhttp/health.go`).
+/// `/readyz/linearizable_read` asks for one of them, `?exclude=` leaves one out.
+struct Probe: Hashable, Sendable {
+    enum Check: String, CaseIterable, Sendable {
+        /// No alarm CORRUPT that concerns this member.
+        case dataCorruption = "data_corruption"
+        /// This member answers from what it has.
+        case serializableRead = "serializable_read"
+        /// A quorum answers.
+        case linearizableRead = "linearizable_read"
+    }
+
+    var checks: [Check]
+    /// Whether the question is if the process is to be ended and started again.
+    var isForLife: Bool
+
+    /// - Returns: nil: the path is none of theirs.
+    init?(path: String) {
+        let parts = path.split(separator: "/", omittingEmptySubsequences: false).dropFirst()
+        switch parts.first {
+        case "livez": (checks, isForLife) = ([.serializableRead], true)
+        case "readyz": (checks, isForLife) = (Check.allCases, false)
+        default: return nil
+        }
+        guard parts.count > 1 else { return }
+        let name = parts.dropFirst().joined(separator: "/")
+        checks = checks.filter { $0.rawValue == name }
+        if checks.isEmpty { return nil }
+    }
+}
+
+extension HTTPStatusService {
+    /// `ok`; with `?verbose`, or when one fails, a line for each check before.
+    func answer(
+        _ probe: Probe, _ query: String?, _ context: RequestContext,
+        _ respond: @escaping @Sendable (HTTP1Response) -> Void
+    ) {
+        let excluded = Self.values(of: "exclude", in: query)
+        let isVerbose = !Self.values(of: "verbose", in: query).isEmpty
+        Task {
+            var report = ""
+            var hasFailed = false
+            for check in probe.checks where !excluded.contains(check.rawValue[...]) {
+                if let why = await failure(of: check, isForLife: probe.isForLife, context) {
+                    report += "[-]\(check.rawValue) failed: \(why)\n"
+                    hasFailed = true
+                } else {
+                    report += "[+]\(check.rawValue) ok\n"
+                }
+            }
+            respond(
+                HTTP1Response(
+                    status: hasFailed ? 503 : 200, contentType: "text/plain; charset=utf-8",
+                    hasFailed ? report : (isVerbose ? report : "") + "ok\n"))
+        }
+    }
+
+    /// - Returns: nil: nothing is wrong.
+    private func failure(of check: Probe.Check, isForLife: Bool, _ context: RequestContext) async
+        -> String?
+    {
+        if check == .dataCorruption {
+            let health = store.health(context)
+            let isActive = health.alarms.contains { $0.kind == .corrupt && concerns($0) }
+            return isActive || health.hasFoundDamage ? "alarm activated: CORRUPT" : nil
+        }
+        if check == .linearizableRead, !servesClients() { return Self.catchesUp }
+        let failure = await readFailure(linearizable: check == .linearizableRead, context)
+        switch failure {
+        // A restart would begin again what mends it, or bring back at once those who ask for too much.
+        case .untrusted?, .refused(.restoring)?, .overloaded?:
+            return isForLife ? nil : failure.map(Self.reason)
+        default: return failure.map(Self.reason)
+        }
+    }
+
+    private static let catchesUp = "clients are served once it has caught up"
+
+    /// Healthy: a linearizable read of every keyspace that serves clients succeeds, or with
+    /// `serializable=true` one that asks nobody else. There must be no alarm either, but for those that
+    /// `exclude=NOSPACE` names, as in etcd.
+    func health(
+        _ query: String?, _ context: RequestContext,
+        _ respond: @escaping @Sendable (HTTP1Response) -> Void
+    ) {
+        @Sendable func say(_ reason: String?) {
+            let text = reason.map { "{\"health\":\"false\",\"reason\":\"\($0)\"}" }
+            respond(
+                HTTP1Response(
+                    status: text == nil ? 200 : 503, contentType: "application/json",
+                    text ?? "{\"health\":\"true\"}"))
+        }
+        let excluded = Self.values(of: "exclude", in: query)
+        let health = store.health(context)
+        let alarm = health.alarms.first {
+            !excluded.contains($0.kind.name[...]) && concerns($0)
+        }
+        if let alarm { return say("ALARM \(alarm.kind.name)") }
+        if health.hasFoundDamage, !excluded.contains(Alarm.Kind.corrupt.name[...]) {
+            return say("ALARM \(Alarm.Kind.corrupt.name)")
+        }
+        let isSerializable = Self.values(of: "serializable", in: query).first == "true"
+        if !isSerializable, !servesClients() { return say(Self.catchesUp) }
+        Task { say(await readFailure(linearizable: !isSerializable, context).map(Self.reason)) }
+    }
+
+    /// What is wrong with one member's copy says nothing against the others.
+    private func concerns(_ alarm: Alarm) -> Bool {
+        alarm.stopsWrites || alarm.member == store.member
+    }
+
+    /// - Returns: nil: every keyspace that serves clients can be read.
+    private func readFailure(linearizable: Bool, _ context: RequestContext) async -> NodeError? {
+        for keyspace in [KeyspaceID.default, .fhir] {
+            let restore: Result<RestoreProgress, NodeError> = await store.value(
+                .probe(linearizable: linearizable), context.with(keyspace), { $0.restoreProgress })
+            switch restore {
+            case .failure(let error): return error
+            case .success(let restore)
+            where restore.phase == .loading || restore.phase == .verified:
+                return .refused(.restoring(restoreID: restore.restoreID))
+            case .success: continue
+            }
+        }
+        return nil
+    }
+
+    /// Of a parameter that a query may name more than once; "" without a value.
+    private static func values(of name: String, in query: String?) -> [Substring] {
+        (query ?? "").split(separator: "&").compactMap { part -> Substring? in
+            let words = part.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
+            guard words[0] == name else { return nil }
+            return words.count > 1 ? words[1] : ""
+        }
+    }
+
+    /// In words that need no escaping.
+    static func reason(_ error: NodeError) -> String {
+        switch error {
+        case .noLeader: "no leader"
+        case .overloaded: "too many requests are waiting"
+        case .stopping: "stopping"
+        case .readTimedOut, .outcomeUnknown: "no quorum answered in time"
+        case .zonesMissing: "writes wait for a zone"
+        case .storage: "this node's storage failed; see its log"
+        case .untrusted: "this node's copy of a keyspace is damaged and being replaced"
+        case .refused(.restoring): "a keyspace is being restored"
+        case .refused, .tooLarge: "a read was refused"
+        }
+    }
+}

@@ -1,0 +1,90 @@
+import Consensus
+import NIOCore
+import Primitives
+import RPC
+import RecordModel
+import RecordStore
+import ServiceSupport
+import StoreAPI
+
+/// What the client port answers over HTTP/1.1: `/health`, `/livez`, `/readyz`, `/version`, `/metrics`, and by
+/// `gateway` etcd's services in JSON, as etcd does.
+package struct HTTPStatusService: Sendable {
+    let store: any Store
+    let gateway: JSONGateway?
+    let servesClients: @Sendable () -> Bool
+
+    /// - Parameter servesClients: whether the clients' ports are open: a member is not ready before.
+    package init(
+        store: any Store, gateway: JSONGateway? = nil,
+        servesClients: @escaping @Sendable () -> Bool = { true }
+    ) {
+        self.store = store
+        self.gateway = gateway
+        self.servesClients = servesClients
+    }
+
+    package var handler: HTTP1Handler {
+        { request, respond in
+            if let gateway, gateway.answer(request, respond) { return }
+            guard request.method == "GET" || request.method == "HEAD" else {
+                var response = HTTP1Response(
+                    status: 405, contentType: "text/plain", "Method Not Allowed\n")
+                response.headers.append(("allow", "GET, HEAD"))
+                return respond(response)
+            }
+            let context = RequestContext(request.origin, keyspace: .system)
+            if let probe = Probe(path: request.path) {
+                return answer(probe, request.query, context, respond)
+            }
+            switch request.path {
+            case "/health": health(request.query, context, respond)
+            case "/version":
+                let version = EtcdService.version
+                respond(
+                    HTTP1Response(
+                        status: 200, contentType: "application/json",
+                        "{\"etcdserver\":\"\(version)\",\"etcdcluster\":\"\(version)\"}"))
+            case "/metrics":
+                Task {
+                    respond(
+                        HTTP1Response(
+                            status: 200, contentType: "text/plain; version=0.0.4; charset=utf-8",
+                            store.metrics(context)))
+                }
+            case "/measure/idle-group" where store.idleGroups > 0:
+                confirmIdleGroup(request.query, context, respond)
+            default:
+                respond(
+                    HTTP1Response(
+                        status: 404, contentType: "text/plain",
+                        "404 page not found; this port serves /health, /livez, /readyz, /version, "
+                            + "/metrics and gRPC\n"))
+            }
+        }
+    }
+
+    /// `?N`: answers when the Nth group without records has confirmed its leadership, as for a read.
+    private func confirmIdleGroup(
+        _ query: String?, _ context: RequestContext,
+        _ respond: @escaping @Sendable (HTTP1Response) -> Void
+    ) {
+        guard let number = query.flatMap({ UInt32($0) }), number < store.idleGroups else {
+            return respond(
+                HTTP1Response(
+                    status: 400, contentType: "text/plain",
+                    "ask for ?0 to ?\(store.idleGroups - 1)\n"))
+        }
+        store.confirmIdleGroup(number, context) { result in
+            switch result {
+            case .success:
+                respond(HTTP1Response(status: 200, contentType: "text/plain", "confirmed\n"))
+            case .failure(let error):
+                respond(
+                    HTTP1Response(
+                        status: 503, contentType: "text/plain", Self.reason(error) + "\n"))
+            }
+        }
+    }
+
+}

@@ -1,0 +1,233 @@
+import NIOCore
+import NIOHTTP1
+import NIOPosix
+import RPC
+import ServiceSupport
+import StoreAPI
+import SwiftProtobuf
+import Synchronization
+import Threading
+import TransportSecurity
+import WireProtocol
+
+/// etcd's JSON gateway: `POST /v3/kv/range` with the request as JSON, keys and values in base64, and
+/// so on (`JSONGateway+Routes`). Each request becomes a gRPC call to this server itself, so that both
+/// ways mean the same.
+package struct JSONGateway: Sendable {
+    private let client: LocalClient
+
+    package init(client: LocalClient) { self.client = client }
+
+    /// - Returns: false: the path is not the gateway's.
+    func answer(
+        _ request: HTTP1Request, _ respond: @escaping @Sendable (HTTP1Response) -> Void
+    ) -> Bool {
+        guard request.path.hasPrefix("/v3/") || request.path.hasPrefix("/v3beta/") else {
+            return false
+        }
+        let path = request.path.drop { $0 != "3" }.drop { $0 != "/" }
+        guard let route = Self.routes[String(path)] else {
+            respond(Self.refusal(RPCStatus(.notFound, "Not Found")))
+            return true
+        }
+        guard request.method == "POST" else {
+            respond(Self.refusal(RPCStatus(.unimplemented, "Method Not Allowed")))
+            return true
+        }
+        guard let metadata = Self.metadata(request) else {
+            respond(
+                Self.refusal(
+                    RPCStatus(
+                        .invalidArgument,
+                        "names of keyspaces are printable ASCII, of at most \(RPCMetadata.forwardedBytesMax) bytes"
+                    )))
+            return true
+        }
+        Self.offLoop { [self] in call(route, request, metadata, respond) }
+        return true
+    }
+
+    /// Texts of many megabytes are read and written on threads that may take their time: the event loops
+    /// carry the members' heartbeats, too.
+    private static func offLoop(_ body: @escaping @Sendable () -> Void) {
+        NIOThreadPool.singleton.submit { _ in body() }
+    }
+
+    private func call(
+        _ route: Route, _ request: HTTP1Request, _ metadata: RPCMetadata,
+        _ respond: @escaping @Sendable (HTTP1Response) -> Void
+    ) {
+        // Each becomes a message, which takes many times its two characters. Transactions alone have many.
+        let objects = request.body.withUnsafeReadableBytes { bytes in
+            bytes.count(where: { $0 == UInt8(ascii: "{") })
+        }
+        guard objects <= 1 + MessageLimits.txn(client.limits).nestedMax else {
+            return respond(Self.refusal(RPCStatus(EtcdError.tooManyOperations)))
+        }
+        let message: ByteBuffer
+        do {
+            message = try route.request(request.body)
+        } catch {
+            return respond(Self.refusal(RPCStatus(.invalidArgument, ErrorText.describe(error))))
+        }
+        let lasts = route.lane == .jsonStreams
+        let slot = lasts ? client.jsonStreams.take() : nil
+        if lasts && slot == nil {
+            return respond(
+                Self.refusal(
+                    RPCStatus(
+                        .resourceExhausted,
+                        "spine: \(RequestLimits.gatewayStreams) requests of this kind are open here "
+                            + "already: ask another member, or by gRPC")))
+        }
+        do throws(RPCClientError) {
+            let rpc = try client.open(route.lane)
+            if route.streams {
+                let messages = rpc.serverStreaming(route.call, message, metadata: metadata)
+                let response = Task { await Self.stream(messages, route, slot) }
+                // Before the answer, whose body takes this place.
+                request.disconnection.onDisconnect { response.cancel() }
+                Task { respond(await response.value) }
+            } else {
+                let cancel = rpc.unary(route.call, message, metadata: metadata) { result in
+                    Self.offLoop {
+                        respond(Self.response(result, route))
+                        withExtendedLifetime(slot) {}
+                    }
+                }
+                request.disconnection.onDisconnect(cancel)
+            }
+        } catch {
+            respond(Self.refusal(error.status))
+        }
+    }
+
+    /// `Grpc-Metadata-Spine-Keyspace: fhir` is the metadata `spine-keyspace: fhir`, as grpc-gateway
+    /// passes on what begins so.
+    ///
+    /// - Returns: nil: no keyspace can have that name.
+    private static func metadata(_ request: HTTP1Request) -> RPCMetadata? {
+        let name = request.header("grpc-metadata-spine-keyspace")
+        let bytes = (name ?? "").utf8
+        guard bytes.count <= RPCMetadata.forwardedBytesMax,
+            bytes.allSatisfy({ $0 > 0x20 && $0 < 0x7F })
+        else { return nil }
+        return RPCMetadata(forwarding: request.origin, keyspace: name)
+    }
+
+    private static func response(
+        _ result: Result<ByteBuffer, RPCClientError>, _ route: Route
+    ) -> HTTP1Response {
+        switch result {
+        case .failure(let error): return refusal(error.status)
+        case .success(let message):
+            do {
+                return json(.ok, try route.response(message))
+            } catch {
+                return refusal(RPCStatus(.internalError, "the answer cannot be told in JSON"))
+            }
+        }
+    }
+
+    /// A line for each message, `{"result":…}`; a failure ends it with `{"error":…}`. The first line is waited
+    /// for, as by grpc-gateway: if that is a failure, the response's status says so, too.
+    ///
+    /// - Parameter slot: held until the body has ended.
+    private static func stream(
+        _ messages: RPCMessageStream, _ route: Route, _ slot: Slots.Slot?
+    ) async -> HTTP1Response {
+        do throws(RPCStatus) {
+            guard let first = try await line(messages, route) else {
+                return json(.ok, ByteBuffer())
+            }
+            var response = json(.ok, first)
+            let rest = Mutex<RPCMessageStream?>(messages)
+            response.stream = HTTP1Stream {
+                defer { withExtendedLifetime(slot) {} }
+                guard let messages = rest.withLock({ $0 }) else { return nil }
+                do throws(RPCStatus) {
+                    return try await line(messages, route)
+                } catch {
+                    rest.withLock { $0 = nil }
+                    return lastLine(error)
+                }
+            }
+            return response
+        } catch {
+            return json(httpStatus(error.code), lastLine(error))
+        }
+    }
+
+    /// - Returns: of the next message; nil: there is none.
+    private static func line(
+        _ messages: RPCMessageStream, _ route: Route
+    ) async throws(RPCStatus) -> ByteBuffer? {
+        do {
+            var reader = messages.makeAsyncIterator()
+            guard let message = try await reader.next() else { return nil }
+            var line = ByteBuffer(string: "{\"result\":")
+            line.writeImmutableBuffer(try route.response(message))
+            line.writeString("}\n")
+            return line
+        } catch {
+            throw (error as? RPCClientError)?.status
+                ?? RPCStatus(.internalError, "the answer cannot be told in JSON")
+        }
+    }
+
+    /// Of a stream that fails: grpc-gateway's `StreamError`.
+    private static func lastLine(_ status: RPCStatus) -> ByteBuffer {
+        let http = httpStatus(status.code)
+        return ByteBuffer(
+            string: "{\"error\":{\"grpc_code\":\(status.code.rawValue),\"http_code\":\(http.code),"
+                + "\"message\":\(quoted(status.message)),"
+                + "\"http_status\":\(quoted(http.reasonPhrase))}}\n")
+    }
+
+    private static func json(_ status: HTTPResponseStatus, _ body: ByteBuffer) -> HTTP1Response {
+        HTTP1Response(
+            status: Int(status.code), headers: [("content-type", "application/json")], body: body)
+    }
+
+    private static func refusal(_ status: RPCStatus) -> HTTP1Response {
+        let text = quoted(status.message)
+        return json(
+            httpStatus(status.code),
+            ByteBuffer(
+                string: "{\"error\":\(text),\"message\":\(text),\"code\":\(status.code.rawValue)}"))
+    }
+
+    /// A string of JSON (RFC 8259 §7).
+    static func quoted(_ text: String) -> String {
+        var quoted = "\""
+        for scalar in text.unicodeScalars {
+            switch scalar {
+            case "\"", "\\": quoted += "\\\(scalar)"
+            case _ where scalar.value < 0x20:
+                let digits = String(scalar.value, radix: 16)
+                quoted += "\\u" + String(repeating: "0", count: 4 - digits.count) + digits
+            default: quoted.unicodeScalars.append(scalar)
+            }
+        }
+        return quoted + "\""
+    }
+
+    /// As the grpc-gateway in etcd 3.4 translates gRPC's codes.
+    private static func httpStatus(_ code: RPCStatusCode) -> HTTPResponseStatus {
+        switch code {
+        case .ok: .ok
+        case .cancelled: .requestTimeout
+        case .invalidArgument, .outOfRange: .badRequest
+        case .deadlineExceeded: .gatewayTimeout
+        case .notFound: .notFound
+        case .alreadyExists, .aborted: .conflict
+        case .permissionDenied: .forbidden
+        case .unauthenticated: .unauthorized
+        case .failedPrecondition: .preconditionFailed
+        case .resourceExhausted: .tooManyRequests
+        case .unimplemented: .notImplemented
+        case .unavailable: .serviceUnavailable
+        case .unknown, .internalError, .dataLoss: .internalServerError
+        }
+    }
+}

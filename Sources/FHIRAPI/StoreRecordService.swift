@@ -1,0 +1,110 @@
+import FHIRServer
+import StoreAPI
+import Primitives
+import RecordModel
+import RecordStore
+import ResourceLimits
+
+/// The FHIR layer's records, served by a `Store`.
+package struct StoreRecordService: RecordService {
+    private let store: any Store
+
+    package init(store: any Store) { self.store = store }
+
+    private var origin: HTTPRequestOrigin {
+        let caller = FHIRCaller.current
+        return HTTPRequestOrigin(peer: caller?.peer, requestID: caller?.requestID)
+    }
+
+    package func execute(_ txn: TxnRequest) async throws(RecordServiceError) -> AppliedTxn {
+        guard store.takesWrites else { throw RecordServiceError(.overloaded) }
+        let outcome: CommandOutcome
+        switch await store.submit(.operation(.txn(txn)), RequestContext(origin, keyspace: .fhir)) {
+        case .success(let applied): outcome = applied
+        case .failure(let error): throw RecordServiceError(error)
+        }
+        switch outcome.result {
+        case .success(.operation(.txn(let result))):
+            return AppliedTxn(
+                revision: outcome.revision, timestamp: outcome.timestamp, result: result)
+        case .success:
+            preconditionFailure("a transaction was answered as something else")
+        case .failure(let refusal): throw .refused(refusal)
+        }
+    }
+
+    package func record(_ key: Bytes, at revision: Revision?) async throws(RecordServiceError)
+        -> Record?
+    {
+        try await read { reader throws(RecordReadFailure) in
+            try reader.record(key, at: revision)
+        }
+    }
+
+    package func version(
+        of key: Bytes, modRevision: Revision
+    ) async throws(RecordServiceError) -> RecordVersion? {
+        try await read { reader throws(RecordReadFailure) in
+            try reader.version(of: key, at: modRevision)
+        }
+    }
+
+    package func history(
+        of key: Bytes, limit: Int, before: Revision?
+    ) async throws(RecordServiceError) -> [RecordVersion] {
+        try await read { reader throws(RecordReadFailure) in
+            try reader.history(of: key, limit: limit, before: before)
+        }
+    }
+
+    package func query(_ query: RecordQuery) async throws(RecordServiceError) -> QueryResult {
+        try await read { reader throws(RecordReadFailure) in try reader.query(query) }
+    }
+
+    package func range(_ request: RangeRequest) async throws(RecordServiceError) -> RangeResult {
+        try await read { reader throws(RecordReadFailure) in try reader.range(request) }
+    }
+
+    /// Reading is faster than parsing, so results can queue up for their tasks. They count towards the
+    /// memory budget from the reading thread until the task takes them.
+    private func read<Value: ReadResult>(
+        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value
+    ) async throws(RecordServiceError) -> Value {
+        guard store.takesReads else { throw RecordServiceError(.overloaded) }
+        let memory = store.limits.memory
+        let reservation = MemoryReservation(.processing, in: memory)
+        let result = await store.scan(.fhir, for: origin) {
+            reader throws(RecordReadFailure) -> Value? in
+            let value = try body(reader)
+            return reservation.resize(to: value.valueBytes) ? .some(value) : .none
+        }
+        reservation.forceResize(to: 0)
+        switch result {
+        case .success(.some(let value)): return value
+        case .success(.none): throw .unavailable(reason: memory.exhaustedMessage)
+        case .failure(let error): throw RecordServiceError(error)
+        }
+    }
+}
+
+extension RecordServiceError {
+    fileprivate init(_ error: NodeError) {
+        switch error {
+        case .noLeader: self = .unavailable(reason: "no leader is known")
+        case .overloaded: self = .unavailable(reason: "too many requests are waiting")
+        case .stopping: self = .unavailable(reason: "this node is stopping")
+        case .readTimedOut: self = .unavailable(reason: "no quorum answered in time")
+        case .storage: self = .unavailable(reason: "this node's storage failed")
+        case .untrusted:
+            self = .unavailable(reason: "this node's copy of the records is damaged: ask another")
+        case .outcomeUnknown:
+            self = .outcomeUnknown(reason: "no answer came in time; the write may be applied yet")
+        case .zonesMissing(let needed):
+            self = .outcomeUnknown(
+                reason: "a write waits until it is in \(needed) zones, and members of fewer "
+                    + "answer; it may be applied yet")
+        case .tooLarge(let bytes, let limit): self = .tooLarge(bytes: bytes, limit: limit)
+        case .refused(let refusal): self = .refused(refusal)
+        }
+    }
+}

@@ -1,0 +1,133 @@
+import Logging
+import Primitives
+import RecordStore
+import ReplicatedLog
+import StorageEngine
+import Synchronization
+import Threading
+
+/// The thread that keeps the log short. Its segments are shared by all groups, so one quiet group would
+/// keep all of them: once the log is longer than it is to be, every group is told what of its entries
+/// stands in the oldest segments. It lets them go behind what the engine has on disk
+/// (`RaftGroup.truncationWanted`); where that is not far enough, the engine is flushed first.
+final class LogTrimmer: Sendable {
+    /// A follower that lives and needs entries keeps them until the log is this many times as long as it
+    /// is to be. Then it gets a group snapshot.
+    static let followersFactor = 4
+    private static let interval: UInt64 = 1_000_000_000
+    /// Each flush makes a table: not more often, however fast a short log fills.
+    private static let flushInterval: UInt64 = 2_000_000_000
+
+    private let stores: KeyspaceRegistry
+    private let engine: any StorageEngine
+    private let log: ReplicatedLog
+    private let bytesKept: Int
+    private let consensus: Mailbox<NodeEvent>
+    private let metrics: NodeMetrics
+    private let logger: Logger
+    /// Nothing is kept but the segment that is written, until the others have gone.
+    private let hasDamage = Atomic(false)
+    private let stateGuard: StateGuard
+    private let fatal: @Sendable (String) -> Void
+    /// Nothing is ever posted: it ends the thread.
+    private let mailbox = Mailbox<Never>(capacity: 1)
+
+    /// - Parameter bytesKept: of segments.
+    init(
+        stores: KeyspaceRegistry, engine: any StorageEngine, log: ReplicatedLog,
+        bytesKept: Int, consensus: Mailbox<NodeEvent>, metrics: NodeMetrics, logger: Logger,
+        stateGuard: StateGuard,
+        fatal: @escaping @Sendable (String) -> Void
+    ) {
+        self.stores = stores
+        self.engine = engine
+        self.log = log
+        self.bytesKept = bytesKept
+        self.consensus = consensus
+        self.metrics = metrics
+        self.logger = logger
+        self.stateGuard = stateGuard
+        self.fatal = fatal
+    }
+
+    func close() { mailbox.close() }
+
+    /// Entries in a segment that is not written any more cannot be read. The state holds what they did:
+    /// they go, with all that is as old, before a start meets them. From any thread.
+    func letGoOfDamage(in group: GroupID, _ what: String) {
+        logger.error(
+            "the log is damaged: it begins anew behind the damage",
+            metadata: ["group": "\(group)", "what": "\(what)"])
+        hasDamage.store(true, ordering: .relaxed)
+    }
+
+    /// The thread's body.
+    func run() {
+        var lastFlush: UInt64 = 0
+        var nothing: [Never] = []
+        while mailbox.take(into: &nothing, until: monotonicNanoseconds() + Self.interval) {
+            do throws(RecordStoreError) {
+                try trim(&lastFlush)
+            } catch {
+                fatal("the log cannot be kept short: \(error)")
+                return
+            }
+        }
+    }
+
+    private func trim(_ lastFlush: inout UInt64) throws(RecordStoreError) {
+        metrics.logBytes.set(log.deviceBytes)
+        let hasDamage = hasDamage.load(ordering: .relaxed)
+        let spare = log.lastEntries(beforeNewest: hasDamage ? 0 : bytesKept)
+        guard !spare.isEmpty else {
+            if hasDamage { self.hasDamage.store(false, ordering: .relaxed) }
+            return
+        }
+        stateGuard.logIsTooLong(for: spare.keys.sorted())
+        let surplus =
+            hasDamage ? spare : log.lastEntries(beforeNewest: bytesKept * Self.followersFactor)
+        var persisted = try persistedIndexes(spare)
+        let now = monotonicNanoseconds()
+        if now >= lastFlush + Self.flushInterval, isHeldUp(spare, persisted) {
+            do throws(StorageError) { try engine.flush() } catch { throw .storage(error) }
+            lastFlush = now
+            persisted = try persistedIndexes(spare)
+        }
+        for group in spare.keys.sorted() {
+            if let index = persisted[group] {
+                consensus.postRegardless(.persisted(group, through: index))
+            }
+            // The log has gone on between the two looks.
+            let last = spare[group] ?? .zero
+            consensus.postRegardless(
+                .truncationWanted(group, spare: last, surplus: min(last, surplus[group] ?? .zero)))
+        }
+    }
+
+    /// Where a crash now would find the groups.
+    private func persistedIndexes(
+        _ groups: [GroupID: LogIndex]
+    ) throws(RecordStoreError) -> [GroupID: LogIndex] {
+        var indexes: [GroupID: LogIndex] = [:]
+        for (group, store) in stores where groups[group] != nil && store.trust != .distrusted {
+            do throws(RecordStoreError) {
+                indexes[group] = try RecordStore.persistedAppliedIndex(engine: engine, group: group)
+            } catch {
+                guard stateGuard.failed(error, in: group, "where it stands cannot be read") else {
+                    throw error
+                }
+            }
+        }
+        return indexes
+    }
+
+    /// Whether entries could go that are applied, but not on disk.
+    private func isHeldUp(
+        _ spare: [GroupID: LogIndex], _ persisted: [GroupID: LogIndex]
+    ) -> Bool {
+        persisted.contains { group, index in
+            guard let wanted = spare[group], let store = stores[group] else { return false }
+            return index < min(wanted, store.appliedIndex)
+        }
+    }
+}

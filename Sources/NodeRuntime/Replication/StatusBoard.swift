@@ -1,0 +1,26 @@
+import Consensus
+import Primitives
+import RecordModel
+import StoreAPI
+import Synchronization
+
+/// Where consensus posts how its groups stand, for everybody else to read.
+final class StatusBoard: Sendable {
+    let freshness = FreshnessBoard()
+    private let groups = Mutex<[GroupID: GroupStatus]>([:])
+    private let requests = Mutex<[GroupID: Int]>([:])
+
+    /// A client of this member waits until the group has applied all that is committed.
+    func requested(_ group: GroupID) { requests.withLock { $0[group, default: 0] += 1 } }
+
+    /// How many have done so since the start.
+    func requests(of group: GroupID) -> Int { requests.withLock { $0[group] ?? 0 } }
+
+    func update(_ status: GroupStatus, of group: GroupID) {
+        groups.withLock { $0[group] = status }
+    }
+
+    func status(of group: GroupID) -> GroupStatus? {
+        groups.withLock { $0[group] }
+    }
+}

@@ -1,0 +1,172 @@
+import PeerProtocol
+import Primitives
+import RecordModel
+import RecordStore
+import ResourceLimits
+import StoreAPI
+
+/// `Store` as this node implements it. Every client request passes through here.
+package final class NodeStore: Store {
+    let node: Node
+    package let limits: StoreLimits
+
+    package init(_ node: Node) {
+        self.node = node
+        limits = node.configuration.storeLimits
+    }
+
+    // MARK: The member
+
+    package var cluster: ClusterID { node.cluster }
+    package var member: NodeID { node.id }
+    package var leaseSecondsMin: Int64 { node.leaseSecondsMin }
+    package var takesReads: Bool { node.takesReads }
+    package var takesWrites: Bool { node.takesWrites }
+
+    package func status(of keyspace: KeyspaceID) -> GroupStatus? { node.status(of: keyspace) }
+
+    package func revision(of keyspace: KeyspaceID) -> Revision? {
+        node.stores[keyspace.group]?.revision
+    }
+
+    package func watchableRevision(of keyspace: KeyspaceID) -> Revision? {
+        node.stores[keyspace.group]?.watchableRevision
+    }
+
+    package func isTrusted(_ keyspace: KeyspaceID) -> Bool {
+        node.stores[keyspace.group]?.trust == .trusted
+    }
+
+    // MARK: Writes
+
+    package func submit(
+        _ body: Command.Body, _ context: RequestContext, completion: @escaping ProposalCompletion
+    ) {
+        node.submit(body, to: context.keyspace, completion: completion)
+    }
+
+    package func submit(
+        together commands: [(body: Command.Body, completion: ProposalCompletion)],
+        _ context: RequestContext
+    ) {
+        node.submit(together: commands, to: context.keyspace)
+    }
+
+    package func whenRemoved(
+        through revision: Revision, _ context: RequestContext,
+        completion: @escaping @Sendable (Result<Void, NodeError>) -> Void
+    ) {
+        node.remover.whenRemoved(in: context.keyspace.group, through: revision, completion)
+    }
+
+    // MARK: Reads
+
+    package func read(_ mode: ReadMode, _ context: RequestContext, run: @escaping ReadCompletion) {
+        let keyspace = context.keyspace
+        switch mode {
+        case .linearizable: node.read(keyspace, linearizable: true, run: run)
+        case .serializable: node.read(keyspace, linearizable: false, run: run)
+        case .reaching(let revision): node.read(keyspace, reaching: revision, run: run)
+        case .probe(let linearizable):
+            node.read(keyspace, linearizable: linearizable, isProbe: true, run: run)
+        case .feed: node.readForFeed(of: keyspace, run: run)
+        }
+    }
+
+    package func read(
+        consistency: ReadConsistency, _ context: RequestContext,
+        run: @escaping @Sendable (Result<(RecordReader, staleness: Duration?), NodeError>) -> Void
+    ) {
+        node.read(context.keyspace, consistency, run: run)
+    }
+
+    package func scan<Value: Sendable>(
+        _ found: Result<RecordReader, NodeError>, _ context: RequestContext,
+        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value,
+        completion: @escaping @Sendable (Result<Value, NodeError>) -> Void
+    ) {
+        node.scan(
+            found, of: context.keyspace, isWanted: { !context.isCancelled }, body,
+            completion: completion)
+    }
+
+    package func failed(_ failure: RecordReadFailure, of reader: RecordReader) -> NodeError {
+        node.failed(failure, of: reader)
+    }
+
+    // MARK: Leases
+
+    package func keepAlive(
+        _ lease: LeaseID, _ context: RequestContext,
+        completion: @escaping @Sendable (Result<Int64?, NodeError>) -> Void
+    ) {
+        node.ask(.keepAlive, lease, in: context.keyspace) { result in
+            completion(
+                result.map { outcome -> Int64? in
+                    switch outcome {
+                    case .renewed(let seconds): seconds
+                    case .notFound: nil
+                    case .notLeader, .left:
+                        preconditionFailure("a keep-alive was answered as something else")
+                    }
+                })
+        }
+    }
+
+    package func timeToLive(
+        of lease: LeaseID, _ context: RequestContext,
+        completion: @escaping @Sendable (Result<(left: Int64, granted: Int64)?, NodeError>) -> Void
+    ) {
+        node.ask(.timeToLive, lease, in: context.keyspace) { result in
+            completion(
+                result.map { outcome -> (left: Int64, granted: Int64)? in
+                    guard case .left(let seconds, let granted) = outcome else { return nil }
+                    return (seconds, granted)
+                })
+        }
+    }
+
+    // MARK: Streams
+
+    package func watch(
+        _ subscriber: any WatchSubscriber, needsLeader: Bool, _ context: RequestContext
+    ) -> any WatchSession {
+        node.watching.open(context.keyspace, needsLeader: needsLeader, subscriber: subscriber)
+    }
+
+    package func add(observer: any ChangeObserver, _ context: RequestContext) -> Bool {
+        node.feeds.add(observer, of: context.keyspace.group)
+    }
+
+    package func remove(observer: any ChangeObserver, _ context: RequestContext) {
+        node.feeds.remove(observer, of: context.keyspace.group)
+    }
+
+    package func add(stream: any RequestStream, _ context: RequestContext) -> Bool {
+        node.pipelines.add(stream)
+    }
+
+    package func remove(stream: any RequestStream, _ context: RequestContext) {
+        node.pipelines.remove(stream)
+    }
+
+    // MARK: Audit
+
+    package func auditRequest(_ operation: String, _ context: RequestContext) {
+        AuditLog(logger: node.logger).requested(operation, in: context.keyspace, by: context.caller)
+    }
+
+    package func auditRefusal(
+        _ operation: String, because reason: String, _ context: RequestContext
+    ) {
+        AuditLog(logger: node.logger).refused(operation, in: context.keyspace, because: reason)
+    }
+}
+
+extension NodeConfiguration {
+    package var storeLimits: StoreLimits {
+        StoreLimits(
+            requestBytesMax: requestBytesMax, txnOperationsMax: txnOperationsMax,
+            records: recordLimits, memory: processLimits.memory)
+    }
+}

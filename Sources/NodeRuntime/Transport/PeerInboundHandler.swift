@@ -1,0 +1,263 @@
+import Logging
+import MultiRaft
+import NIOCore
+import PeerProtocol
+import Primitives
+import RecordModel
+import ResourceLimits
+import Threading
+import TransportSecurity
+import WireProtocol
+
+/// The incoming half: frames of one peer, after a hello that names this cluster and this node.
+final class PeerInboundHandler: ChannelInboundHandler {
+    typealias InboundIn = ByteBuffer
+    typealias OutboundOut = ByteBuffer
+
+    private let cluster: ClusterID
+    private let own: PeerTransport.Own
+    private let logger: Logger
+    private let metrics: NodeMetrics
+    private let receive: @Sendable (NodeMessages, NodeID) -> Void
+    private let receiveLeases: @Sendable (LeaseTraffic, NodeID) -> Void
+    private let receiveSnapshots: @Sendable (SnapshotMessage, NodeID) -> Void
+    private let receiveIntegrity: @Sendable (Bytes, NodeID) -> Void
+    private var buffer = ByteBuffer()
+    private var peer: NodeID?
+    /// From the peer's probe; nil: it has sent none, as release 0.1.0 does.
+    private var supported: ClusterLevel?
+    /// The peer's votes keep this member's leader leases.
+    private var keepsLeases = false
+    /// Frames wait in `buffer` meanwhile.
+    private var isRemembering = false
+    /// It has been told why; what it goes on saying is thrown away.
+    private var isRefused = false
+
+    init(
+        cluster: ClusterID, own: PeerTransport.Own, logger: Logger, metrics: NodeMetrics,
+        receive: @escaping @Sendable (NodeMessages, NodeID) -> Void,
+        receiveLeases: @escaping @Sendable (LeaseTraffic, NodeID) -> Void,
+        receiveSnapshots: @escaping @Sendable (SnapshotMessage, NodeID) -> Void,
+        receiveIntegrity: @escaping @Sendable (Bytes, NodeID) -> Void
+    ) {
+        self.cluster = cluster
+        self.own = own
+        self.logger = logger
+        self.metrics = metrics
+        self.receive = receive
+        self.receiveLeases = receiveLeases
+        self.receiveSnapshots = receiveSnapshots
+        self.receiveIntegrity = receiveIntegrity
+    }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        var incoming = unwrapInboundIn(data)
+        metrics.peerReceivedBytes.add(incoming.readableBytes)
+        if isRefused { return }
+        if buffer.readableBytes == 0 {
+            buffer = incoming
+        } else {
+            buffer.writeBuffer(&incoming)
+        }
+        takeFrames(context)
+    }
+
+    private func takeFrames(_ context: ChannelHandlerContext) {
+        while !isRemembering, !isRefused, let (kind, body) = nextFrame(context) {
+            do throws(DecodingFailure) {
+                try handle(PeerFrame(kind: kind, body: body[...]), context)
+            } catch {
+                refuse(context, unreadable(error))
+                return
+            }
+        }
+        buffer.discardReadBytes()
+        if let peer, supported == nil { own.levels.offered(.one, by: peer) }
+    }
+
+    func channelInactive(context: ChannelHandlerContext) {
+        if let peer { own.levels.offered(nil, by: peer) }
+        context.fireChannelInactive()
+    }
+
+    private func unreadable(_ error: DecodingFailure) -> String {
+        switch error {
+        case .unsupportedVersion(let version):
+            "it speaks version \(version) of the peer protocol and this member versions "
+                + "\(PeerFrame.versions.lowerBound) to \(PeerFrame.versions.upperBound): run a release of "
+                + "spined that supports the cluster's level"
+        default: "a frame that cannot be read: \(error)"
+        }
+    }
+
+    private func nextFrame(_ context: ChannelHandlerContext) -> (UInt8, Bytes)? {
+        let at = buffer.readerIndex
+        guard buffer.readableBytes >= PeerFrame.headerBytes,
+            let length: UInt32 = buffer.getInteger(at: at, endianness: .little),
+            let checksum: UInt32 = buffer.getInteger(at: at + 4, endianness: .little),
+            let kind: UInt8 = buffer.getInteger(at: at + 8)
+        else { return nil }
+        // Before the hello nobody may make this node hold more than a hello.
+        let limit = peer == nil ? 64 : PeerFrame.bodyBytesMax
+        guard Int(length) <= limit else {
+            refuse(context, "a frame of \(length) bytes")
+            return nil
+        }
+        guard buffer.readableBytes >= PeerFrame.headerBytes + Int(length) else { return nil }
+        let valid = buffer.withUnsafeReadableBytes { raw in
+            CRC32C.checksum(
+                UnsafeRawBufferPointer(rebasing: raw[8..<PeerFrame.headerBytes + Int(length)]))
+                == checksum
+        }
+        guard valid else {
+            refuse(context, "a frame with a wrong checksum")
+            return nil
+        }
+        buffer.moveReaderIndex(forwardBy: PeerFrame.headerBytes)
+        guard let body = buffer.readBytes(length: Int(length)) else {
+            preconditionFailure("frame body of \(length) bytes is not there")
+        }
+        return (kind, body)
+    }
+
+    private func handle(_ frame: PeerFrame, _ context: ChannelHandlerContext) {
+        if case .hello(let hello) = frame { return greet(hello, context) }
+        if case .membership(.rosterWanted) = frame {
+            guard let roster = own.answer() else { return refuse(context, "a question too early") }
+            return say(.roster(roster), context)
+        }
+        guard let peer else { return refuse(context, "a frame before the hello") }
+        if case .probe(let probe) = frame { supported = probe.supported }
+        let level = supported ?? .one
+        guard level >= .latest || level >= own.levels.committed else {
+            return refuse(
+                context,
+                "member \(peer) supports cluster level \(level), and the cluster is at level "
+                    + "\(own.levels.committed): upgrade that member")
+        }
+        switch frame {
+        case .hello: break
+        case .probe(let probe): own.probed(probe, peer)
+        case .batch(var batch):
+            // Its groups are told by Raft that they have been left, unless they were away meanwhile.
+            if case .removed = own.roster.standing(of: peer) {
+                return refuse(context, "member \(peer) has been removed", telling: .removed)
+            }
+            batch.keepsLeases = keepsLeases
+            receive(batch, peer)
+        case .leases(let traffic): receiveLeases(traffic, peer)
+        case .snapshot(let message): receiveSnapshots(message, peer)
+        case .integrity(let message): receiveIntegrity(message, peer)
+        case .membership(let traffic): own.membership(traffic, peer)
+        }
+    }
+
+    /// The last word on this connection. It is closed for writing at once, and for reading a little
+    /// later: closing over unread bytes would take back what was written (RFC 1122, 4.2.2.13).
+    private func say(_ traffic: MembershipTraffic, _ context: ChannelHandlerContext) {
+        let bytes = PeerFrame.membership(traffic).encoded()
+        isRefused = true
+        buffer.clear()
+        context.writeAndFlush(wrapOutboundOut(ByteBuffer(bytes: bytes)), promise: nil)
+        context.close(mode: .output, promise: nil)
+        let channel = context.channel
+        context.eventLoop.scheduleTask(in: .seconds(1)) { channel.close(promise: nil) }
+    }
+
+    private func refuse(
+        _ context: ChannelHandlerContext, _ what: String, telling refusal: PeerRefusal
+    ) {
+        warn(context, what)
+        say(.refused(refusal), context)
+    }
+
+    private func greet(_ hello: PeerHello, _ context: ChannelHandlerContext) {
+        guard hello.cluster == cluster, hello.to == own.id else {
+            refuse(
+                context,
+                "a hello from member \(hello.from) of cluster \(hello.cluster) to \(hello.to); "
+                    + "this is member \(own.id) of cluster \(cluster)")
+            return
+        }
+        // First: a member that lost its disk may know none of those that are members now.
+        guard hello.toDirectory == 0 || hello.toDirectory == own.directory else {
+            refuse(context, "member \(hello.from) knows this member by another directory")
+            own.forgotten()
+            return
+        }
+        switch own.roster.standing(of: hello.from) {
+        case .member: break
+        case .removed:
+            return refuse(
+                context, "member \(hello.from) has been removed from the cluster", telling: .removed
+            )
+        case .unknown:
+            own.stranger(hello.from)
+            return refuse(
+                context, "member \(hello.from) is not known here yet", telling: .unknown)
+        }
+        ConnectionLimiter.handshakeCompleted(on: context.channel)
+        keepsLeases = hello.promise >= own.promise
+        if !keepsLeases {
+            logger.warning(
+                "a member votes sooner than leader leases count on: reads ask a quorum",
+                metadata: ["peer": "\(hello.from)"])
+        }
+        switch own.directories.check(hello.fromDirectory, of: hello.from) {
+        case .known: peer = hello.from
+        case .other: refuseForgetful(hello.from, context)
+        case .new: remember(hello, context)
+        }
+    }
+
+    /// The first time that a member is heard, its directory is made durable before anything else that
+    /// it says is taken: on a thread that may wait for the disk.
+    private func remember(_ hello: PeerHello, _ context: ChannelHandlerContext) {
+        isRemembering = true
+        let promise = context.eventLoop.makePromise(of: Bool.self)
+        promise.futureResult.assumeIsolated().whenComplete { [self] result in
+            isRemembering = false
+            switch result {
+            case .success(true):
+                peer = hello.from
+                takeFrames(context)
+            case .success(false): refuseForgetful(hello.from, context)
+            case .failure(let error):
+                refuse(context, "a member that cannot be remembered: \(error)")
+            }
+        }
+        let directories = own.directories
+        _ = DedicatedThread(name: "spine-remember") {
+            promise.completeWith(
+                Result { try directories.remember(hello.fromDirectory, of: hello.from) })
+        }
+    }
+
+    private func refuseForgetful(_ member: NodeID, _ context: ChannelHandlerContext) {
+        refuse(
+            context,
+            "member \(member) comes with another data directory than it had: it has lost its disk "
+                + "and must not take part", telling: .otherDirectory)
+    }
+
+    private func warn(_ context: ChannelHandlerContext, _ what: String) {
+        logger.warning(
+            "peer connection refused: \(what)",
+            metadata: ["remote": "\(context.remoteAddress?.description ?? "unknown")"])
+    }
+
+    private func refuse(_ context: ChannelHandlerContext, _ what: String) {
+        warn(context, what)
+        buffer.clear()
+        context.close(promise: nil)
+    }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        if HandshakeFailure.describe(error) != nil {
+            logger.warning(
+                "peer connection refused by TLS: \(ErrorText.describe(error))",
+                metadata: ["remote": "\(context.remoteAddress?.description ?? "unknown")"])
+        }
+        context.close(promise: nil)
+    }
+}

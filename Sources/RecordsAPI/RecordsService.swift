@@ -1,0 +1,154 @@
+import struct Foundation.Data
+import Primitives
+import RPC
+import RecordModel
+import RecordStore
+import ServiceSupport
+import StoreAPI
+import WireProtocol
+
+/// `spine.v1.Records` as this node serves it (docs/records.md, docs/sessions.md). A write goes
+/// through the log with its session's token in it, so that every replica knows it again.
+package struct RecordsService: StoreService {
+    package let store: any Store
+    let limits: RecordLimits
+
+    package init(store: any Store) {
+        self.store = store
+        limits = store.limits.records
+    }
+
+    package var methods: [String: RPCMethod] {
+        [
+            MethodPath.Records.get: unary(Spine_V1_GetRequest.self, record),
+            MethodPath.Records.query: unary(
+                Spine_V1_QueryRequest.self, limits: .command(.queryRequest), query),
+            MethodPath.Records.history: unary(Spine_V1_HistoryRequest.self, history),
+            MethodPath.Records.feed: feed,
+            MethodPath.Records.write: unary(
+                Spine_V1_WriteRequest.self, limits: .command(.writeRequest), write),
+            MethodPath.Records.openSession: unary(
+                Spine_V1_OpenSessionRequest.self, openSession),
+            MethodPath.Records.keepSession: unary(
+                Spine_V1_KeepSessionRequest.self, keepSession),
+            MethodPath.Records.closeSession: unary(
+                Spine_V1_CloseSessionRequest.self, closeSession),
+            MethodPath.Records.pipeline: pipeline,
+            MethodPath.Records.retention: unary(Spine_V1_RetentionRequest.self, retention),
+            MethodPath.Records.setRetention: unary(
+                Spine_V1_SetRetentionRequest.self, setRetention),
+            MethodPath.Records.hold: unary(Spine_V1_HoldRequest.self, hold),
+            MethodPath.Records.releaseHold: unary(
+                Spine_V1_ReleaseHoldRequest.self, releaseHold),
+        ]
+    }
+
+    private func write(
+        _ wire: Spine_V1_WriteRequest, _ call: ServiceCall
+    ) throws(EtcdError) {
+        let keyspace = try call.writableKeyspace()
+        store.submit(try command(of: wire), call.context(keyspace)) { result in
+            do throws(EtcdError) {
+                call.succeed(try Spine_V1_WriteResponse(result))
+            } catch {
+                call.fail(error)
+            }
+        }
+    }
+
+    func command(of wire: Spine_V1_WriteRequest) throws(EtcdError) -> Command.Body {
+        let batch = try RecordBatch(wire, limits)
+        return .write(batch, wire.hasToken ? try SessionToken(wire.token) : nil)
+    }
+
+    // MARK: Sessions
+
+    private func openSession(
+        _ wire: Spine_V1_OpenSessionRequest, _ call: ServiceCall
+    ) throws(EtcdError) {
+        let keyspace = try call.writableKeyspace()
+        guard 0...RecordLimits.sessionSecondsMax ~= wire.seconds else {
+            throw .malformed(
+                "a session of \(wire.seconds) seconds: ask for 1 to "
+                    + "\(RecordLimits.sessionSecondsMax), and keep it for as long as you need it")
+        }
+        let wanted = wire.seconds == 0 ? RecordLimits.sessionSecondsDefault : wire.seconds
+        begin(seconds: max(wanted, store.leaseSecondsMin), keyspace, call)
+    }
+
+    private func begin(seconds: Int64, _ keyspace: KeyspaceID, _ call: ServiceCall) {
+        // Ids are never given twice: a token of a session that has ended must fit no other.
+        var generator = SystemRandomNumberGenerator()
+        let id = LeaseID(Int64.random(in: 1...Int64.max, using: &generator))
+        store.submit(.lease(.openSession(id, seconds: seconds)), call.context(keyspace)) { result in
+            switch result {
+            case .success(let outcome):
+                switch outcome.result {
+                case .success(.lease(.granted(let lease))):
+                    var response = Spine_V1_OpenSessionResponse()
+                    response.session = lease.id.rawValue
+                    response.seconds = lease.seconds
+                    response.answersMax = UInt32(CommandLimits.first.sessions.answersMax)
+                    call.succeed(response)
+                case .success: preconditionFailure("a session was answered as something else")
+                case .failure(.leaseExists): begin(seconds: seconds, keyspace, call)
+                case .failure(let refusal): call.fail(EtcdError(refusal))
+                }
+            case .failure(let error): call.fail(error)
+            }
+        }
+    }
+
+    private func keepSession(
+        _ wire: Spine_V1_KeepSessionRequest, _ call: ServiceCall
+    ) throws(EtcdError) {
+        let keyspace = try call.writableKeyspace()
+        store.keepAlive(LeaseID(wire.session), call.context(keyspace)) { result in
+            switch result {
+            case .success(let seconds?):
+                var response = Spine_V1_KeepSessionResponse()
+                response.seconds = seconds
+                call.succeed(response)
+            case .success: call.fail(.sessionEnded(wire.session))
+            case .failure(let error): call.fail(error)
+            }
+        }
+    }
+
+    private func closeSession(
+        _ wire: Spine_V1_CloseSessionRequest, _ call: ServiceCall
+    ) throws(EtcdError) {
+        let keyspace = try call.writableKeyspace()
+        store.submit(.lease(.closeSession(LeaseID(wire.session))), call.context(keyspace)) {
+            result in
+            switch result {
+            case .success(let outcome):
+                switch outcome.result {
+                case .success: call.succeed(Spine_V1_CloseSessionResponse())
+                case .failure(.sessionNotFound): call.fail(.sessionEnded(wire.session))
+                case .failure(let refusal): call.fail(EtcdError(refusal))
+                }
+            case .failure(let error): call.fail(error)
+            }
+        }
+    }
+}
+
+extension Spine_V1_WriteResponse {
+    /// What became of a batch.
+    init(_ result: Result<CommandOutcome, NodeError>) throws(EtcdError) {
+        switch result {
+        case .success(let outcome):
+            switch outcome.result {
+            case .success(.write(let answer)): try self.init(answer)
+            case .success: preconditionFailure("a batch was answered as something else")
+            case .failure(let refusal): throw EtcdError(refusal)
+            }
+        case .failure(.tooLarge(let bytes, let limit)):
+            throw .malformed(
+                "the request takes \(bytes) bytes of the log, and one entry holds \(limit): "
+                    + "send fewer writes at once")
+        case .failure(let error): throw EtcdError(error)
+        }
+    }
+}

@@ -1,0 +1,60 @@
+import NIOCore
+import RPC
+import RecordModel
+import StoreAPI
+import SwiftProtobuf
+import WireProtocol
+
+/// One unary call.
+package struct ServiceCall: Sendable {
+    let reply: RPCReply
+    let rpc: RPCCallContext
+
+    package var metadata: RPCMetadata { rpc.metadata }
+
+    package func context(_ keyspace: KeyspaceID) -> RequestContext {
+        RequestContext(rpc, keyspace: keyspace)
+    }
+
+    /// The keyspace that the client chose, `default` unless it says otherwise.
+    package func keyspace() throws(EtcdError) -> KeyspaceID {
+        try metadata.keyspace()
+    }
+
+    /// The same for a write: the system keyspace is the cluster's own.
+    package func writableKeyspace() throws(EtcdError) -> KeyspaceID {
+        let keyspace = try keyspace()
+        try keyspace.checkWritable()
+        return keyspace
+    }
+
+    package func succeed(_ message: some SwiftProtobuf.Message) {
+        do {
+            let bytes: [UInt8] = try message.serializedBytes()
+            reply.succeed(ByteBuffer(bytes: bytes))
+        } catch {
+            reply.fail(RPCStatus(.internalError, "spine: the answer cannot be encoded"))
+        }
+    }
+
+    package func fail(_ error: EtcdError) { reply.fail(RPCStatus(error)) }
+
+    package func fail(_ error: NodeError) { fail(EtcdError(error)) }
+}
+
+extension KeyspaceID {
+    package func checkWritable() throws(EtcdError) {
+        if self == .system {
+            throw .precondition("keyspace system is written by the cluster itself only")
+        }
+    }
+}
+
+extension RPCStatus {
+    package init(_ error: EtcdError) {
+        guard let code = RPCStatusCode(rawValue: error.code) else {
+            preconditionFailure("gRPC has no code \(error.code)")
+        }
+        self.init(code, error.message)
+    }
+}

@@ -1,0 +1,68 @@
+import NIOCore
+import RecordModel
+import Synchronization
+
+/// Passed with every call of `Store`: the caller, the keyspace, the deadline, cancellation and the request ID.
+package struct RequestContext: Sendable {
+    /// `.system` for calls about the cluster or the member.
+    package var keyspace: KeyspaceID
+    private let origin: any RequestOrigin
+
+    package init(_ origin: any RequestOrigin, keyspace: KeyspaceID) {
+        self.origin = origin
+        self.keyspace = keyspace
+    }
+
+    package var caller: Caller { origin.caller }
+    /// When the client stops waiting; nil if it has set no deadline.
+    package var deadline: NIODeadline? { origin.deadline }
+    /// The client has cancelled or disconnected, or its deadline has passed. Readable from any thread.
+    package var isCancelled: Bool { origin.isCancelled }
+    /// The client's `x-request-id`, unchecked; nil if it sent none.
+    package var requestID: String? { origin.requestID }
+
+    /// The context of the same request for another keyspace.
+    package func with(_ keyspace: KeyspaceID) -> RequestContext {
+        RequestContext(origin, keyspace: keyspace)
+    }
+}
+
+/// The client that made a request.
+package struct Caller: Hashable, Sendable {
+    /// `host:port`; nil for a request from within the process.
+    package var address: String?
+
+    package init(address: String?) { self.address = address }
+
+    package init(peer: SocketAddress?) {
+        guard let host = peer?.ipAddress, let port = peer?.port else { return }
+        address = host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
+    }
+}
+
+/// The transport's object for one request. A context refers to it instead of copying from it, so that
+/// creating a context allocates nothing.
+package protocol RequestOrigin: AnyObject, Sendable {
+    var caller: Caller { get }
+    var deadline: NIODeadline? { get }
+    var isCancelled: Bool { get }
+    var requestID: String? { get }
+}
+
+/// The origin of an HTTP request. HTTP has no deadline.
+package final class HTTPRequestOrigin: RequestOrigin {
+    package let requestID: String?
+    private let peer: SocketAddress?
+    private let cancelled = Atomic(false)
+
+    package init(peer: SocketAddress?, requestID: String?) {
+        self.peer = peer
+        self.requestID = requestID
+    }
+
+    package var caller: Caller { Caller(peer: peer) }
+    package var deadline: NIODeadline? { nil }
+    package var isCancelled: Bool { cancelled.load(ordering: .relaxed) }
+
+    package func cancel() { cancelled.store(true, ordering: .relaxed) }
+}

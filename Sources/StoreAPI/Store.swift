@@ -1,0 +1,109 @@
+import Primitives
+import RecordModel
+import RecordStore
+
+package typealias ProposalCompletion = @Sendable (Result<CommandOutcome, NodeError>) -> Void
+package typealias ReadCompletion = @Sendable (Result<RecordReader, NodeError>) -> Void
+
+/// The only way from an API to the node, and so the place for access control, audit and routing.
+///
+/// Every operation takes the request's context. The requirements without one describe the member, for
+/// response headers and admission; they reveal no record and change nothing.
+///
+/// A completion is called once, from any thread. It must not block, except that a completion which receives a
+/// `RecordReader` runs on a read thread and may read from it.
+package protocol Store: StoreAdministration {
+    // MARK: The member
+
+    var cluster: ClusterID { get }
+    var member: NodeID { get }
+    var limits: StoreLimits { get }
+    /// etcd's `minLeaseTTL`.
+    var leaseSecondsMin: Int64 { get }
+    /// False while the member is overloaded (docs/overload.md).
+    var takesReads: Bool { get }
+    var takesWrites: Bool { get }
+    /// nil until the keyspace's group has started.
+    func status(of keyspace: KeyspaceID) -> GroupStatus?
+    /// The newest revision that this member has applied.
+    func revision(of keyspace: KeyspaceID) -> Revision?
+    /// The newest revision whose changes watches and feeds can read.
+    func watchableRevision(of keyspace: KeyspaceID) -> Revision?
+    /// False while this member's replica is damaged or differs from the others.
+    func isTrusted(_ keyspace: KeyspaceID) -> Bool
+
+    // MARK: Writes
+
+    func submit(
+        _ body: Command.Body, _ context: RequestContext, completion: @escaping ProposalCompletion)
+    /// Proposes the commands in one log append, or refuses them all if the member is overloaded.
+    func submit(
+        together commands: [(body: Command.Body, completion: ProposalCompletion)],
+        _ context: RequestContext)
+    /// Waits until the rows that a compaction hides have been removed from this member's disk.
+    func whenRemoved(
+        through revision: Revision, _ context: RequestContext,
+        completion: @escaping @Sendable (Result<Void, NodeError>) -> Void)
+
+    // MARK: Reads
+
+    func read(_ mode: ReadMode, _ context: RequestContext, run: @escaping ReadCompletion)
+    /// Also gives the staleness of the read, where it is known. Refused if the member is overloaded.
+    func read(
+        consistency: ReadConsistency, _ context: RequestContext,
+        run: @escaping @Sendable (Result<(RecordReader, staleness: Duration?), NodeError>) -> Void)
+    /// Runs a read that may be long; call it from the completion of `read`. If `body` exceeds its time slice, it
+    /// starts again on a scan thread. It stops with `.readTimedOut` when the request is cancelled.
+    func scan<Value: Sendable>(
+        _ found: Result<RecordReader, NodeError>, _ context: RequestContext,
+        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value,
+        completion: @escaping @Sendable (Result<Value, NodeError>) -> Void)
+    /// Reports a failure of a reader, so that damage is repaired, and returns the error for the client.
+    func failed(_ failure: RecordReadFailure, of reader: RecordReader) -> NodeError
+
+    // MARK: Leases
+
+    /// Completes with the lease's new time to live in seconds; nil if the lease does not exist.
+    func keepAlive(
+        _ lease: LeaseID, _ context: RequestContext,
+        completion: @escaping @Sendable (Result<Int64?, NodeError>) -> Void)
+    /// Completes with the seconds left and granted; nil if the lease does not exist.
+    func timeToLive(
+        of lease: LeaseID, _ context: RequestContext,
+        completion: @escaping @Sendable (Result<(left: Int64, granted: Int64)?, NodeError>) -> Void)
+
+    // MARK: Streams
+
+    /// - Parameter needsLeader: end the stream with `.noLeader` when the keyspace has no leader.
+    func watch(
+        _ subscriber: any WatchSubscriber, needsLeader: Bool, _ context: RequestContext
+    ) -> any WatchSession
+    /// - Returns: false if the store is stopping.
+    func add(observer: any ChangeObserver, _ context: RequestContext) -> Bool
+    func remove(observer: any ChangeObserver, _ context: RequestContext)
+    /// - Returns: false if the store is stopping.
+    func add(stream: any RequestStream, _ context: RequestContext) -> Bool
+    func remove(stream: any RequestStream, _ context: RequestContext)
+
+    // MARK: Audit
+
+    /// Logs a request that changes retention or restores data (docs/records.md, "Audit trail").
+    func auditRequest(_ operation: String, _ context: RequestContext)
+    func auditRefusal(_ operation: String, because reason: String, _ context: RequestContext)
+}
+
+/// Which state a read sees, and in which queue it waits.
+package enum ReadMode: Sendable {
+    /// Sees every write that was acknowledged before the read.
+    case linearizable
+    /// Sees what this member has applied.
+    case serializable
+    /// Serializable if this member has applied the revision, and linearizable otherwise.
+    case reaching(Revision)
+    /// A health check. It does not count as client load, for which catching up would speed up.
+    case probe(linearizable: Bool)
+    /// Serializable, on the feeds' own threads, with no time limit.
+    case feed
+
+    package init(linearizable: Bool) { self = linearizable ? .linearizable : .serializable }
+}

@@ -1,0 +1,87 @@
+import MultiRaft
+import Primitives
+import RecordModel
+
+/// The part of `Store` that concerns the cluster and this member instead of records.
+package protocol StoreAdministration: Sendable {
+    // MARK: Members
+
+    /// - Parameter ofKeyspace: list the replicas of the context's keyspace instead of the desired members.
+    func members(
+        linearizable: Bool, ofKeyspace: Bool, _ context: RequestContext
+    ) async -> Result<[MemberRecord], NodeError>
+    /// Peer URLs in the form and order that `MembershipRequest` takes; nil if there is none or one is invalid.
+    func normalized(peerURLs: [String]) -> [String]?
+    func change(
+        _ request: MembershipRequest, _ context: RequestContext
+    ) async -> Result<Void, MembershipFailure>
+    func transferLeader(
+        to target: NodeID, _ context: RequestContext,
+        completion: @escaping @Sendable (Result<Void, LeaderTransferError>) -> Void)
+
+    // MARK: Zones
+
+    func zones(_ context: RequestContext) async -> Result<ZoneReport, NodeError>
+    func overrideZoneRule(
+        _ isOverridden: Bool, _ context: RequestContext
+    ) async -> Result<Void, MembershipFailure>
+
+    // MARK: Alarms and health
+
+    /// A linearizable read of the cluster's alarms.
+    func alarms(_ context: RequestContext) async -> Result<[Alarm], NodeError>
+    func change(
+        _ change: AlarmChange, _ context: RequestContext
+    ) async -> Result<Alarm?, AlarmFailure>
+    /// Contacts no other member.
+    func health(_ context: RequestContext) -> MemberHealth
+    /// Each member's clock offset, as this member measures it.
+    func clocks(_ context: RequestContext) -> [QuorumClock.Report]
+    /// This member's wall clock, bounded by the quorum's, in microseconds since 1970.
+    var clockMicroseconds: UInt64 { get }
+    /// In Prometheus's text format.
+    func metrics(_ context: RequestContext) -> String
+
+    // MARK: Upgrades
+
+    var clusterLevel: ClusterLevel { get }
+    /// Waits up to one request timeout. False if a member is older or unreachable, or the level is held.
+    func awaitLevel(_ level: ClusterLevel, _ context: RequestContext) async -> Bool
+    func upgradeStatus(_ context: RequestContext) async -> Result<UpgradeStatus, NodeError>
+    func holdLevel(_ context: RequestContext) async -> Result<Void, UpgradeFailure>
+    func finalizeLevel(_ context: RequestContext) async -> Result<Void, UpgradeFailure>
+
+    // MARK: Measurement
+
+    /// The number of groups without records, which exist to measure the cost of idle groups.
+    var idleGroups: Int { get }
+    /// Confirms the leadership of one of them, as for a read.
+    func confirmIdleGroup(
+        _ number: UInt32, _ context: RequestContext,
+        completion: @escaping @Sendable (Result<Void, NodeError>) -> Void)
+}
+
+/// What a member knows about its own condition.
+package struct MemberHealth: Sendable {
+    /// The cluster's alarms as this member last applied them.
+    package var alarms: [Alarm]
+    /// Members whose clocks disagree with the quorum's.
+    package var wrongClocks: [NodeID]
+    /// True before the alarm is committed, which needs a quorum and an engine that still accepts writes.
+    package var hasFoundDamage: Bool
+    /// The size of the state on disk and in memtables.
+    package var stateBytes: Int
+    /// `--quota-backend-bytes`; 0 for none.
+    package var quotaBytes: Int64
+
+    package init(
+        alarms: [Alarm], wrongClocks: [NodeID], hasFoundDamage: Bool, stateBytes: Int,
+        quotaBytes: Int64
+    ) {
+        self.alarms = alarms
+        self.wrongClocks = wrongClocks
+        self.hasFoundDamage = hasFoundDamage
+        self.stateBytes = stateBytes
+        self.quotaBytes = quotaBytes
+    }
+}
