@@ -3,6 +3,9 @@
 package enum CommittedSeeds {
     /// The single ones reach what is rarest: an acknowledgement of entries that others have replaced, a
     /// configuration that is taken back, a log that has forgotten, a snapshot that breaks off, an entry
-    /// that is repaired and truncated in one event.
-    package static let list = [1, 11, 13, 18, 2007, 3034, 9_100_179] + Array(UInt64(1000)..<1070)
+    /// that is repaired and truncated in one event. The last ones are regression seeds.
+    package static let list =
+        [1, 11, 13, 18, 2007, 3034, 9_100_179] + Array(UInt64(1000)..<1070) + [
+            9_200_079, 20_261_226_350, 20_261_228_379,
+        ]
 }

@@ -54,6 +54,8 @@ enum Event {
     case drill
     /// The next step of the phase in which a minority stays faulty.
     case minority
+    /// A `MinorityProbe` repeats the read that was refused.
+    case probeRetry(node: Int, token: UInt64)
 }
 
 /// What one node says to another at once.

@@ -66,7 +66,11 @@ extension World {
     }
 
     func probeWriteEnded(_ number: Int, _ outcome: WorkOutcome) {
-        guard case .answer = outcome, let probe = minority?.probes[number] else { return }
+        if case .answer = outcome { sendProbeRead(number) }
+    }
+
+    private func sendProbeRead(_ number: Int) {
+        guard let probe = minority?.probes[number] else { return }
         let node = nodes[probe.node]
         let token = node.nextSequence
         node.nextSequence += 1
@@ -77,14 +81,26 @@ extension World {
 
     /// - Returns: whether the read was a probe's.
     func probeReadServed(_ token: UInt64, _ node: Node) -> Bool {
-        guard
-            let number = minority?.probes.firstIndex(where: {
-                $0.node == node.number && $0.readToken == token
-            })
-        else { return false }
+        guard let number = probe(reading: token, node) else { return false }
         minority?.probes[number].servedAt = now
         minority?.probes[number].waitsUntil = now
         return true
+    }
+
+    /// The probes run in lockstep, and a run may allow fewer pending reads than it has probes. Without a
+    /// retry, the same probe would be refused in every round.
+    func probeReadRefused(_ token: UInt64, _ node: Node) {
+        guard probe(reading: token, node) != nil else { return }
+        schedule(.probeRetry(node: node.number, token: token), in: tick)
+    }
+
+    func retryProbeRead(_ token: UInt64, _ node: Node) {
+        guard node.isUp, let number = probe(reading: token, node) else { return }
+        sendProbeRead(number)
+    }
+
+    private func probe(reading token: UInt64, _ node: Node) -> Int? {
+        minority?.probes.firstIndex { $0.node == node.number && $0.readToken == token }
     }
 
     /// Sends a keep-alive to each node that believes it leads.

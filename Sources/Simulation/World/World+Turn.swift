@@ -173,6 +173,7 @@ extension World {
         for failed in effects.readsFailed {
             if confirmed(failed.id, node, nil) || looked(failed.id, node, nil) { continue }
             reach(.readRefused)
+            if failed.failure == .overloaded { probeReadRefused(failed.id, node) }
             guard let read = node.reads.removeValue(forKey: failed.id) else { continue }
             told(.client(read.client), read.serial, .refused)
         }

@@ -320,6 +320,7 @@ final class World {
         case .progress: checkProgress()
         case .drill: goOnWithDrill()
         case .minority: continueMinority()
+        case .probeRetry(let node, let token): retryProbeRead(token, nodes[node])
         }
     }
 }
