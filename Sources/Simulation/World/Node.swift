@@ -250,6 +250,8 @@ struct DiskImage {
         var ledger: Ledger
         var installed: SnapshotMetadata?
         var hasBegun: Bool
+        /// The daemon records this in the data directory, so it is rolled back with the state.
+        var isDistrusted = false
     }
 }
 

@@ -308,6 +308,7 @@ extension World {
             seat.ledger = old.ledger
             seat.installed = old.installed
             seat.hasBegun = old.hasBegun
+            if old.isDistrusted { (seat.isDistrusted, seat.stateIsAmiss) = (true, true) }
             seat.unsynced = []
             (seat.machine as? RegisterMachine)?.image = old.registers ?? RegisterState()
             if let engine = old.engine { (seat.machine as? RecordMachine)?.image = engine }
@@ -333,7 +334,8 @@ extension World {
                         replica: seat.replica,
                         registers: (seat.machine as? RegisterMachine)?.image,
                         engine: (seat.machine as? RecordMachine)?.image, ledger: seat.ledger,
-                        installed: seat.installed, hasBegun: seat.hasBegun)
+                        installed: seat.installed, hasBegun: seat.hasBegun,
+                        isDistrusted: seat.isDistrusted)
                 }))
         if node.images.count > 3 { node.images.removeFirst() }
     }
