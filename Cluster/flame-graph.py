@@ -1,4 +1,4 @@
-"""`Cluster/run flame-graph`: where a running node spends its processor time, drawn (docs/profiling.md)."""
+"""`Cluster/run flame-graph`: where a running node spends its processor time, drawn (docs/operations/profiling.md)."""
 
 import argparse
 import subprocess

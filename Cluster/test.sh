@@ -270,8 +270,8 @@ if joined computing_build; then
 fi
 planted="$PLANTED_PLACE/release/simulate"
 if full && joined planted_build; then
-    single "planted bugs are found (docs/planted-bugs.md)" "$SCRIPT_LIMIT" \
-        "$planted" --planted --table docs/planted-bugs.md
+    single "planted bugs are found (docs/internals/planted-bugs.md)" "$SCRIPT_LIMIT" \
+        "$planted" --planted --table docs/internals/planted-bugs.md
     script "planted bugs do not ship" "$PYTHON" Tests/Simulation/planted_test.py --bin "$BIN" \
         --simulate "$shipped" --planted "$planted"
 fi

@@ -1,4 +1,4 @@
-"""A local cluster whose members change as an operator changes them: with etcdctl (docs/membership.md)."""
+"""A local cluster whose members change as an operator changes them: with etcdctl (docs/operations/membership.md)."""
 
 import json
 import os

@@ -6,7 +6,7 @@ import ServiceSupport
 import StoreAPI
 import WireProtocol
 
-/// `spine.v1.Clocks` (docs/clocks.md).
+/// `spine.v1.Clocks` (docs/operations/clocks.md).
 package struct ClockService: StoreService {
     package let store: any Store
 

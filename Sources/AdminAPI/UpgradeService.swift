@@ -5,7 +5,7 @@ import ServiceSupport
 import StoreAPI
 import WireProtocol
 
-/// `spine.v1.Upgrade` (docs/upgrades.md).
+/// `spine.v1.Upgrade` (docs/operations/upgrades.md).
 package struct UpgradeService: StoreService {
     package let store: any Store
 

@@ -7,7 +7,7 @@ import ServiceSupport
 import StoreAPI
 import WireProtocol
 
-/// `spine.v1.Zones` as this node serves it (docs/zones.md).
+/// `spine.v1.Zones` as this node serves it (docs/operations/zones.md).
 package struct ZoneService: StoreService {
     package let store: any Store
 

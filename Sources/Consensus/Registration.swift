@@ -128,7 +128,7 @@ package enum Standing: Hashable, Sendable {
 // and whose disk was put back to a time at which it was a member, must not take that for a peer's
 // having nothing against it. So who knows no such member says so, and up to which committed entry
 // (`stranger`). Among the committed configurations those that name a replica come in one piece, since
-// a removed id never returns (docs/membership.md). Hence:
+// a removed id never returns (docs/operations/membership.md). Hence:
 //
 // - Who was a member by a committed entry that is not behind this place has been removed: it is
 //   quarantined, and its node may give the seat up. What stands at index zero does not count: it may

@@ -8,7 +8,7 @@ import StoreAPI
 import SwiftProtobuf
 import WireProtocol
 
-/// `etcdserverpb.Cluster`: who belongs to the cluster, and how that changes (docs/membership.md).
+/// `etcdserverpb.Cluster`: who belongs to the cluster, and how that changes (docs/operations/membership.md).
 extension EtcdService {
     var clusterMethods: [String: RPCMethod] {
         [

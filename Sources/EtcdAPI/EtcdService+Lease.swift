@@ -7,7 +7,7 @@ import StoreAPI
 import WireProtocol
 
 /// `etcdserverpb.Lease`. Grant and revoke go through the log; what only the leader knows is asked of
-/// it by the store (docs/leases.md). A keyspace has leases of its own.
+/// it by the store (docs/client/leases.md). A keyspace has leases of its own.
 extension EtcdService {
     var leaseMethods: [String: RPCMethod] {
         [

@@ -1,7 +1,7 @@
 import Primitives
 
 /// Estimates the other members' wall clocks, and corrects this node's clock when a quorum contradicts
-/// it (docs/clocks.md). Hybrid timestamps never fall, so one reading from the future would date every
+/// it (docs/operations/clocks.md). Hybrid timestamps never fall, so one reading from the future would date every
 /// later write.
 ///
 /// A peer's clock is held as an interval of offsets from this node's monotonic clock. A step of this

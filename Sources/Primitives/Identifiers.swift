@@ -1,6 +1,6 @@
 // Other modules see into a `package` type only where it is `@usableFromInline` and its members are
 // `@inlinable`. Without that each comparison is a call, and each look-up by an identifier goes through
-// witness tables (docs/measurements/write-path.md).
+// witness tables (docs/benchmarks.md).
 
 /// A process of the cluster: etcd's member id. Never reused after a removal.
 @usableFromInline package struct NodeID: Hashable, Comparable, Sendable, CustomStringConvertible {

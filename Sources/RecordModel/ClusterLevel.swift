@@ -1,6 +1,6 @@
 import Primitives
 
-/// The set of peer messages, log commands and row formats that a cluster may use (docs/upgrades.md).
+/// The set of peer messages, log commands and row formats that a cluster may use (docs/operations/upgrades.md).
 /// It rises once every member supports the next one, and never falls.
 package struct ClusterLevel: Hashable, Comparable, Sendable, CustomStringConvertible {
     package var rawValue: UInt16

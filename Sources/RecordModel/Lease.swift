@@ -18,7 +18,7 @@ package struct LeaseID: Hashable, Comparable, Sendable, CustomStringConvertible 
 }
 
 /// A lease as every replica holds it. When it expires is not among this: that is known to the
-/// leader alone, on its own clock (docs/leases.md).
+/// leader alone, on its own clock (docs/client/leases.md).
 package struct Lease: Hashable, Sendable {
     /// etcd's `MaxLeaseTTL`, which clients see as the reason of a refusal.
     package static let secondsMax: Int64 = 9_000_000_000
@@ -59,7 +59,7 @@ package struct LeaseCheckpoint: Hashable, Sendable {
 
 /// What is asked of the leases of a shard. Grant, revoke and the two about sessions are a client's;
 /// the others are what the leader of `term` has decided by its clock. They hold only where their entry is of that very term,
-/// so that none outlives the leadership in which it was decided (docs/leases.md).
+/// so that none outlives the leadership in which it was decided (docs/client/leases.md).
 package enum LeaseCommand: Hashable, Sendable {
     case grant(LeaseID, seconds: Int64)
     /// Deletes the lease's keys, all at one revision.

@@ -54,7 +54,7 @@ package struct CommandLimits: Hashable, Sendable {
         answers: AnswerLimits(bytesMax: 64 << 20), changeBytesMax: 128 << 20)
 }
 
-/// What sessions may keep in a shard (docs/sessions.md).
+/// What sessions may keep in a shard (docs/client/sessions.md).
 package struct SessionLimits: Hashable, Sendable {
     /// At the limit another is refused with `CommandRefusal.tooManySessions`.
     package var sessionsMax: Int

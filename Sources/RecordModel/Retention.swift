@@ -1,6 +1,6 @@
 import Primitives
 
-/// What a keyspace keeps of versions that were replaced or deleted (docs/records.md, "Retention").
+/// What a keyspace keeps of versions that were replaced or deleted (docs/client/records.md, "Retention").
 package enum Retention: Hashable, Sendable {
     /// Whatever etcd's clients have not compacted.
     case uncompacted
@@ -13,7 +13,7 @@ package enum Retention: Hashable, Sendable {
     package static let secondsMax: Int64 = 100 * 366 * 86_400
     package static let revisionsMax: Int64 = 1 << 62
 
-    /// What the keyspace keeps until an operator says otherwise (docs/records.md).
+    /// What the keyspace keeps until an operator says otherwise (docs/client/records.md).
     package static func initial(of keyspace: KeyspaceID) -> Retention {
         keyspace.retainsAllVersions ? .all : .uncompacted
     }
@@ -39,7 +39,7 @@ package enum Retention: Hashable, Sendable {
 }
 
 extension KeyspaceID {
-    /// Retention *all* unless an operator has shortened it (docs/records.md): compactions of etcd's
+    /// Retention *all* unless an operator has shortened it (docs/client/records.md): compactions of etcd's
     /// clients move the floor of their own reads, and never take anything from `history` and `version`.
     package var retainsAllVersions: Bool { self == .fhir || self == .system }
 }

@@ -1,6 +1,6 @@
 import Primitives
 
-/// Names one request of a session, so that its repetition is not done twice (docs/sessions.md). A
+/// Names one request of a session, so that its repetition is not done twice (docs/client/sessions.md). A
 /// session is a lease that remembers answers: it has the lease's id, is kept alive as the lease is,
 /// and ends with it.
 package struct SessionToken: Hashable, Sendable {

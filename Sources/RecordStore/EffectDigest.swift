@@ -1,6 +1,6 @@
 import Primitives
 
-/// The chained digest of what entries did (docs/integrity.md): two replicas that applied the same
+/// The chained digest of what entries did (docs/operations/integrity.md): two replicas that applied the same
 /// entries and differ in it have diverged. Each step is a bijection of the state for a given word,
 /// so that a difference never vanishes by itself; it finds accidents, not forgery.
 package struct EffectDigest: Hashable, Sendable, CustomStringConvertible {

@@ -3,7 +3,7 @@ import RecordModel
 import StorageEngine
 
 /// Checks that an export of a whole shard is complete, against sources other than the scan that produced it
-/// (docs/integrity.md, "Backups"):
+/// (docs/operations/integrity.md, "Backups"):
 ///
 /// 1. Table `revisions` lists every version written after the floor.
 /// 2. Those changes also name every older version that was superseded after the floor.

@@ -3,7 +3,7 @@ import StorageEngine
 
 /// The snapshot that this replica's state was last made of: the one row of table `installation`,
 /// installed with it. While the state still stands there after a crash, it is not ahead of a log that
-/// has lost something: the log was about to begin anew behind it (docs/replica-recovery.md, "Crash
+/// has lost something: the log was about to begin anew behind it (docs/internals/replica-recovery.md, "Crash
 /// points of an installation").
 struct InstallationMark: Hashable, Sendable {
     static let formatVersion: UInt8 = 1

@@ -1,7 +1,7 @@
 import Primitives
 import RecordModel
 
-/// When the leases of a shard end, as one replica sees it (docs/leases.md): a value with events in
+/// When the leases of a shard end, as one replica sees it (docs/client/leases.md): a value with events in
 /// and effects out, beside the state machine and not part of it. Time is this node's monotonic
 /// clock, read after what the event tells of.
 ///
@@ -44,7 +44,7 @@ package struct LeaseClock: Sendable {
         package init() {}
     }
 
-    /// What a replica remembers of a lease. Bytes per lease: docs/leases.md.
+    /// What a replica remembers of a lease. Bytes per lease: docs/client/leases.md.
     struct Slot: Hashable, Sendable {
         var lease: Lease
         /// Not to be ended before; for a follower, when to look around.

@@ -95,7 +95,7 @@ extension ShardWriter {
     // MARK: Rows
 
     /// The lease that a decision speaks of, if it still holds. It does not in another term: whoever
-    /// leads then may have promised the client more time (docs/leases.md).
+    /// leads then may have promised the client more time (docs/client/leases.md).
     private func decided(
         _ id: LeaseID, _ generation: LogIndex, _ term: Term
     ) throws(RecordReadFailure) -> Lease {

@@ -1,7 +1,7 @@
 import Primitives
 import RecordModel
 
-/// How much of the past is kept (docs/records.md, "Retention"). The history floor rises by entries alone,
+/// How much of the past is kept (docs/client/records.md, "Retention"). The history floor rises by entries alone,
 /// and what has ended is told from an entry's stamp: so every replica lets go of the same, and a log that is
 /// replayed leads to the same state.
 extension ShardWriter {

@@ -1,7 +1,7 @@
 import Primitives
 import RecordModel
 
-/// Sessions: what makes a repeated request be done once (docs/sessions.md).
+/// Sessions: what makes a repeated request be done once (docs/client/sessions.md).
 ///
 /// Invariants, after each entry:
 /// 1. A session has a row of `leases` under its id, and its own row in `sessions`.

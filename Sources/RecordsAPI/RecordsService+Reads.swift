@@ -8,7 +8,7 @@ import StoreAPI
 import SwiftProtobuf
 import WireProtocol
 
-/// Reads of `spine.v1.Records` (docs/records.md).
+/// Reads of `spine.v1.Records` (docs/client/records.md).
 extension RecordsService {
     func record(
         _ wire: Spine_V1_GetRequest, _ call: ServiceCall

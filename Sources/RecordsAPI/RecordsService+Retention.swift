@@ -6,7 +6,7 @@ import StoreAPI
 import SwiftProtobuf
 import WireProtocol
 
-/// What a keyspace keeps of its past (docs/records.md, "Retention").
+/// What a keyspace keeps of its past (docs/client/records.md, "Retention").
 extension RecordsService {
     func retention(
         _ wire: Spine_V1_RetentionRequest, _ call: ServiceCall

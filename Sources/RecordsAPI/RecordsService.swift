@@ -7,7 +7,7 @@ import ServiceSupport
 import StoreAPI
 import WireProtocol
 
-/// `spine.v1.Records` as this node serves it (docs/records.md, docs/sessions.md). A write goes
+/// `spine.v1.Records` as this node serves it (docs/client/records.md, docs/client/sessions.md). A write goes
 /// through the log with its session's token in it, so that every replica knows it again.
 package struct RecordsService: StoreService {
     package let store: any Store

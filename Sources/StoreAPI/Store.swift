@@ -20,7 +20,7 @@ package protocol Store: StoreAdministration {
     var limits: StoreLimits { get }
     /// etcd's `minLeaseTTL`.
     var leaseSecondsMin: Int64 { get }
-    /// False while the member is overloaded (docs/overload.md).
+    /// False while the member is overloaded (docs/operations/overload.md).
     var takesReads: Bool { get }
     var takesWrites: Bool { get }
     /// nil until the keyspace's group has started.
@@ -87,7 +87,7 @@ package protocol Store: StoreAdministration {
 
     // MARK: Audit
 
-    /// Logs a request that changes retention or restores data (docs/records.md, "Audit trail").
+    /// Logs a request that changes retention or restores data (docs/client/records.md, "Audit trail").
     func auditRequest(_ operation: String, _ context: RequestContext)
     func auditRefusal(_ operation: String, because reason: String, _ context: RequestContext)
 }

@@ -1,7 +1,7 @@
 import Primitives
 import RecordModel
 
-/// The cluster level and the level that each member offers (docs/upgrades.md).
+/// The cluster level and the level that each member offers (docs/operations/upgrades.md).
 package struct UpgradeStatus: Sendable {
     package var level: ClusterLevel
     /// An operator keeps the level from rising.

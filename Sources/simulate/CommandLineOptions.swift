@@ -67,7 +67,7 @@ struct CommandLineOptions {
               --planted       run each planted bug from seed 1 on until a checker reports it, and the
                               same seeds without one
               --table FILE    with --planted: try first the seed that this table has for the bug
-                              (docs/planted-bugs.md), and the others if it shows nothing
+                              (docs/internals/planted-bugs.md), and the others if it shows nothing
               --seeds-max N   with --planted: seeds at most for each; default \(seedsMaxDefault)
               --bug NAME      with this planted bug; with --planted that one only
 

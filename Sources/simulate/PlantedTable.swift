@@ -3,7 +3,7 @@
 
     import Foundation
 
-    /// The table of docs/planted-bugs.md: how many seeds each bug took.
+    /// The table of docs/internals/planted-bugs.md: how many seeds each bug took.
     enum PlantedTable {
         /// - Returns: by the bug's name; nil when the file cannot be read or has no such line.
         static func read(_ file: String) -> [String: Int]? {

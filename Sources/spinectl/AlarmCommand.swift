@@ -1,7 +1,7 @@
 import ArgumentParser
 import SpineClient
 
-/// What stops writes, and its end: docs/space.md. RPC: `etcdserverpb.Maintenance/Alarm`.
+/// What stops writes, and its end: docs/operations/space.md. RPC: `etcdserverpb.Maintenance/Alarm`.
 struct AlarmCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "alarm", abstract: "Prints and ends alarms.",

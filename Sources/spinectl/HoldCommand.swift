@@ -2,7 +2,7 @@ import ArgumentParser
 import Foundation
 import SpineClient
 
-/// Keeps a keyspace's past from being let go: docs/records.md, "Retention".
+/// Keeps a keyspace's past from being let go: docs/client/records.md, "Retention".
 struct HoldCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "hold", abstract: "Keeps the past from a revision on, for a time.",

@@ -1,7 +1,7 @@
 import ArgumentParser
 import SpineClient
 
-/// Who belongs to the cluster, and how that changes: docs/membership.md.
+/// Who belongs to the cluster, and how that changes: docs/operations/membership.md.
 struct MemberCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "member", abstract: "Prints, adds, removes and changes members.",

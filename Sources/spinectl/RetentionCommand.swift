@@ -2,7 +2,7 @@ import ArgumentParser
 import Foundation
 import SpineClient
 
-/// What a keyspace keeps of its past: docs/records.md, "Retention". RPC: `spine.v1.Records/Retention`.
+/// What a keyspace keeps of its past: docs/client/records.md, "Retention". RPC: `spine.v1.Records/Retention`.
 struct RetentionCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "retention",

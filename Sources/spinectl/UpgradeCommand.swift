@@ -1,7 +1,7 @@
 import ArgumentParser
 import SpineClient
 
-/// The cluster level: docs/upgrades.md.
+/// The cluster level: docs/operations/upgrades.md.
 struct UpgradeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "upgrade",

@@ -1,7 +1,7 @@
 import ArgumentParser
 import SpineClient
 
-/// Availability zones: docs/zones.md.
+/// Availability zones: docs/operations/zones.md.
 struct ZonesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "zones",

@@ -1,6 +1,6 @@
 """spined started as etcd is: kubeadm's flags, variables, etcd's own defaults, and what probes ask then.
 
-docs/flags.md says what is served, what does nothing, and what is refused.
+docs/reference/flags.md says what is served, what does nothing, and what is refused.
 """
 
 import argparse
@@ -19,7 +19,7 @@ from lib.cluster import HOST, SERVING_SECONDS, free_base_port, http_get  # noqa:
 
 # Refused after everything else has been read, and before anything is written.
 NEVER = "--initial-cluster-state=neither"
-# etcd's defaults that are refused when they are written, each with a row in docs/flags.md.
+# etcd's defaults that are refused when they are written, each with a row in docs/reference/flags.md.
 NOT_TAKEN = {"experimental-corrupt-check-time", "experimental-peer-skip-client-san-verification"}
 
 

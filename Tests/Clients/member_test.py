@@ -1,6 +1,6 @@
 """Membership as operators change it: etcdctl on real processes, beside a real etcd's refusals.
 
-docs/membership.md says what is promised. Every server is started by this script and ends with it.
+docs/operations/membership.md says what is promised. Every server is started by this script and ends with it.
 """
 
 import argparse

@@ -1,5 +1,5 @@
 """`spine.v1.Records/Pipeline` on real processes, for records_test.py: many operations on one stream, each
-answered for itself (docs/records.md, "Pipeline")."""
+answered for itself (docs/client/records.md, "Pipeline")."""
 
 import grpc
 

@@ -1,6 +1,6 @@
 """Reads of `spine.v1.Records` on three real processes, by a client that is not ours (grpcio): pages of a
 query join into one answer while others write, histories outlast what etcd's clients do, feeds tell each
-change once, and an answer is never older than it says (docs/records.md)."""
+change once, and an answer is never older than it says (docs/client/records.md)."""
 
 import argparse
 import random

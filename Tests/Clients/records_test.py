@@ -1,6 +1,6 @@
 """`spine.v1.Records` on three real processes, by a client that is not ours (grpcio): requests are
 repeated to any node while answers are lost, the leader is killed and all nodes are restarted, and
-each is applied exactly once and answered alike (docs/sessions.md)."""
+each is applied exactly once and answered alike (docs/client/sessions.md)."""
 
 import argparse
 import random

@@ -1,4 +1,4 @@
-"""What keyspaces keep of their past, on real processes, for queries_test.py (docs/records.md,
+"""What keyspaces keep of their past, on real processes, for queries_test.py (docs/client/records.md,
 "Retention")."""
 
 import grpc

@@ -2,7 +2,7 @@ import Consensus
 import Primitives
 import Testing
 
-/// docs/membership.md: "a removed id never returns". Nor does it vote for those who do not know yet.
+/// docs/operations/membership.md: "a removed id never returns". Nor does it vote for those who do not know yet.
 @Suite struct RemovedSeatTests {
     /// Voters 1 to 3, and 4, which joined them; each has the log from the beginning.
     private func joined() -> Cluster {

@@ -108,7 +108,7 @@ def written(node, key):
 
 
 def check_leader_leases(checks, folder, program):
-    """A leader that answers reads by itself must know when it may not (docs/leader-leases.md)."""
+    """A leader that answers reads by itself must know when it may not (docs/operations/leader-leases.md)."""
     cluster = started(folder, program)
     with checks.check("leader leases are switched on member by member, and reads then need no messages"):
         without = messages_for_a_read(cluster, leader(cluster, cluster.nodes))
@@ -192,7 +192,7 @@ def refused(client, key):
 
 
 def check_lost_zone(checks, folder, binaries):
-    """Two of three members stand in one zone: what only they have may be lost with it (docs/zones.md)."""
+    """Two of three members stand in one zone: what only they have may be lost with it (docs/operations/zones.md)."""
     cluster = LocalCluster(folder, binaries / "spined")
     first, second, alone = cluster.nodes
     second.zone = first.zone

@@ -1,6 +1,6 @@
 """Damage to the data of a member: rows that are gone although every checksum is right, and bytes flipped in its
 tables, its MANIFEST and its log, there also while it runs. It is repaired from the others or refused, never
-served (docs/integrity.md)."""
+served (docs/operations/integrity.md)."""
 
 import argparse
 import os

@@ -1,4 +1,4 @@
-"""Leases on real processes, while leaders are killed and stand still (docs/leases.md): none expires
+"""Leases on real processes, while leaders are killed and stand still (docs/client/leases.md): none expires
 before its time after its last acknowledged keep-alive, and each expires within the stated time."""
 
 import argparse
@@ -16,7 +16,7 @@ from lib import etcd, processes  # noqa: E402
 from lib.checks import Checks  # noqa: E402
 from lib.cluster import LocalCluster  # noqa: E402
 
-# Of the default settings: another leader is there within two of them (docs/leases.md).
+# Of the default settings: another leader is there within two of them (docs/client/leases.md).
 ELECTION_SECONDS = 1.0
 # How late a lease may be while nothing is wrong, on a machine that does other things as well.
 LATE_SECONDS = 1.5

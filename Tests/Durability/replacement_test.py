@@ -1,5 +1,5 @@
 """The members of a cluster are replaced one after the other, its leader among them, while a service writes and
-reads through SpineClient and sees no error (docs/membership.md).
+reads through SpineClient and sees no error (docs/operations/membership.md).
 
     replacement_test.py --bin DIR [--replacements N]
 

@@ -1,7 +1,7 @@
 """`Cluster/run torture`: real processes under load, killed, paused, cut from power at any moment.
 
 Rounds of blows in quick succession; after each the cluster has to serve again, and every member is
-held against what the clients were told (docs/torture.md). The first thing that is wrong ends the run
+held against what the clients were told (docs/internals/torture.md). The first thing that is wrong ends the run
 with 1; data directories, logs, and lists of the blows and of the operations then stay.
 """
 

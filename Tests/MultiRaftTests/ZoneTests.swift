@@ -3,7 +3,7 @@ import MultiRaft
 import Primitives
 import Testing
 
-/// docs/zones.md: an acknowledged write outlives the loss of any one zone, where the voters' zones allow it.
+/// docs/operations/zones.md: an acknowledged write outlives the loss of any one zone, where the voters' zones allow it.
 @Suite struct ZoneTests {
     private static let two = ZoneRule(zonesMin: 2)
     private static let overridden = ZoneRule(zonesMin: 2, isOverridden: true)

@@ -5,7 +5,7 @@ import Testing
 
 @testable import NodeRuntime
 
-/// docs/leader-leases.md
+/// docs/operations/leader-leases.md
 @Suite(.serialized) struct LeaderLeaseReadTests {
     private static let reads = 1_000
 

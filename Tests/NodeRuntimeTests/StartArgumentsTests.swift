@@ -110,11 +110,11 @@ import Testing
         refused("--peer-crl-file", "revoked.pem", saying: "--peer-crl-file", "revocation")
     }
 
-    /// docs/flags.md has every flag, where it belongs.
+    /// docs/reference/flags.md has every flag, where it belongs.
     @Test func theDocumentSaysTheSame() throws {
         let document = URL(filePath: #filePath).deletingLastPathComponent()
             .deletingLastPathComponent().deletingLastPathComponent()
-            .appending(path: "docs/flags.md")
+            .appending(path: "docs/reference/flags.md")
         var written: [String: Set<String>] = [:]
         var section = ""
         for line in try String(contentsOf: document, encoding: .utf8).split(separator: "\n") {

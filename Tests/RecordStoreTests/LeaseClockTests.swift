@@ -170,7 +170,7 @@ import Testing
                 == .left(seconds: 998, granted: 1000))
     }
 
-    /// docs/leases.md: a change of leaders gives a lease no more than the checkpoint interval, its
+    /// docs/client/leases.md: a change of leaders gives a lease no more than the checkpoint interval, its
     /// spread, and the second that is rounded up.
     @Test func changesOfLeadersDoNotKeepALeaseForEver() {
         var left = lease(1, 3600)

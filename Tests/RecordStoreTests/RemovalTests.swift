@@ -124,7 +124,7 @@ import Testing
         #expect(try shard.listing(RangeRequest(range: .everything)) == ["b=2"])
     }
 
-    /// docs/records.md: "No client of etcd erases clinical history."
+    /// docs/client/records.md: "No client of etcd erases clinical history."
     @Test func keyspaceFhirKeepsEverything() throws {
         let shard = try shard(.fhir)
         try shard.run(.deleteRange(DeleteRangeRequest(range: .everything)))

@@ -4,7 +4,7 @@ import RecordStore
 import StorageEngine
 import Testing
 
-/// How much of the past is kept, and what may go (docs/records.md, "Retention").
+/// How much of the past is kept, and what may go (docs/client/records.md, "Retention").
 @Suite struct RetentionTests {
     /// Microseconds in a second, in which holds and ages are counted.
     private static let second: UInt64 = 1_000_000
@@ -115,7 +115,7 @@ import Testing
 
     // MARK: Clinical history
 
-    /// docs/records.md: "No client of etcd erases clinical history."
+    /// docs/client/records.md: "No client of etcd erases clinical history."
     @Test func clinicalHistoryIsShortenedByWhoSaysSoAlone() throws {
         let shard = try shard(.fhir)
         try shard.run(.compact(through: Revision(5)), stamp: 10 * Self.second)

@@ -3,7 +3,7 @@ import Testing
 
 @testable import Simulation
 
-/// Checkers that no planted bug comes to (docs/planted-bugs.md), each seen to fail: in a world without
+/// Checkers that no planted bug comes to (docs/internals/planted-bugs.md), each seen to fail: in a world without
 /// faults, which contradicts what the checker remembers, or withholds what it demands.
 @Suite struct CheckerTests {
     /// - Parameter contradict: called behind each event.

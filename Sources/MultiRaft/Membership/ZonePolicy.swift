@@ -1,6 +1,6 @@
 import Primitives
 
-/// What the cluster wishes of its availability zones (docs/zones.md). `Membership` holds it, and the
+/// What the cluster wishes of its availability zones (docs/operations/zones.md). `Membership` holds it, and the
 /// groups' configurations follow it.
 package struct ZonePolicy: Hashable, Sendable {
     /// Zones in which a write must be before it is acknowledged; 1: wherever a majority is. Nil: as many

@@ -4,7 +4,7 @@ import RecordModel
 import RecordStore
 import StoreAPI
 
-/// Logs the operations that change what a keyspace keeps or may erase (docs/records.md, "Audit
+/// Logs the operations that change what a keyspace keeps or may erase (docs/client/records.md, "Audit
 /// trail"). The node that receives a request logs the client; every replica logs the effect when it
 /// applies the entry, so the trace does not depend on one node or on the client's connection.
 struct AuditLog: Sendable {

@@ -92,7 +92,7 @@ package struct NodeConfiguration: Sendable {
     package var heartbeatInterval: Duration
     package var electionTimeout: Duration
     /// By how many parts per million clocks may run faster or slower than true time, for leader leases; 0: there
-    /// are none, and every linearizable read asks a quorum (docs/leader-leases.md).
+    /// are none, and every linearizable read asks a quorum (docs/operations/leader-leases.md).
     package var leaseDriftPPM = 0
     package static let leaseDriftPPMRange = 0...200_000
     /// Groups without records beside those of the keyspaces, for measuring what idle groups cost.

@@ -121,14 +121,14 @@ extension StartFlag {
         StartFlag("feature-gates", .idle(as: [""], "there are none. As to corruption, \(digests)")),
         StartFlag(
             "experimental-enable-lease-checkpoint", isBoolean: true,
-            .idle("docs/leases.md says what a change of leaders does to a lease")),
+            .idle("docs/client/leases.md says what a change of leaders does to a lease")),
         StartFlag("experimental-warning-apply-duration", .idle("metrics tell how long it takes")),
     ]
     private static let trimming = "the log is cut by bytes, with --log-bytes-kept"
     private static let engine = "the engine is another one"
     private static let pings =
         "a client is pinged after 120 s of silence, and given up 20 s later"
-    private static let digests = "members compare what they hold all the time (docs/integrity.md)"
+    private static let digests = "members compare what they hold all the time (docs/operations/integrity.md)"
 
     private static let proxy: [StartFlag] = [
         StartFlag("proxy", .refused(as: ["off"], "there is no proxy")),

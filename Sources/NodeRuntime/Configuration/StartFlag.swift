@@ -1,4 +1,4 @@
-/// A flag as etcd's users write it, and what `spined` makes of it. docs/flags.md says it to them.
+/// A flag as etcd's users write it, and what `spined` makes of it. docs/reference/flags.md says it to them.
 package struct StartFlag: Hashable, Sendable {
     package enum Meaning: Hashable, Sendable {
         /// `spined` has it.

@@ -4,7 +4,7 @@ import RecordModel
 import RecordStore
 import Threading
 
-/// The thread that compares this node's replicas with the other members' (docs/integrity.md): effect
+/// The thread that compares this node's replicas with the other members' (docs/operations/integrity.md): effect
 /// digests whenever something has been applied, and pieces of the logical state as the scrubber reads
 /// them (`PieceComparison`). It judges this node alone, by what a majority says; the others do the same for
 /// themselves.

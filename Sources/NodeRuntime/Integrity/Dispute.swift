@@ -4,7 +4,7 @@ import RecordStore
 
 /// Members hold different data of a group, and no majority says whose are right. Kept in
 /// `DATA-DIR/disputes`, so that a member that is started again does not show what it has before that is
-/// decided (docs/integrity.md).
+/// decided (docs/operations/integrity.md).
 struct Dispute: Hashable, Sendable {
     private static let fileName = "disputes"
 

@@ -5,7 +5,7 @@ import Primitives
 import ReplicatedLog
 
 /// What is done about entries that the log cannot read back while the node runs: consensus has their contents
-/// brought by another member, and whoever needs them reads them again (docs/replica-recovery.md). Any thread.
+/// brought by another member, and whoever needs them reads them again (docs/internals/replica-recovery.md). Any thread.
 struct LogRepair: Sendable {
     /// Entries behind one that is lost that are looked at with it. Those further on are met by later reads.
     private static let entriesMax: UInt64 = 100

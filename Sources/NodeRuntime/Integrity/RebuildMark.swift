@@ -1,7 +1,7 @@
 import Primitives
 
 /// What of this node's state is to be taken anew from the other members: `DATA-DIR/rebuild`, so that a
-/// node which stops meanwhile goes on with it (docs/integrity.md). An operator may write it, too: an
+/// node which stops meanwhile goes on with it (docs/operations/integrity.md). An operator may write it, too: an
 /// empty file asks for everything.
 struct RebuildMark: Hashable, Sendable {
     private static let fileName = "rebuild"

@@ -2,7 +2,7 @@ import struct Foundation.Data
 import Primitives
 
 /// What the scrubber is to read next. Kept in `DATA-DIR/scrub` while a pass lasts, so that a member which is
-/// started again goes on with it (docs/integrity.md).
+/// started again goes on with it (docs/operations/integrity.md).
 enum ScrubPlace: Hashable, Sendable {
     /// The engine's table files with higher numbers than this one.
     case tables(after: UInt64)

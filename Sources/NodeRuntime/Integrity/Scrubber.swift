@@ -12,7 +12,7 @@ import Synchronization
 import Threading
 
 /// The thread that reads everything that this node has on disk, at a bounded rate, so that damage is
-/// found while other members still have what is lost (docs/integrity.md). A pass reads
+/// found while other members still have what is lost (docs/operations/integrity.md). A pass reads
 ///
 /// 1. the engine's table files, block by block past all caches, and compares their checksums;
 /// 2. every row of every group, and compares what it says about itself;

@@ -8,7 +8,7 @@ import Synchronization
 import Threading
 
 /// What this node does about its own state when that is damaged, or contradicts the others'
-/// (docs/integrity.md): it says so, shows nothing of it, and takes it anew from another member. Where it
+/// (docs/operations/integrity.md): it says so, shows nothing of it, and takes it anew from another member. Where it
 /// cannot, it stops. Any thread that may wait for the disk.
 ///
 /// Invariants:

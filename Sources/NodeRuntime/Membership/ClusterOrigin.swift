@@ -173,7 +173,7 @@ package struct ClusterOrigin: Hashable, Sendable {
 enum Replacement {
     static let addition =
         "etcdctl member add NAME --peer-urls=URL, then start it with --initial-cluster-state existing "
-        + "and the --initial-cluster that this prints, and with its --zone (docs/membership.md)"
+        + "and the --initial-cluster that this prints, and with its --zone (docs/operations/membership.md)"
 
     static func steps(for member: NodeID) -> String {
         "replace it: etcdctl member remove \(member), empty its --data-dir, \(addition)"

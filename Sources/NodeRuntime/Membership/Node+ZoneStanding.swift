@@ -27,7 +27,7 @@ extension Node {
 }
 
 extension Node {
-    /// docs/zones.md, "What to watch".
+    /// docs/operations/zones.md, "What to watch".
     var zoneMetrics: [MetricLine] {
         let standings = zoneStandings
         func line(

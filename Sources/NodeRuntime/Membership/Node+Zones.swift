@@ -8,7 +8,7 @@ import RecordStore
 import StoreAPI
 import WireProtocol
 
-/// What operators see and ask of availability zones (docs/zones.md). What they wish stands in group 0's record
+/// What operators see and ask of availability zones (docs/operations/zones.md). What they wish stands in group 0's record
 /// of the members. An override cannot: while writes wait for a zone, that record's would as well. So it stands
 /// in the configuration of group 0 itself, whose entry a majority is enough for, and the other groups follow it.
 extension Node {

@@ -68,7 +68,7 @@ extension Node {
             metrics.peerReceivedBytes.value)
         for line in configuration.processLimits.metricLines { line.write(into: &text) }
         MetricLine(
-            name: "spine_queue_length", help: "What waits in each queue (docs/overload.md).",
+            name: "spine_queue_length", help: "What waits in each queue (docs/operations/overload.md).",
             type: "gauge", samples: queues.map { ("queue=\"\($0.name)\"", "\($0.length)") }
         ).write(into: &text)
         MetricLine(

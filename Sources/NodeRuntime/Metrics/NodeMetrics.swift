@@ -81,7 +81,7 @@ final class NodeMetrics: Sendable {
     let snapshotReceive = Histogram()
     /// For which giving them, taking them and applying what follows them has rested, so that requests go first.
     let snapshotRestNanoseconds = Counter()
-    // What is looked for on disk, and among the members (docs/integrity.md).
+    // What is looked for on disk, and among the members (docs/operations/integrity.md).
     let scrubbedBytes = Counter()
     let scrubPasses = Counter()
     /// Seconds since 1970; 0: no pass has ended yet.

@@ -1,7 +1,7 @@
 import ResourceLimits
 
 extension ProcessLimits {
-    /// The memory budget, and the connections of each kind of listener (docs/overload.md).
+    /// The memory budget, and the connections of each kind of listener (docs/operations/overload.md).
     var metricLines: [MetricLine] { memoryLines + connectionLines }
 
     private var memoryLines: [MetricLine] {

@@ -20,7 +20,7 @@ struct UpgradeState: Sendable {
     }
 }
 
-/// Raises and follows the cluster level (docs/upgrades.md).
+/// Raises and follows the cluster level (docs/operations/upgrades.md).
 extension Node {
     /// Formats above this level must not be used.
     package var clusterLevel: ClusterLevel { levels.durable }

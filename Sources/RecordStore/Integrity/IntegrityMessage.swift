@@ -1,7 +1,7 @@
 import Primitives
 import RecordModel
 
-/// What replicas say to each other to find out whether they hold the same (docs/integrity.md,
+/// What replicas say to each other to find out whether they hold the same (docs/operations/integrity.md,
 /// docs/formats/peer-protocol.md). Any of it may be lost.
 package enum IntegrityMessage: Hashable, Sendable {
     /// - Parameter asks: the sender wants the receiver's of the same groups.

@@ -3,7 +3,7 @@ import RecordModel
 
 /// Some keys of a shard with all their versions as they stood at a revision: the same at every
 /// replica, whatever has been written since, so that its digest tells rot that fits its checksum and
-/// rows that are gone (docs/integrity.md).
+/// rows that are gone (docs/operations/integrity.md).
 package struct KeyPiece: Hashable, Sendable {
     /// Keys above this one; empty: from the first.
     package var after: Bytes

@@ -2,7 +2,7 @@ import Primitives
 import ReplicatedLog
 
 /// What is left of the replicas of one group, and what must therefore be possible: worked out from
-/// the documents (docs/formats/log-segment.md "Salvage", docs/replica-recovery.md), and with none of
+/// the documents (docs/formats/log-segment.md "Salvage", docs/internals/replica-recovery.md), and with none of
 /// the product's code.
 struct MatrixModel {
     struct Replica {

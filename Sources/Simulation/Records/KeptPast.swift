@@ -1,7 +1,7 @@
 import Primitives
 import RecordModel
 
-/// What a keyspace keeps of its past, by its retention and its holds (docs/records.md, "Retention"). It
+/// What a keyspace keeps of its past, by its retention and its holds (docs/client/records.md, "Retention"). It
 /// changes by entries alone: compactions and `RetentionCommand`.
 struct KeptPast {
     private var retention = Retention.uncompacted

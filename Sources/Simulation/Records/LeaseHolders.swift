@@ -27,7 +27,7 @@ struct LeaseHolder {
 }
 
 /// What holders of leases may rely on: "no lease expires earlier than its time after its last acknowledged
-/// keep-alive" (docs/leases.md). Times are true ones, in microseconds.
+/// keep-alive" (docs/client/leases.md). Times are true ones, in microseconds.
 struct LeasePromise {
     let seconds: Int64
     /// When the last request was sent that was answered: the grant, or a keep-alive.

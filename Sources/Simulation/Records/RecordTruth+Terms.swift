@@ -1,7 +1,7 @@
 import Primitives
 import RecordModel
 
-// What terms lead to (docs/records.md).
+// What terms lead to (docs/client/records.md).
 extension RecordTruth {
     /// Records that carry, for each clause, a term that one of its alternatives asks for: in the order of
     /// the first clause's alternatives, of the least value found there, and of their keys.

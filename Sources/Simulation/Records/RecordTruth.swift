@@ -3,8 +3,8 @@ import RecordModel
 
 /// What follows from the committed commands of the record store's group, one after the other: the
 /// sequential model of etcd's operations (`StoreModel`), and beside it what that does not know: leases,
-/// terms, conditions, sessions, compaction and alarms. Written from the documents (docs/leases.md,
-/// docs/records.md, docs/sessions.md, docs/space.md), with none of the record store's code.
+/// terms, conditions, sessions, compaction and alarms. Written from the documents (docs/client/leases.md,
+/// docs/client/records.md, docs/client/sessions.md, docs/operations/space.md), with none of the record store's code.
 ///
 /// Invariants:
 /// 1. `outcomes` has one for each entry up to `appliedIndex`.

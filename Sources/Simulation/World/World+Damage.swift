@@ -227,7 +227,7 @@ extension World {
     }
 
     /// While the node is down, as a disk that was away. That its state is wrong, a replica learns as soon as
-    /// it starts: how long the comparison takes in truth, and what is read meanwhile, docs/integrity.md says.
+    /// it starts: how long the comparison takes in truth, and what is read meanwhile, docs/operations/integrity.md says.
     private func damageSilently(
         _ seat: Seat, _ records: RecordMachine, _ damage: MemoryDamage,
         _ generator: inout SeededGenerator

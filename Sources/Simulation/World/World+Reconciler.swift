@@ -160,7 +160,7 @@ extension World {
         for change in changes { notePath(of: change, before, by: seat) }
     }
 
-    /// "no two groups are short of a voter at the same time" (docs/membership.md)
+    /// "no two groups are short of a voter at the same time" (docs/operations/membership.md)
     ///
     /// - Parameter entry: by which the group loses one.
     private func noteRemoval(_ entry: Checks.EntryName, of group: Int) {

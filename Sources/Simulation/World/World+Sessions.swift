@@ -3,7 +3,7 @@ import Primitives
 import RecordModel
 
 /// A client of the record store that repeats its requests: to any node, before and after it was
-/// answered, always with the same token (docs/sessions.md).
+/// answered, always with the same token (docs/client/sessions.md).
 struct SessionClient {
     /// What it asks now, or asked last.
     struct Current {
