@@ -165,25 +165,25 @@ def crashed_by_sort_target(name, fields, expected, found):
 
 
 KNOWN = [
-    Divergence("A sort order that does not exist", sort_order_taken),
-    Divergence("A sort target that does not exist", crashed_by_sort_target, ends=True),
-    Divergence("A request above 1.5 MiB", transport_took_it),
+    Divergence("Unknown sort order", sort_order_taken),
+    Divergence("Unknown sort target", crashed_by_sort_target, ends=True),
+    Divergence("Request above 1.5 MiB", transport_took_it),
     Divergence("Transactions nested deeper than 32", deeply_nested),
     Divergence("Compact at revision 0", compacted_at_zero, ends=True),
-    Divergence("A watch from a negative revision", negative_watch, ends=True, kind="watch"),
-    Divergence("A deletion at the compacted revision, watched from there", told_at_the_floor,
+    Divergence("Watch from a negative revision", negative_watch, ends=True, kind="watch"),
+    Divergence("Watched deletion at the compacted revision", told_at_the_floor,
                kind="watch"),
-    Divergence("`range_end` written though it is empty", empty_end_written),
+    Divergence("Explicitly empty `range_end`", empty_end_written),
     Divergence("HashKV at the compacted revision", hashed_at_the_floor, kind="status"),
-    Divergence("The header of Alarm's answer", alarm_without_header, (NEW,), kind="status"),
-    Divergence("A put with `ignore_value` on a key deleted earlier in the same transaction",
+    Divergence("Alarm response header", alarm_without_header, (NEW,), kind="status"),
+    Divergence("`ignore_value` after a delete in one transaction",
                crashed_by_put, ends=True),
     Divergence("Sort with ties", only_ties_differ),
-    Divergence("The text of a decoding error", decoding_error_reworded),
-    Divergence("A known field of another wire type", wire_type_skipped, ends=True),
-    Divergence("Bytes that end the process", crashed_by_bytes, (OLD,), ends=True),
+    Divergence("Decoding error text", decoding_error_reworded),
+    Divergence("Known field with wrong wire type", wire_type_skipped, ends=True),
+    Divergence("Field length near 2⁶⁴", crashed_by_bytes, (OLD,), ends=True),
     # Transactions that are drawn with such a compare change nothing; altered bytes may.
-    Divergence("`compare.result` or `compare.target` that does not exist", compare_taken,
+    Divergence("Unknown `compare.result` or `compare.target`", compare_taken,
                ends=lambda name: name == "Raw"),
 ]
 
