@@ -1,0 +1,47 @@
+"""Writes the baseline of swift_api_test.py from the sources of the release.
+
+    /usr/bin/python3 Tests/Compatibility/make_api_baseline.py --bin .build/debug
+
+Only the release's module files are emitted, without function bodies. Its package dependencies come from the
+debug build in --bin. Run it again when a new toolchain prints declarations differently.
+"""
+
+import argparse
+import subprocess
+import tempfile
+from pathlib import Path
+
+import swift_api
+
+COMMIT = "998d1de"
+# The products and their dependencies in that commit, in build order.
+MODULES = ("Primitives", "Consensus", "MultiRaft", "RecordModel", "StorageEngine", "RecordStore", "WireProtocol",
+           "TransportSecurity", "RPC", *swift_api.PRODUCTS)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--bin", type=Path, required=True, help="a debug build of any later commit")
+    options = parser.parse_args()
+    with tempfile.TemporaryDirectory() as name:
+        scratch = Path(name)
+        sources = subprocess.check_output(["git", "archive", COMMIT, "Sources"],
+                                          cwd=Path(__file__).resolve().parents[2])
+        subprocess.run(["tar", "-x", "-C", scratch], input=sources, check=True)
+        # The release's modules come first, so they hide the later ones of the same names.
+        flags = ["-I", str(scratch), *swift_api.import_flags(options.bin.resolve())]
+        for module in MODULES:
+            subprocess.run(
+                ["swiftc", "-emit-module", "-module-name", module, "-o", scratch / f"{module}.swiftmodule",
+                 "-parse-as-library", "-whole-module-optimization", "-swift-version", "6", "-package-name", "spine",
+                 "-Xfrontend", "-experimental-skip-non-inlinable-function-bodies", "-suppress-warnings", *flags,
+                 *sorted((scratch / "Sources" / module).rglob("*.swift"))],
+                check=True, timeout=swift_api.TOOL_SECONDS)
+        facts = swift_api.extract(flags, scratch)
+    swift_api.BASELINE.parent.mkdir(exist_ok=True)
+    swift_api.BASELINE.write_text("".join(f"{fact}\n" for fact in sorted(facts)))
+    print(f"wrote {len(facts)} lines to {swift_api.BASELINE}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,208 @@
+"""Writes the fixtures of stored_data_test.py with the binaries of the release.
+
+    /usr/bin/python3 Tests/Compatibility/make_fixtures.py --bin DIR
+
+DIR holds `spined` and `spinectl` built from 998d1de. The fixtures stand for data that users already have:
+regenerate them to add content, never to make a failing test pass. All patients are invented.
+"""
+
+import argparse
+import io
+import json
+import lzma
+import sys
+import tarfile
+import time
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
+from lib import fhir, processes, records, recovery
+from lib.cluster import LocalCluster, Node
+from stored_data import FIXTURES, SECONDS, Json, read_contents, session_write
+
+YEAR_SECONDS = 365 * 86400
+
+
+class Writer:
+    """Writes to one node and lists what it wrote in `plan`."""
+
+    def __init__(self, node: Node) -> None:
+        self.node = node
+        self.plan: Json = {"keys": [], "resources": [], "versions": [], "session writes": []}
+        self.connect()
+
+    def connect(self) -> None:
+        self.kv = records.Client(self.node.endpoint)
+        self.clinical = records.Client(self.node.endpoint, "fhir")
+        self.server = fhir.Server(self.node.fhir)
+
+    def note(self, kind: str, name: str) -> None:
+        if name not in self.plan[kind]:
+            self.plan[kind].append(name)
+
+    def put(self, key: bytes, value: bytes, lease: int = 0) -> int:
+        self.note("keys", key.decode("latin-1"))
+        return int(self.kv.put(key, value, SECONDS, lease=lease)["header"]["revision"])
+
+    def write(self, *writes: Json) -> int:
+        for write in writes:
+            self.note("keys", write["key"].decode("latin-1"))
+        response = self.kv.write(writes, timeout=SECONDS)
+        assert not response["conflict"], response
+        return int(response["revision"])
+
+    def grant(self, lease: int, seconds: int) -> None:
+        self.kv.call("LeaseGrant", {"ID": lease, "TTL": seconds}, SECONDS)
+
+    def compact(self, revision: int) -> None:
+        self.kv.call("Compact", {"revision": revision, "physical": 1}, SECONDS)
+        self.plan["compacted"] = revision
+
+    def write_in_session(self) -> None:
+        session = self.kv.open_session(86400, SECONDS)["session"]
+        sequence = len(self.plan["session writes"]) + 1
+        self.note("keys", "record/once")
+        self.plan["session writes"].append(
+            {"session": session, "sequence": sequence, "response": session_write(self.kv, session, sequence)})
+
+    def change(self, method: str, path: str, body: Json | bytes | None = None) -> None:
+        response = self.server.request(method, path, body)
+        assert response.status < 300, response
+        self.note("resources", path)
+        self.note("versions", f"{path}/_history/{revision_of(self.clinical)}")
+
+    def patient(self, name: str, number: str, family: str, born: str, gender: str) -> None:
+        self.change("PUT", f"Patient/{name}", {
+            "resourceType": "Patient", "id": name, "name": [{"family": family}], "birthDate": born, "gender": gender,
+            "identifier": [{"system": "https://fhir.nhs.uk/Id/nhs-number", "value": number}]})
+
+
+def revision_of(client: records.Client) -> int:
+    return int(client.get(b"x", SECONDS)["header"]["revision"])
+
+
+def person(key: bytes, number: bytes, born: bytes, ward: bytes) -> Json:
+    return dict(records.put(key, b'{"ward":"%s"}' % ward, [(b"nhs", number), (b"born", born), (b"ward", ward)],
+                            content_type=b"application/json"))
+
+
+def write_flushed(writer: Writer) -> None:
+    """The writes that end up in RocksDB's table files."""
+    writer.put(b"versions", b"compacted away")
+    writer.put(b"gone", b"deleted before the compaction")
+    writer.kv.delete(b"gone", SECONDS)
+    writer.compact(writer.put(b"versions", b"second"))
+    writer.put(b"empty", b"")
+    writer.put(b"versions", b"third")
+    for key in (b"\0", b"bin\0", b"bin\0\xff", b"\xff\xff"):
+        writer.put(key, key + b"\x80\0")
+    writer.put(b"recreated", b"first life")
+    writer.kv.delete(b"recreated", SECONDS)
+    for lease in (0x1001, 0x1002):
+        writer.grant(lease, 10 * YEAR_SECONDS)
+        writer.put(b"leased/%x" % lease, b"attached", lease)
+    # The checksum is the example in records.proto.
+    writer.write(records.put(b"p1", b"hello", [(b"born", b"1980"), (b"nhs", b"999")], content_type=b"text/plain",
+                             checksum=0xC5B6952D))
+    writer.plan["held"] = writer.write(
+        person(b"record/a", b"9990000018", b"1975", b"east"), person(b"record/b", b"9990000026", b"1985", b"west"),
+        records.put(b"record/\0\xff", bytes(range(256)), [(b"\xff\0", b"\0\x01")]))
+    writer.kv.records("Hold", {"name": b"archive", "revision": writer.plan["held"], "seconds": YEAR_SECONDS}, SECONDS)
+    writer.write_in_session()
+    writer.clinical.records("SetRetention", {"policy": {"age_seconds": 30 * YEAR_SECONDS}, "erases_history": 1},
+                            SECONDS)
+    writer.patient("ada", "9990000018", "Before", "1975-03-01", "female")
+    writer.patient("ada", "9990000018", "Between", "1975-03-01", "female")
+    writer.patient("bo", "9990000026", "Müller", "1985", "male")
+    writer.patient("cy", "9990000034", "Deleted", "1990-12-31", "other")
+    writer.change("DELETE", "Patient/cy")
+    writer.change("PUT", "Observation/weight", b"""{"resourceType":"Observation","id":"weight","status":"final",
+        "identifier":[{"value":"weight-1"}],"code":{"text":"weight"},"subject":{"reference":"Patient/ada"},
+        "valueQuantity":{"value":70.50,"unit":"kg"}}""")
+
+
+def write_logged(writer: Writer) -> None:
+    """The writes that stay in the Raft log alone. Most of them change flushed rows.
+
+    There is no compaction among them: the release flushes after one.
+    """
+    writer.put(b"versions", b"fourth")
+    writer.put(b"recreated", b"second life")
+    writer.kv.delete(b"bin", SECONDS, range_end=b"bin\0\x01")
+    writer.kv.txn([{"key": b"versions", "target": 0, "version": 4}],
+                  [{"request_put": {"key": b"txn/%d" % i, "value": b"one revision"}} for i in (1, 2)], timeout=SECONDS)
+    writer.note("keys", "txn/2")
+    writer.kv.call("LeaseRevoke", {"ID": 0x1002}, SECONDS)
+    writer.grant(0x1003, 20 * YEAR_SECONDS)
+    writer.put(b"leased/1003", b"attached", 0x1003)
+    writer.put(b"leased/\xfe", b"attached later", 0x1001)
+    writer.write(person(b"record/a", b"9990000018", b"1975", b"north"), {"key": b"record/b", "delete": {}},
+                 {**person(b"record/c", b"9990000034", b"1990", b"west"), "conditions": [{"version": 0}]})
+    writer.write_in_session()
+    writer.kv.records("SetRetention", {"policy": {"uncompacted": {}}}, SECONDS)
+    writer.clinical.records("Hold", {"name": b"audit", "revision": 3, "seconds": YEAR_SECONDS}, SECONDS)
+    writer.patient("ada", "9990000018", "After", "1975-03-01", "female")
+    writer.patient("di", "9990000042", "Logged", "2001-07", "female")
+    writer.patient("ed", "9990000050", "Deleted", "1960", "male")
+    writer.change("DELETE", "Patient/ed")
+
+
+def state_files(node: Node) -> dict[str, int]:
+    """The sizes of RocksDB's table files and write-ahead logs."""
+    return {path.name: path.stat().st_size for path in (node.data / "state").iterdir()
+            if path.suffix in (".sst", ".log")}
+
+
+def archive(folder: Path, target: Path, scratch: Path) -> None:
+    """Packs a folder without owners, times, the disk reserve and RocksDB's diagnostic logs."""
+    def cleaned(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
+        if Path(member.name).name == "reserve" or Path(member.name).name.startswith("LOG"):
+            return None
+        member.uid = member.gid = member.mtime = 0
+        member.uname = member.gname = ""
+        return member
+
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w") as tar:
+        tar.add(folder, folder.name, filter=cleaned)
+    assert scratch.name.encode() not in packed.getvalue(), f"{folder} contains a path of this machine"
+    target.write_bytes(lzma.compress(packed.getvalue()))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--bin", type=Path, required=True, help="the binaries of the release")
+    binaries = parser.parse_args().bin.resolve()
+    processes.exit_on_signals()
+    version = recovery.spinectl(binaries / "spined", "--version")
+    if not version.startswith("spined 0.1.0 "):
+        sys.exit(f"{binaries} holds {version}; build spined 0.1.0 from commit 998d1de")
+    with processes.scratch() as name:
+        scratch = Path(name)
+        cluster = LocalCluster(scratch, binaries / "spined", nodes=1, token="fixture")
+        node = cluster.nodes[0]
+        cluster.start()
+        cluster.wait_serving()
+        writer = Writer(node)
+        write_flushed(writer)
+        assert not cluster.stop(), "the node did not stop cleanly, so it may not have flushed"
+        cluster.start()
+        cluster.wait_serving()
+        flushed = state_files(node)
+        assert any(file.endswith(".sst") for file in flushed), flushed
+        writer.connect()
+        write_logged(writer)
+        plan = writer.plan | {"revisions": {"default": revision_of(writer.kv), "fhir": revision_of(writer.clinical)}}
+        contents = read_contents(node, plan)
+        recovery.spinectl(binaries / "spinectl", "snapshot", "create", scratch / "point", "--endpoints", node.endpoint)
+        cluster.kill()
+        assert state_files(node) == flushed, "the later writes were flushed, so the fixture would not test replay"
+        FIXTURES.mkdir(exist_ok=True)
+        archive(node.data, FIXTURES / "data-directory.tar.xz", scratch)
+        archive(scratch / "point", FIXTURES / "recovery-point.tar.xz", scratch)
+    expected = {"written at": int(time.time()), "plan": plan, "contents": contents}
+    (FIXTURES / "expected.json.xz").write_bytes(lzma.compress(json.dumps(expected, indent=1).encode()))
+
+
+if __name__ == "__main__":
+    main()

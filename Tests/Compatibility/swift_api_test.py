@@ -1,0 +1,36 @@
+"""The public Swift API of release 0.1.0 (998d1de) is still in the modules of the build in --bin.
+
+make_api_baseline.py regenerates the baseline. The comparison is by declaration, so it also rejects a new
+parameter with a default value: add an overload instead.
+"""
+
+import argparse
+import sys
+import tempfile
+from pathlib import Path
+
+import swift_api
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
+from lib.checks import Checks
+
+
+def main():
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--bin", type=Path, required=True)
+    options = parser.parse_args()
+    checks = Checks("Swift API of 998d1de")
+    released = set(swift_api.BASELINE.read_text().splitlines())
+    with tempfile.TemporaryDirectory() as scratch:
+        current = swift_api.extract(swift_api.import_flags(options.bin.resolve()), Path(scratch))
+    for module in swift_api.PRODUCTS:
+        with checks.check(f"{module} keeps its released API"):
+            before, after = ({fact for fact in facts if fact.startswith(f"{module}.")} for facts in (released, current))
+            assert before, f"the baseline has no declaration of {module}"
+            breaks = swift_api.breaks(before, after)
+            assert not breaks, "\n".join(breaks)
+    checks.finish()
+
+
+if __name__ == "__main__":
+    main()
