@@ -8,8 +8,9 @@ each round, one node is killed (SIGKILL), and the survivors' count of groups tha
 sampled until it is N again; meanwhile reads come for groups that nobody has asked for before. The node is
 started again before the next round.
 
-Exits with an error when a process costs more than 2% of a core, groups go on working in their sleep
-(`STIRRING_MAX`), or a read finds no leader: neither within two election timeouts of the kill, nor soon after it has
+Exits with an error when groups go on working in their sleep (`STIRRING_MAX`) or a read fails.
+`Cluster/run bench timing` also fails when a process costs more than 2% of a core,
+or a read finds no leader: neither within two election timeouts of the kill, nor soon after it has
 come (`REQUEST_WAIT_MAX`). With --debug-build it may cost twice as much: a build that is not optimised takes two to
 three times what an optimised one does. With --slow-elections a read may wait longer, if it is answered: for thousands
 of groups in such a build.
@@ -29,6 +30,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
 from lib import processes  # noqa: E402
+from lib.checks import timing  # noqa: E402
 from lib.cluster import LocalCluster, http_get  # noqa: E402
 
 REAL_GROUPS = 3
@@ -198,10 +200,9 @@ def main():
     if longest == float("inf"):
         sys.exit("a read was not answered")
     share_max = CORE_SHARE_MAX * (2 if options.debug_build else 1)
-    if share > share_max:
-        sys.exit(f"a process took {share:.2%} of a core; {share_max:.0%} are allowed")
-    if longest > REQUEST_WAIT_MAX and not options.slow_elections:
-        sys.exit(f"a read waited for {longest:.2f} s for a leader; {REQUEST_WAIT_MAX} s are allowed")
+    timing("CPU of the busiest idle node, % of a core", 100 * share, "<=", 100 * share_max)
+    if not options.slow_elections:
+        timing("longest wait of a read for a leader, s", longest, "<=", REQUEST_WAIT_MAX)
 
 
 if __name__ == "__main__":

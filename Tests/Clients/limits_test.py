@@ -18,7 +18,7 @@ import grpc
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
 from lib import etcd, processes
-from lib.checks import Checks
+from lib.checks import Checks, timing
 from lib.cluster import HOST, LocalCluster
 
 SECONDS = 60
@@ -297,7 +297,7 @@ def check_accept_failure(checks, node):
                 used = processes.cpu_seconds(node.pid) - before
             finally:
                 resource.prlimit(node.pid, resource.RLIMIT_NOFILE, limits)
-            assert used < 0.3, f"{used} s of CPU in a second"
+            timing("CPU in one second without free descriptors, s", used, "<", 0.3)
             assert "failed to accept" in node.log_tail(50)
             for connection, path in zip(waiting, ("/version", "/fhir/metadata")):
                 connection.sendall(f"GET {path} HTTP/1.1\r\nHost: x\r\n\r\n".encode())

@@ -16,7 +16,7 @@ import grpc
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
 from lib import etcd, processes, records  # noqa: E402
-from lib.checks import Checks  # noqa: E402
+from lib.checks import Checks, timing  # noqa: E402
 from lib.cluster import LocalCluster, signal_node  # noqa: E402
 from lib.records import clause, put  # noqa: E402
 
@@ -301,9 +301,10 @@ def check_staleness(checks, cluster, client):
     processes.wait_until("a first write", lambda: len(answered) > 1, 30)
     clients = [records.Client(endpoint) for endpoint in cluster.endpoints]
     with checks.check("an answer is never older than it says, nor than was allowed"):
-        local = 0
+        local = local_in_time = 0
         until = time.monotonic() + 6
-        while time.monotonic() < until:
+        # A slow machine gets more time to collect enough samples.
+        while (now := time.monotonic()) < until or (local <= 100 and now < until + 60):
             for other in clients:
                 asked = time.monotonic()
                 answer = other.records(
@@ -311,9 +312,11 @@ def check_staleness(checks, cluster, client):
                 staleness = answer["staleness_milliseconds"]
                 assert staleness <= 300, staleness
                 local += staleness > 0
+                local_in_time += staleness > 0 and now < until
                 needed = max(number for at, number in answered if at <= asked - staleness / 1000)
                 found = int(answer["record"]["value"]) if answer["record"] else 0
                 assert found >= needed, (found, needed, staleness)
+        timing("bounded-staleness reads served locally in 6 s, reads", local_in_time, ">", 100)
         assert local > 100, f"only {local} answers without the leader"
     with checks.check("a node that was paused does not take its old state for a fresh one"):
         led = processes.wait_until("a leader", lambda: etcd.leader_of(cluster.nodes, 1), 60)

@@ -1,5 +1,6 @@
 """The scripts behind `Cluster/run`: installing and building (with mock programs), and time limits."""
 
+import json
 import os
 import subprocess
 import sys
@@ -126,11 +127,24 @@ with watchdog.limit(0.2, exit_after=0.2):
         assert result.returncode == 1 and "Timeout" in result.stderr, result
 
 
+def check_timing(checks: Checks) -> None:
+    with checks.check("a timing figure beyond its limit is recorded and fails no test"):
+        result = python("""
+import os
+from lib import checks
+os.environ["SPINE_TIMINGS"] = "/dev/stderr"
+checks.timing("slow, s", 3, "<", 3)
+checks.timing("fast, s", 3, "<=", 3)""")
+        assert result.returncode == 0 and result.stdout.count("not met") == 1, result
+        assert [json.loads(line)["met"] for line in result.stderr.splitlines()] == [False, True], result
+
+
 def main():
     checks = Checks("scripts")
     check_install(checks)
     check_build(checks)
     check_limits(checks)
+    check_timing(checks)
     checks.finish()
 
 

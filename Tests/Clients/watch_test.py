@@ -16,7 +16,7 @@ import grpc
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
 from lib import etcd, processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
+from lib.checks import Checks, timing  # noqa: E402
 from lib.cluster import LocalCluster, http_get  # noqa: E402
 
 for message, fields in {
@@ -323,6 +323,7 @@ def the_death_of_the_leader_ends_no_watch(cluster):
     assert watch.ended is None, watch.ended
     hurried = etcd.Client(node.endpoint)
     hurried.metadata = [("hasleader", "true")]
+    waits = []
     for ask in (lambda: hurried.get(b"alive", timeout=SECONDS),
                 lambda: next(hurried.stream("LeaseKeepAlive", iter([{"ID": 1}]), timeout=SECONDS))):
         begun = time.monotonic()
@@ -332,7 +333,8 @@ def the_death_of_the_leader_ends_no_watch(cluster):
             assert (error.code(), error.details()) == (grpc.StatusCode.UNAVAILABLE, "etcdserver: no leader"), error
         else:
             raise AssertionError(f"answered without a leader: {answer}")
-        assert time.monotonic() - begun < 3, "it waited for a leader"
+        waits.append(time.monotonic() - begun)
+    timing("slowest refusal of a request that requires a leader, s", max(waits), "<", 3)
     hurried.close()
     cluster.start(others)
     cluster.wait_serving(others)
@@ -354,7 +356,8 @@ def a_stop_ends_every_watch(cluster):
     watch.close()
     cluster.start([node])
     cluster.wait_serving([node])
-    assert not stubborn and took < 10, f"the node took {took:.1f} s to stop"
+    timing("shutdown with an open watch, s", took, "<", 10)
+    assert not stubborn, f"the node took {took:.1f} s to stop"
     assert (code, details) == (grpc.StatusCode.UNAVAILABLE, "etcdserver: server stopped"), details
 
 

@@ -16,7 +16,7 @@ import grpc
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
 from lib import etcd, processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
+from lib.checks import Checks, timing  # noqa: E402
 from lib.cluster import LocalCluster  # noqa: E402
 from lib.failover import KeyWriter  # noqa: E402
 
@@ -59,15 +59,19 @@ def check_paused_leader(checks, folder, program):
         resumed = etcd.Client(paused.endpoint)
         deadline = time.monotonic() + 3
         answers = 0
-        while time.monotonic() < deadline:
+        answers_in_time = 0
+        # A slow machine gets more time for the first response.
+        while (now := time.monotonic()) < deadline or (not answers and now < deadline + 60):
             try:
                 kvs = resumed.get(b"paused")["kvs"]
             except grpc.RpcError:
                 continue
             answers += 1
+            answers_in_time += now < deadline
             assert kvs and kvs[0]["value"] == b"written meanwhile", f"stale: {kvs}"
         resumed.close()
-        assert answers, "it answered nothing for 3 s"
+        timing("reads served by a paused leader in the 3 s after it resumes, reads", answers_in_time, ">", 0)
+        assert answers, "it answered nothing for 63 s"
     stop.set()
     for writer in writers:
         writer.join(20)

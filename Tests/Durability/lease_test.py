@@ -1,5 +1,5 @@
 """Leases on real processes, while leaders are killed and stand still (docs/client/leases.md): none expires
-before its time after its last acknowledged keep-alive, and each expires within the stated time."""
+before its time after its last acknowledged keep-alive, and each expires. `Cluster/run bench timing` checks how late."""
 
 import argparse
 import os
@@ -13,7 +13,7 @@ import grpc
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
 from lib import etcd, processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
+from lib.checks import Checks, timing  # noqa: E402
 from lib.cluster import LocalCluster  # noqa: E402
 
 # Of the default settings: another leader is there within two of them (docs/client/leases.md).
@@ -147,8 +147,8 @@ def check_faults(checks, cluster):
         assert watcher.lists > 100, watcher.lists
     late = [watcher.gone_at[holder.lease] - holder.promised_until for holder in holders
             if not holder.lost_at]
-    checks.expect(f"each expired within {LATE_SECONDS} s of its time (the last by "
-                  f"{max(late):.2f} s)", max(late) <= LATE_SECONDS, late)
+    checks.ok("each expired once its keep-alives stopped")  # the wait above raises otherwise
+    timing("longest delay of a lease's expiry, s", max(late), "<=", LATE_SECONDS)
     with checks.check("their keys went with them"):
         client = etcd.Client(leader(cluster).endpoint)
         assert not client.get(b"held/", range_end=b"held0")["kvs"]
@@ -168,8 +168,9 @@ def check_unkept(checks, cluster):
     watcher.stop.set()
     took = watcher.gone_at[21] - sent
     most = seconds / 2 + 3 * ELECTION_SECONDS + seconds + LATE_SECONDS
-    checks.expect(f"a lease of {seconds} s whose leader dies half way ends within {most} s "
-                  f"({took:.1f} s)", seconds <= took <= most, took)
+    checks.expect(f"a lease of {seconds} s whose leader dies half way ends, and not early "
+                  f"({took:.1f} s)", seconds <= took, took)
+    timing(f"lifetime of a lease of {seconds} s whose leader dies half way, s", took, "<=", most)
     cluster.start([killed])
     cluster.wait_serving([killed])
 
@@ -235,8 +236,9 @@ def check_many(checks, cluster):
         slowest = max(slowest, time.monotonic() - now)
         assert now - began < 90, "they do not end"
     took = time.monotonic() - first_gone
-    checks.expect(f"{MANY} leases that end at once are gone within {took:.1f} s; the slowest put "
-                  f"beside took {slowest:.2f} s", took < 10 and slowest < 5)
+    checks.ok(f"{MANY} leases that end at once are all removed, and puts succeed meanwhile")
+    timing(f"removal of {MANY} leases that expire at once, s", took, "<", 10)
+    timing("slowest put during that removal, s", slowest, "<", 5)
     client.close()
     cluster.start([killed])
     cluster.wait_serving([killed])

@@ -31,6 +31,13 @@ def threads(node):
     return list(Path(f"/proc/{node.pid}/task").iterdir())
 
 
+def name_of(thread: Path) -> str | None:
+    try:
+        return (thread / "comm").read_text().strip()
+    except OSError:  # the thread has ended
+        return None
+
+
 def is_traced(thread):
     try:
         return "TracerPid:\t0\n" not in (thread / "status").read_text()
@@ -41,7 +48,7 @@ def is_traced(thread):
 @contextmanager
 def delayed(node, calls, seconds, thread=None):
     """Delays these system calls of the node, or of its thread of this name."""
-    chosen = [t for t in threads(node) if thread is None or (t / "comm").read_text().strip() == thread]
+    chosen = [t for t in threads(node) if thread is None or name_of(t) == thread]
     target = ["-p", chosen[0].name] if thread else ["-f", "-p", str(node.pid)]
     tracer = subprocess.Popen(
         ["strace", "-qq", "-o", "/dev/null", *target, "-e", f"trace={calls}",

@@ -12,7 +12,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "Cluster"))
-from lib.checks import Checks  # noqa: E402
+from lib.checks import Checks, timing  # noqa: E402
 
 LIMIT_SECONDS = 500
 RUNS_MIN = 20
@@ -111,13 +111,20 @@ def check_refusals(checks, program):
                   run.returncode == 1 and "cannot write a trace" in run.stdout, told(run))
 
 
-def check_fresh(checks, program, seconds):
+def check_fresh(checks, program, seconds, seeds=None):
     """Seeds that nobody has tried: a batch ends at its first failure, and prints the command that repeats it."""
-    run = simulate(program, "--minutes", f"{seconds / 60:.3f}", seconds=seconds + LIMIT_SECONDS)
+    amount = ["--seeds", str(seeds)] if seeds else ["--minutes", f"{seconds / 60:.3f}"]
+    run = simulate(program, *amount, seconds=seconds + LIMIT_SECONDS)
     totals = re.search(r"totals: (\d+) runs, 0 failed, .* (\d+) undecided histories", run.stdout)
     checks.expect("no fresh seed fails", run.returncode in (0, UNKNOWN_EXIT_CODE) and totals, told(run))
     if totals:
-        checks.expect(f"{totals[1]} fresh seeds are enough", int(totals[1]) >= RUNS_MIN, told(run))
+        if not seeds:
+            timing(f"fresh seeds simulated in {seconds} s, seeds", int(totals[1]), ">=", RUNS_MIN)
+        if not seeds and int(totals[1]) < RUNS_MIN:
+            # A slow machine still has to try that many.
+            check_fresh(checks, program, seconds, RUNS_MIN)
+        else:
+            checks.expect(f"{totals[1]} fresh seeds are enough", int(totals[1]) >= RUNS_MIN, told(run))
         expect_decided(checks, int(totals[1]), int(totals[2]), told(run))
     for line in run.stdout.splitlines():
         if line.startswith(("simulate:", "totals:")):
