@@ -82,7 +82,7 @@ import Testing
             let client = try cluster.client()
             for number in 0..<5 { try await client.put(key(number), [1]) }
             let node = try #require(cluster.running["n1"]?.node)
-            _ = await node.submit(.compact(through: Revision(4)), to: .default)
+            _ = await node.proposer.submit(.compact(through: Revision(4)), to: .default)
             var news = client.watch(.all, from: 2).makeAsyncIterator()
             let failure = await #expect(throws: SpineError.self) { try await news.next() }
             #expect(failure?.isRevisionUnavailable == true)

@@ -50,7 +50,7 @@ import WireProtocol
             for number in 0..<5 { _ = try await client.put(Array("k\(number)".utf8), [1]) }
             await client.close()
             let node = try #require(cluster.running["n1"]?.node)
-            _ = try await node.read(.default) { reader in reader.revision }.get()
+            _ = try await node.reads.read(.default) { reader in reader.revision }.get()
             for name in ["n2", "n3"] { await cluster.stop(name) }
             let responses = try await Self.snapshot(of: node, bytesMax: 1 << 20)
             #expect(responses.first?.header.revision == 6)

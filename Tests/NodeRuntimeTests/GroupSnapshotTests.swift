@@ -71,10 +71,13 @@ import Testing
             let group = KeyspaceID.default.group
             // Requests to a member that is so far behind may time out.
             try await wait("the same entries applied") {
-                node.stores[group]?.appliedIndex == source.stores[group]?.appliedIndex
+                node.context.stores[group]?.appliedIndex
+                    == source.context.stores[group]?.appliedIndex
             }
-            #expect(node.stores[group]?.effectDigest == source.stores[group]?.effectDigest)
-            #expect(node.metrics.snapshotReceivedBytes.value > 1 << 20)
+            #expect(
+                node.context.stores[group]?.effectDigest
+                    == source.context.stores[group]?.effectDigest)
+            #expect(node.context.metrics.snapshotReceivedBytes.value > 1 << 20)
             let late = try cluster.client(of: away)
             let found = try await late.get(.all)
             #expect(found.count == 7)

@@ -32,14 +32,16 @@ import Testing
     private func change(_ node: Node, _ key: String, to value: Bytes?) throws {
         var batch = WriteBatch()
         if let value { batch.put(row(key), value) } else { batch.delete(row(key)) }
-        try node.engine.commit(batch)
+        try node.storage.engine.commit(batch)
     }
 
-    private func store(_ node: Node) throws -> RecordStore { try #require(node.stores[Self.group]) }
+    private func store(_ node: Node) throws -> RecordStore {
+        try #require(node.context.stores[Self.group])
+    }
 
     private func waitRebuilt(_ node: Node, _ count: Int) async throws {
         try await wait("a rebuild of \(node.configuration.name)") {
-            try node.metrics.rebuilds.value == count && store(node).trust == .trusted
+            try node.context.metrics.rebuilds.value == count && store(node).trust == .trusted
         }
     }
 
@@ -59,11 +61,11 @@ import Testing
             try change(node, "k7", to: nil)
             try await waitRebuilt(node, 1)
             #expect(try store(node).engine.makeReadView().value(for: row("k7")) == sound)
-            try await wait("the alarm's end") { node.knownAlarms.isEmpty }
+            try await wait("the alarm's end") { node.alarms.knownAlarms.isEmpty }
 
             // A row with a wrong checksum is never shown, and who meets it does not wait for the scrubber.
             try change(node, "k8", to: [1, 2, 3, 4, 5, 6, 7])
-            let found = await node.read(.default, linearizable: false) {
+            let found = await node.reads.read(.default, linearizable: false) {
                 reader throws(RecordReadFailure) in try reader.record(Array("k8".utf8))?.value
             }
             #expect(found == .failure(.untrusted) || found == .success([1]))
@@ -71,7 +73,7 @@ import Testing
             let late = try cluster.client(of: victim)
             #expect(try await late.get(.key(Array("k8".utf8))).keyValues.first?.value == [1])
             for name in cluster.names where name != victim {
-                #expect(cluster.running[name]?.node.metrics.rebuilds.value == 0)
+                #expect(cluster.running[name]?.node.context.metrics.rebuilds.value == 0)
             }
             await late.close()
             await client.close()
@@ -125,27 +127,29 @@ import Testing
             try await wait("a dispute") {
                 try store(node).trust == .disputed && store(first).trust == .disputed
             }
-            #expect(await first.read(.default, { _ in 1 }) == .failure(.untrusted))
+            #expect(await first.reads.read(.default, { _ in 1 }) == .failure(.untrusted))
             #expect(
-                await first.submit(.compact(through: Revision(1)), to: .default)
+                await first.proposer.submit(.compact(through: Revision(1)), to: .default)
                     == .failure(.untrusted))
             try await wait("the alarms") {
-                Set(first.knownAlarms.map(\.cause)) == [.dispute] && first.knownAlarms.count == 2
+                Set(first.alarms.knownAlarms.map(\.cause)) == [.dispute]
+                    && first.alarms.knownAlarms.count == 2
             }
             // Started again it shows no more than before, and has forgotten no lease.
             await cluster.stop(others[0])
             try await cluster.start(others[0])
             let again = try #require(cluster.running[others[0]]?.node)
             #expect(
-                await again.read(.default, linearizable: false, { _ in 1 }) == .failure(.untrusted))
+                await again.reads.read(.default, linearizable: false, { _ in 1 })
+                    == .failure(.untrusted))
             #expect(try store(again).leases().map(\.id) == [LeaseID(lease.id)])
             #expect(again.stateGuard.disputes[Self.group]?.opponents == [first.id])
             try await cluster.start(others[1])
             try await waitRebuilt(again, 1)
             try await wait("the end of the dispute") {
-                try store(first).trust == .trusted && first.knownAlarms.isEmpty
+                try store(first).trust == .trusted && first.alarms.knownAlarms.isEmpty
             }
-            #expect(first.metrics.rebuilds.value == 0)
+            #expect(first.context.metrics.rebuilds.value == 0)
             #expect(again.stateGuard.disputes.isEmpty && first.stateGuard.disputes.isEmpty)
             // One may be an entry behind; digests that differ never meet again.
             try await wait("the same digest") {
@@ -172,7 +176,7 @@ import Testing
             try await wait("a dispute") {
                 try store(wrong).trust == .disputed && store(sound).trust == .disputed
             }
-            try await wait("the alarms") { sound.knownAlarms.count == 2 }
+            try await wait("the alarms") { sound.alarms.knownAlarms.count == 2 }
             await cluster.stop(others[0])
             try "".write(
                 toFile: "\(cluster.path)/\(others[0])/rebuild", atomically: false, encoding: .utf8)
@@ -180,9 +184,9 @@ import Testing
             let rebuilt = try #require(cluster.running[others[0]]?.node)
             try await wait("the end of the dispute") {
                 try store(rebuilt).trust == .trusted && store(sound).trust == .trusted
-                    && sound.knownAlarms.isEmpty && store(sound).alarms.active.isEmpty
+                    && sound.alarms.knownAlarms.isEmpty && store(sound).alarms.active.isEmpty
             }
-            #expect(sound.metrics.rebuilds.value == 0)
+            #expect(sound.context.metrics.rebuilds.value == 0)
             _ = try await client.put([107], [3])
             #expect(try await client.get(.key([107])).keyValues.first?.version == 3)
             try await wait("the entries") {
@@ -204,32 +208,36 @@ import Testing
             for node in nodes { try change(node, "k8", to: [1, 2, 3, 4, 5, 6, 7]) }
             // Each meets it before the others have had time to give theirs up.
             for node in nodes {
-                _ = await node.read(.default, linearizable: false) {
+                _ = await node.reads.read(.default, linearizable: false) {
                     reader throws(RecordReadFailure) in try reader.record(Array("k8".utf8))
                 }
                 #expect(node.stateGuard.isDamaged(Self.group))
             }
             try await Task.sleep(for: .seconds(5))
             for node in nodes {
-                #expect(node.metrics.rebuilds.value == 0)
-                let found = await node.read(.default) { reader throws(RecordReadFailure) in
+                #expect(node.context.metrics.rebuilds.value == 0)
+                let found = await node.reads.read(.default) { reader throws(RecordReadFailure) in
                     try reader.record(Array("k7".utf8))?.value
                 }
                 #expect(found == .success([1]))
-                let damaged = await node.read(.default) { reader throws(RecordReadFailure) in
+                let damaged = await node.reads.read(.default) { reader throws(RecordReadFailure) in
                     try reader.record(Array("k8".utf8))?.value
                 }
                 #expect(damaged == .failure(.untrusted))
             }
-            try await wait("the alarms") { nodes[0].knownAlarms.count == 3 }
+            try await wait("the alarms") { nodes[0].alarms.knownAlarms.count == 3 }
             _ = try await client.put(Array("k1".utf8), [2])
+            // A follower could otherwise apply it in one batch with the next put, which fails as a whole.
+            try await wait("the put on every member") {
+                try nodes.allSatisfy { try store($0).revision.rawValue == 11 }
+            }
 
             // Nor does an entry that needs the row, which none of them can apply.
             let write = Task { _ = try? await client.put(Array("k8".utf8), [2]) }
             try await Task.sleep(for: .seconds(5))
             for node in nodes {
-                #expect(node.metrics.rebuilds.value == 0)
-                let found = await node.read(.default, linearizable: false) {
+                #expect(node.context.metrics.rebuilds.value == 0)
+                let found = await node.reads.read(.default, linearizable: false) {
                     reader throws(RecordReadFailure) in
                     try reader.record(Array("k1".utf8))?.value
                 }

@@ -17,7 +17,7 @@ import Testing
             try await cluster.start("n1")
             let node = try #require(cluster.running["n1"]?.node)
             let row = [Table.removal.rawValue, 0, 0, 0, 1, 1]
-            let kept = try node.engine.makeReadView().value(for: row)
+            let kept = try node.storage.engine.makeReadView().value(for: row)
             #expect(kept != nil)
         }
     }
@@ -28,12 +28,12 @@ import Testing
             let puts = (UInt8(0)..<100).map { number in
                 Operation.put(PutRequest(key: [part, number], value: []))
             }
-            let outcome = try await node.submit(
+            let outcome = try await node.proposer.submit(
                 .operation(.txn(TxnRequest(success: puts))), to: .default
             ).get()
             _ = try outcome.result.get()
         }
-        let count = try await node.read(.default) { reader throws(RecordReadFailure) in
+        let count = try await node.reads.read(.default) { reader throws(RecordReadFailure) in
             try reader.range(RangeRequest(range: .everything, countOnly: true)).count
         }.get()
         #expect(count == 500)

@@ -11,11 +11,11 @@ import Testing
 
     /// Messages that the node's groups send during so many reads, one after the other; heartbeats, too.
     private func messagesForReads(at node: Node) async throws -> Int {
-        let before = node.metrics.raftMessages.value
+        let before = node.context.metrics.raftMessages.value
         for _ in 0..<Self.reads {
-            _ = try await node.read(.default) { reader in reader.revision }.get()
+            _ = try await node.reads.read(.default) { reader in reader.revision }.get()
         }
-        return node.metrics.raftMessages.value - before
+        return node.context.metrics.raftMessages.value - before
     }
 
     @Test func readsAskNobodyOnceEveryMemberKeepsLeases() async throws {
@@ -27,7 +27,9 @@ import Testing
             let second = try #require(cluster.running["n2"]?.node)
             while try await cluster.leader() != "n1" {
                 await withCheckedContinuation { (done: CheckedContinuation<Void, Never>) in
-                    second.transferLeader(of: .default, to: first.id) { _ in done.resume() }
+                    second.replicator.transferLeader(of: .default, to: first.id) { _ in
+                        done.resume()
+                    }
                 }
             }
             let beforeAll = try await messagesForReads(at: first)

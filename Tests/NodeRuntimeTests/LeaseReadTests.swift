@@ -25,17 +25,18 @@ import WireProtocol
             // Longer than the other tests can keep this one from its next step.
             let seconds: Int64 = 36_000
             let lease = LeaseID(7)
-            _ = try await node.submit(.lease(.grant(lease, seconds: seconds)), to: .default).get()
+            _ = try await node.proposer.submit(
+                .lease(.grant(lease, seconds: seconds)), to: .default
+            ).get()
             let busy = keepReadingThreads(of: node)
-            let (answer, took) = await withCheckedContinuation { continuation in
-                let start = ContinuousClock.now
-                node.ask(.keepAlive, lease, in: .default) {
-                    continuation.resume(returning: ($0, ContinuousClock.now - start))
+            // The read threads stay blocked until the response has arrived.
+            let answer = await withCheckedContinuation { continuation in
+                node.leases.ask(.keepAlive, lease, in: .default) {
+                    continuation.resume(returning: $0)
                 }
             }
             for _ in 0..<NodeLimits.readThreads { busy.signal() }
             #expect(try answer.get() == .renewed(seconds: seconds))
-            #expect(took < .seconds(5))
         }
     }
 
@@ -44,7 +45,7 @@ import WireProtocol
         try await TestCluster.with(nodes: 1) { cluster in
             let node = try #require(cluster.running["n1"]?.node)
             let seconds: Int64 = 36_000
-            _ = try await node.submit(
+            _ = try await node.proposer.submit(
                 .lease(.grant(LeaseID(7), seconds: seconds)), to: .default
             ).get()
             var settings = RPCServerSettings()
@@ -106,7 +107,7 @@ import WireProtocol
     private func keepReadingThreads(of node: Node) -> DispatchSemaphore {
         let busy = DispatchSemaphore(value: 0)
         for _ in 0..<NodeLimits.readThreads {
-            node.read(.default, linearizable: false) {
+            node.reads.read(.default, linearizable: false) {
                 (_: Result<RecordReader, NodeError>) -> Void in busy.wait()
             }
         }

@@ -46,7 +46,7 @@ import Threading
         let directory = try DataDirectory.open(
             path: path, cluster: ClusterID(1), node: NodeID(2))
         defer { directory.release() }
-        let (log, groups) = try Node.openLog(
+        let (log, groups) = try NodeStorage.openLog(
             directory, configuration, seats: [.system, one, two], hasPeers: hasPeers,
             logger: logger)
         try directory.markInitialized()
@@ -409,11 +409,11 @@ import Threading
             try forget([KeyspaceID.fhir.group], cluster, victim)
             try await cluster.start(victim)
             let node = try #require(cluster.running[victim]?.node)
-            for _ in 0..<600 where node.metrics.groupsQuarantined.value == 0 {
+            for _ in 0..<600 where node.context.metrics.groupsQuarantined.value == 0 {
                 try await Task.sleep(for: .milliseconds(50))
             }
-            #expect(node.metrics.groupsQuarantined.value == 1)
-            let stale = await node.read(.fhir, linearizable: false, { _ in 1 })
+            #expect(node.context.metrics.groupsQuarantined.value == 1)
+            let stale = await node.reads.read(.fhir, linearizable: false, { _ in 1 })
             #expect(stale == .failure(.untrusted))
             _ = try await plain.put([2], [2])
             #expect(try await plain.get(.all).count == 2)
@@ -422,7 +422,7 @@ import Threading
             #expect(try await fhir.get(.all).count == 2)
 
             await cluster.stop(victim)
-            try forget(Node.groupIDs, cluster, victim)
+            try forget(GroupSetup.groupIDs, cluster, victim)
             let (reasons, continuation) = AsyncStream.makeStream(of: String.self)
             let limit = Task {
                 try await Task.sleep(for: .seconds(30))

@@ -39,7 +39,8 @@ import WireProtocol
     private static func submitTogether(_ node: Node) async -> Result<CommandOutcome, NodeError> {
         await withCheckedContinuation { continuation in
             let completion: ProposalCompletion = { continuation.resume(returning: $0) }
-            node.submit(together: [(.compact(through: Revision(1)), completion)], to: .default)
+            node.proposer.submit(
+                together: [(.compact(through: Revision(1)), completion)], to: .default)
         }
     }
 
@@ -53,14 +54,15 @@ import WireProtocol
             // The first answer ends a period in which many waited, the next one another.
             let waiting = UInt64(2 * Backlog.harmless)
             for sequence in 0..<waiting {
-                let isTaken = node.completions.insert({ _ in }, sequence: sequence, bytes: 1)
+                let isTaken = node.proposer.completions.insert(
+                    { _ in }, sequence: sequence, bytes: 1)
                 #expect(isTaken)
                 if sequence == waiting - 10 {
-                    _ = node.completions.take(0, appliedAt: Self.later)
+                    _ = node.proposer.completions.take(0, appliedAt: Self.later)
                 }
             }
-            _ = node.completions.take(1, appliedAt: Self.later + Backlog.period)
-            #expect(node.completions.backlog.limit == Backlog.harmless)
+            _ = node.proposer.completions.take(1, appliedAt: Self.later + Backlog.period)
+            #expect(node.proposer.completions.backlog.limit == Backlog.harmless)
 
             let put = try await Self.refusal(of: Self.put, MethodPath.KV.put, client)
             #expect(put == Self.tooMany)
@@ -72,7 +74,7 @@ import WireProtocol
             let grant = try await Self.refusal(of: lease, MethodPath.Lease.grant, client)
             #expect(grant == nil)
 
-            for sequence in 2..<waiting { _ = node.completions.take(sequence) }
+            for sequence in 2..<waiting { _ = node.proposer.completions.take(sequence) }
             let again = try await Self.refusal(of: Self.put, MethodPath.KV.put, client)
             #expect(again == nil)
             await client.close()
@@ -85,13 +87,13 @@ import WireProtocol
             let node = running.node
             let client = running.server.makeLocalClient()
             let waiting = 2 * Backlog.harmless
-            node.waitingReads.withLock { reads in
+            node.reads.waitingReads.withLock { reads in
                 for _ in 0..<waiting { reads.add() }
                 reads.remove(answeredAt: Self.later)
                 for _ in 0..<10 { reads.add() }
                 reads.remove(answeredAt: Self.later + Backlog.period)
             }
-            #expect(!node.takesReads)
+            #expect(!node.reads.takesReads)
 
             let get = try await Self.refusal(of: Self.get, MethodPath.KV.range, client)
             #expect(get == Self.tooMany)
@@ -103,10 +105,10 @@ import WireProtocol
             let put = try await Self.refusal(of: Self.put, MethodPath.KV.put, client)
             #expect(put == nil)
             // As probes and members read.
-            let own = await node.read(.default) { reader in reader.revision }
+            let own = await node.reads.read(.default) { reader in reader.revision }
             #expect(own == .success(Revision(2)))
 
-            node.waitingReads.withLock { reads in
+            node.reads.waitingReads.withLock { reads in
                 for _ in 0..<waiting + 8 { reads.remove(answeredAt: nil) }
             }
             let again = try await Self.refusal(of: Self.get, MethodPath.KV.range, client)
@@ -120,7 +122,7 @@ import WireProtocol
             let running = try #require(cluster.running["n1"])
             running.node.clientsAreServed(by: [running.server])
             for sequence in 0..<7 {
-                let isTaken = running.node.completions.insert(
+                let isTaken = running.node.proposer.completions.insert(
                     { _ in }, sequence: UInt64(sequence), bytes: 1)
                 #expect(isTaken)
             }

@@ -48,7 +48,7 @@ import Testing
             // Not kept between the calls: a node that somebody holds keeps its directory.
             func submit(_ body: Command.Body, to name: String) async throws -> CommandOutcome {
                 let node = try #require(cluster.running[name]?.node)
-                return try await node.submit(body, to: .default).get()
+                return try await node.proposer.submit(body, to: .default).get()
             }
             let id = LeaseID(77)
             _ = try await submit(.lease(.openSession(id, seconds: 600)), to: "n1")

@@ -31,7 +31,7 @@ import WireProtocol
     }
 
     private func compactThrough40(_ node: Node) async throws {
-        _ = try await node.submit(.compact(through: Revision(40)), to: .default).get()
+        _ = try await node.proposer.submit(.compact(through: Revision(40)), to: .default).get()
         try await removed(node, .default, through: 40)
         #expect(try historyRows(node, .default) == 1)
     }
@@ -94,10 +94,10 @@ import WireProtocol
             for value in UInt8(1)...3 { _ = try await client.put(Array("p".utf8), [value]) }
             _ = try await client.delete(.all)
             let node = try #require(cluster.running["n1"]?.node)
-            _ = try await node.submit(.compact(through: Revision(5)), to: .fhir).get()
+            _ = try await node.proposer.submit(.compact(through: Revision(5)), to: .fhir).get()
             try await removed(node, .fhir, through: 5)
             #expect(try await client.get(.all).count == 0)
-            let versions = try await node.read(.fhir) { reader throws(RecordReadFailure) in
+            let versions = try await node.reads.read(.fhir) { reader throws(RecordReadFailure) in
                 try reader.history(of: Array("p".utf8), limit: 9)
             }.get()
             #expect(versions.map(\.modRevision.rawValue) == [5, 4, 3, 2])
@@ -153,7 +153,7 @@ import WireProtocol
 
     private func removed(_ node: Node, _ keyspace: KeyspaceID, through: Int64) async throws {
         try await withCheckedContinuation { continuation in
-            node.remover.whenRemoved(in: keyspace.group, through: Revision(through)) {
+            node.replicator.remover.whenRemoved(in: keyspace.group, through: Revision(through)) {
                 continuation.resume(returning: $0)
             }
         }.get()
@@ -163,7 +163,7 @@ import WireProtocol
     private func historyRows(_ node: Node, _ keyspace: KeyspaceID) throws -> Int {
         var lower: Bytes = [Table.history.rawValue]
         lower += withUnsafeBytes(of: keyspace.rawValue.bigEndian, Array.init)
-        let iterator = try node.engine.makeReadView().makeIterator(
+        let iterator = try node.storage.engine.makeReadView().makeIterator(
             lower: lower, upper: lower.prefixSuccessor)
         var count = 0
         iterator.seek(to: lower)

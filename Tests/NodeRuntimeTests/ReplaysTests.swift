@@ -68,16 +68,16 @@ import Testing
     @Test func requestsThatWaitForApplyAreCountedAndProbesAreNot() async throws {
         try await TestCluster.with(nodes: 1) { cluster in
             let node = try #require(cluster.running["n1"]?.node)
-            let before = node.board.requests(of: Self.group)
-            try await node.read(.default, isProbe: true) { _ in }.get()
-            try await node.read(.default, linearizable: false) { _ in }.get()
-            try await node.read(.fhir) { _ in }.get()
-            #expect(node.board.requests(of: Self.group) == before)
-            try await node.read(.default) { _ in }.get()
-            _ = try await node.submit(
+            let before = node.context.board.requests(of: Self.group)
+            try await node.reads.read(.default, isProbe: true) { _ in }.get()
+            try await node.reads.read(.default, linearizable: false) { _ in }.get()
+            try await node.reads.read(.fhir) { _ in }.get()
+            #expect(node.context.board.requests(of: Self.group) == before)
+            try await node.reads.read(.default) { _ in }.get()
+            _ = try await node.proposer.submit(
                 .operation(.put(PutRequest(key: [1], value: []))), to: .default
             ).get()
-            #expect(node.board.requests(of: Self.group) == before + 2)
+            #expect(node.context.board.requests(of: Self.group) == before + 2)
         }
     }
 }

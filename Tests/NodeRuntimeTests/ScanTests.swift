@@ -30,19 +30,20 @@ import WireProtocol
             let end = monotonicNanoseconds() + 20_000_000_000
             let (ends, continuation) = AsyncStream.makeStream(of: Result<Int, NodeError>.self)
             for _ in 0..<count {
-                node.read(.default, linearizable: false) { found in
-                    node.scan(
+                node.reads.read(.default, linearizable: false) { found in
+                    node.reads.scan(
                         found, of: .default,
                         isWanted: { monotonicNanoseconds() < end && !isOver.withLock { $0 } },
                         Self.endlessScan, completion: { continuation.yield($0) })
                 }
             }
-            let start = ContinuousClock.now
-            let read = await node.read(.default, linearizable: false) { reader in reader.revision }
-            let took = ContinuousClock.now - start
+            let read = await node.reads.read(.default, linearizable: false) { reader in
+                reader.revision
+            }
+            let scansWereRunning = monotonicNanoseconds() < end
             isOver.withLock { $0 = true }
             #expect(read == .success(Revision(1)))
-            #expect(took < .seconds(5))
+            #expect(scansWereRunning)
             for await result in ends.prefix(count) { #expect(result == .failure(.readTimedOut)) }
         }
     }
@@ -63,20 +64,20 @@ import WireProtocol
             try await cluster.start("n1")
             let running = try #require(cluster.running["n1"])
             let node = running.node
-            _ = try await node.submit(
+            _ = try await node.proposer.submit(
                 .lease(.grant(LeaseID(7), seconds: 36_000)), to: .default
             ).get()
             for key: UInt8 in 1...2 {
                 let put = PutRequest(
                     key: [key], value: [], lease: 7, terms: [IndexTerm(name: [1], value: [1])])
-                _ = try await node.submit(.operation(.put(put)), to: .default).get()
+                _ = try await node.proposer.submit(.operation(.put(put)), to: .default).get()
             }
             let hold = Hold()
             defer { hold.letGo() }
             for _ in 0..<NodeLimits.scanThreads {
                 let waiter = ReadWaiter(deadline: .max, asked: 0) { _ in hold.keep() }
                 let work = ReadWork(group: KeyspaceID.default.group, waiters: [waiter])
-                let isTaken = node.scanMailbox.post(work)
+                let isTaken = node.context.mailboxes.scans.post(work)
                 #expect(isTaken)
             }
             try await Self.untilLongReadsWait(0, node)
@@ -119,11 +120,11 @@ import WireProtocol
         try await TestCluster.with(nodes: 1) { cluster in
             let running = try #require(cluster.running["n1"])
             let put = PutRequest(key: [1], value: [])
-            _ = try await running.node.submit(.operation(.put(put)), to: .default).get()
+            _ = try await running.node.proposer.submit(.operation(.put(put)), to: .default).get()
             let hold = Hold()
             defer { hold.letGo() }
             for _ in 0..<NodeLimits.readThreads {
-                running.node.read(.default, linearizable: false) {
+                running.node.reads.read(.default, linearizable: false) {
                     (_: Result<RecordReader, NodeError>) -> Void in hold.keep()
                 }
             }
@@ -145,8 +146,10 @@ import WireProtocol
 
     private static func untilLongReadsWait(_ count: Int, _ node: Node) async throws {
         let end = ContinuousClock.now + .seconds(60)
-        while node.scanMailbox.count != count {
-            try #require(ContinuousClock.now < end, "\(node.scanMailbox.count) wait, not \(count)")
+        while node.context.mailboxes.scans.count != count {
+            try #require(
+                ContinuousClock.now < end,
+                "\(node.context.mailboxes.scans.count) wait, not \(count)")
             try await Task.sleep(for: .milliseconds(5))
         }
     }
@@ -165,7 +168,7 @@ import WireProtocol
             let node = try #require(cluster.running["n1"]?.node)
             for number in 0..<4 {
                 let put = PutRequest(key: Array("k\(number)".utf8), value: [])
-                _ = try await node.submit(.operation(.put(put)), to: .default).get()
+                _ = try await node.proposer.submit(.operation(.put(put)), to: .default).get()
             }
             var service = EtcdService(store: NodeStore(node))
             service.keysReadByWritesMax = 3
@@ -179,7 +182,7 @@ import WireProtocol
             let four = try await Self.refusal(upTo: "k4", client)
             #expect(four?.code == .invalidArgument)
             #expect(four?.message.hasPrefix("etcdserver: request is too large") == true)
-            let revision = await node.read(.default) { reader in reader.revision }
+            let revision = await node.reads.read(.default) { reader in reader.revision }
             #expect(revision == .success(Revision(6)))
             await client.close()
             await server.stop(within: .seconds(1))

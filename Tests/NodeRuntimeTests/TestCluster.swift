@@ -137,7 +137,9 @@ final class TestCluster {
     /// The node that leads keyspace `default`, once all that run agree on it.
     func leader() async throws -> String {
         for _ in 0..<600 {
-            let seen = running.values.map { $0.node.status(of: .default)?.leader }
+            let seen = running.values.map {
+                $0.node.context.board.status(of: KeyspaceID.default.group)?.leader
+            }
             if let leader = seen.first ?? nil, seen.allSatisfy({ $0 == leader }),
                 let name = running.first(where: { $0.value.node.id.rawValue == leader.rawValue })?
                     .key

@@ -29,13 +29,18 @@ enum IntegrityWatch {
     }
 }
 
-extension Node {
+/// Applies `IntegrityWatch` to this member at each interval.
+struct IntegrityMonitor: NodeComponent {
+    let context: NodeContext
+    let alarms: AlarmManager
+    let stateGuard: StateGuard
+
     /// Until the task is cancelled.
-    func watchIntegrity() async {
+    func run() async {
         // A small state is replaced before anybody looks: it is told of all the same.
         var rebuildsTold = 0
         while (try? await Task.sleep(for: IntegrityWatch.interval)) != nil {
-            let own = knownAlarms.first { $0.member == id && $0.kind == .corrupt }
+            let own = alarms.knownAlarms.first { $0.member == id && $0.kind == .corrupt }
             let rebuilds = metrics.rebuilds.value
             let trust = rebuilds > rebuildsTold ? .distrusted : stateGuard.trust
             guard let change = IntegrityWatch.change(of: own, for: trust, at: id) else {
@@ -43,7 +48,7 @@ extension Node {
                 continue
             }
             // While group 0 itself is not read here, this member's log and metrics have to do.
-            if case .success = await self.change(change), trust == .distrusted {
+            if case .success = await alarms.change(change), trust == .distrusted {
                 rebuildsTold = rebuilds
             }
         }

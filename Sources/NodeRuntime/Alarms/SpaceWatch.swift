@@ -73,15 +73,20 @@ struct SpaceWatch: Sendable {
     }
 }
 
-extension Node {
+/// Applies `SpaceWatch` to this member at each interval: resizes the reserves, and raises and clears NOSPACE.
+struct SpaceMonitor: NodeComponent {
+    let context: NodeContext
+    let alarms: AlarmManager
+    let storage: NodeStorage
+
     /// Until the task is cancelled.
-    func watchSpace() async {
+    func run() async {
         let watch = configuration.spaceWatch
         var withoutReserve: Set<SpaceReserve> = []
         while (try? await Task.sleep(for: SpaceWatch.interval)) != nil {
-            let own = knownAlarms.first { $0.member == id && $0.kind == .noSpace }
+            let own = alarms.knownAlarms.first { $0.member == id && $0.kind == .noSpace }
             var disks: [DiskSpace?] = []
-            for reserve in directory.reserves {
+            for reserve in storage.directory.reserves {
                 var disk = reserve.disk
                 if withoutReserve.contains(reserve) { disk?.canHold = false }
                 if let found = disk, watch.reserve(on: found) != found.held {
@@ -99,7 +104,7 @@ extension Node {
                 }
                 disks.append(disk)
             }
-            switch watch.verdict(disks: disks, used: UInt64(stateBytes), alarm: own) {
+            switch watch.verdict(disks: disks, used: UInt64(storage.stateBytes), alarm: own) {
             case .fine: continue
             case .raise(let cause):
                 let left = disks.map { $0.map { "\($0.free)+\($0.held)" } ?? "unknown" }
@@ -107,12 +112,12 @@ extension Node {
                     "no space: writes stop",
                     metadata: [
                         "cause": "\(cause)", "free+reserve": "\(left.joined(separator: " "))",
-                        "state": "\(stateBytes)",
+                        "state": "\(storage.stateBytes)",
                     ])
-                _ = await change(.raise(Alarm(member: id, kind: .noSpace, cause: cause)))
+                _ = await alarms.change(.raise(Alarm(member: id, kind: .noSpace, cause: cause)))
             case .clear:
                 logger.notice("there is space again")
-                _ = await change(.clear(member: id, .noSpace, raisedBy: .disk))
+                _ = await alarms.change(.clear(member: id, .noSpace, raisedBy: .disk))
             }
         }
     }

@@ -132,7 +132,7 @@ package struct NodeConfiguration: Sendable {
     package static let scrubIntervalMin: Duration = .seconds(1)
     /// What a request may take beside two election timeouts; etcd's.
     var requestPatience: Duration = .seconds(5)
-    /// For how long a reading thread goes through a long read (`Node.scan`).
+    /// For how long a reading thread goes through a long read (`ReadCoordinator.scan`).
     var scanNanoseconds = NodeLimits.scanNanoseconds
     /// How often a quiet watcher that asked for it is told how far it has come; etcd's
     /// `--watch-progress-notify-interval`.

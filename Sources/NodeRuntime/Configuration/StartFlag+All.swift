@@ -128,7 +128,8 @@ extension StartFlag {
     private static let engine = "the engine is another one"
     private static let pings =
         "a client is pinged after 120 s of silence, and given up 20 s later"
-    private static let digests = "members compare what they hold all the time (docs/operations/integrity.md)"
+    private static let digests =
+        "members compare what they hold all the time (docs/operations/integrity.md)"
 
     private static let proxy: [StartFlag] = [
         StartFlag("proxy", .refused(as: ["off"], "there is no proxy")),

@@ -8,7 +8,7 @@ import Threading
 /// then lets the messages go that speak of it (thesis §3.8).
 final class GroupCommitter: Sendable {
     /// After so much silence the log is sealed: from then on a write that the device lost at its end
-    /// is not taken for one that a crash tore (docs/formats/log-segment.md, "What cannot be told").
+    /// is not taken for one that a crash tore (docs/formats/log-segment.md, "Limits of detection").
     private let idleNanoseconds: UInt64
 
     private let log: ReplicatedLog

@@ -184,3 +184,8 @@ enum Replacement {
         "no other member holds what is lost: restore the newest recovery point into a new cluster "
         + "(spinectl snapshot restore)"
 }
+
+extension ClusterOrigin {
+    /// The membership until the first change.
+    var founding: Membership { Membership(members: members) }
+}

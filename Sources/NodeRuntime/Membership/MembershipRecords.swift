@@ -65,9 +65,9 @@ struct MembershipRecords: Sendable {
     }
 }
 
-extension Node {
+extension MembershipRecords {
     /// As this node's state has them before more is applied.
-    static func membershipRecords(
+    static func atStart(
         _ stores: KeyspaceRegistry
     ) throws(ConfigurationError) -> MembershipRecords {
         guard let store = stores[.system] else { preconditionFailure("no group 0") }

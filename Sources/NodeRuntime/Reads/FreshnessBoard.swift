@@ -32,39 +32,3 @@ final class FreshnessBoard: Sendable {
         return .nanoseconds(Int64(clamping: now - min(now, asked)))
     }
 }
-
-extension Node {
-    /// Reads the keyspace for a client; `run` is called once on a thread that may wait for the disk, with
-    /// the staleness that the read got, where it is known.
-    ///
-    /// A read whose bound the state meets is answered without asking anybody. The others are
-    /// linearizable: those that come together share one round, which makes the state fresh again for
-    /// all that follow.
-    package func read(
-        _ keyspace: KeyspaceID, _ consistency: ReadConsistency,
-        run: @escaping @Sendable (Result<(RecordReader, staleness: Duration?), NodeError>) -> Void
-    ) {
-        guard takesReads else { return run(.failure(.overloaded)) }
-        let staleness = board.freshness.staleness(of: keyspace.group, now: enduringNanoseconds())
-        let isLocal: Bool =
-            switch consistency {
-            case .linearizable: false
-            case .within(let bound): staleness.map { $0 <= bound } ?? false
-            case .applied: true
-            }
-        read(keyspace, linearizable: !isLocal) { result in
-            run(result.map { ($0, staleness: isLocal ? staleness : .zero) })
-        }
-    }
-
-    /// Reads where the keyspace has reached the revision: what this node has applied, if it has come so
-    /// far, since a past revision is the same everywhere; else a linearizable read, which sees all
-    /// revisions that anybody has been told of.
-    package func read(
-        _ keyspace: KeyspaceID, reaching revision: Revision,
-        run: @escaping @Sendable (Result<RecordReader, NodeError>) -> Void
-    ) {
-        let hasReached = (stores[keyspace.group]?.revision ?? .none) >= revision
-        read(keyspace, linearizable: !hasReached, run: run)
-    }
-}

@@ -34,19 +34,3 @@ enum VotePromise {
                 + "down for a minute, and look at the disk")
     }
 }
-
-extension Node {
-    /// Before this node takes part. By itself a start refuses votes for as long as its own settings promise
-    /// (`RaftGroup`); where an earlier one has promised more, that is over first.
-    func outlastEarlierPromise() async throws(ConfigurationError) {
-        let earlier = try VotePromise.read(in: directory.path)
-        let promise = Self.raftSettings(configuration).promiseNanoseconds
-        if promise < earlier {
-            logger.notice("waiting until no leader counts on what an earlier start has promised")
-            // Twice as long: it is of true time, and this clock may run fast.
-            let end = monotonicNanoseconds() + 2 * earlier
-            while monotonicNanoseconds() < end { try? await Task.sleep(for: .milliseconds(10)) }
-        }
-        if promise != earlier { try VotePromise.write(promise, in: directory.path) }
-    }
-}

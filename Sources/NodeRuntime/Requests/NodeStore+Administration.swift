@@ -9,8 +9,8 @@ extension NodeStore {
     package func members(
         linearizable: Bool, ofKeyspace: Bool, _ context: RequestContext
     ) async -> Result<[MemberRecord], NodeError> {
-        let members = await node.members(linearizable: linearizable)
-        return ofKeyspace ? await node.seated(members, in: context.keyspace) : members
+        let members = await node.membership.members(linearizable: linearizable)
+        return ofKeyspace ? await node.membership.seated(members, in: context.keyspace) : members
     }
 
     package func normalized(peerURLs: [String]) -> [String]? {
@@ -21,84 +21,87 @@ extension NodeStore {
     package func change(
         _ request: MembershipRequest, _ context: RequestContext
     ) async -> Result<Void, MembershipFailure> {
-        await node.change(request)
+        await node.membership.change(request)
     }
 
     package func transferLeader(
         to target: NodeID, _ context: RequestContext,
         completion: @escaping @Sendable (Result<Void, LeaderTransferError>) -> Void
     ) {
-        node.transferLeader(of: context.keyspace, to: target, done: completion)
+        node.replicator.transferLeader(of: context.keyspace, to: target, done: completion)
     }
 
     // MARK: Zones
 
     package func zones(_ context: RequestContext) async -> Result<ZoneReport, NodeError> {
-        await node.zones()
+        await node.membership.zones()
     }
 
     package func overrideZoneRule(
         _ isOverridden: Bool, _ context: RequestContext
     ) async -> Result<Void, MembershipFailure> {
-        await node.overrideZoneRule(isOverridden)
+        await node.membership.overrideZoneRule(isOverridden)
     }
 
     // MARK: Alarms and health
 
     package func alarms(_ context: RequestContext) async -> Result<[Alarm], NodeError> {
-        await node.alarms()
+        await node.alarms.alarms()
     }
 
     package func change(
         _ change: AlarmChange, _ context: RequestContext
     ) async -> Result<Alarm?, AlarmFailure> {
-        await node.change(change)
+        await node.alarms.change(change)
     }
 
     package func health(_ context: RequestContext) -> MemberHealth {
         MemberHealth(
-            alarms: node.knownAlarms, wrongClocks: node.clock.alarms.map(\.member),
-            hasFoundDamage: node.stores.keys.contains(where: node.stateGuard.isDamaged),
-            stateBytes: node.stateBytes, quotaBytes: Int64(clamping: node.configuration.quotaBytes))
+            alarms: node.alarms.knownAlarms, wrongClocks: node.prober.clock.alarms.map(\.member),
+            hasFoundDamage: node.context.stores.keys.contains(where: node.stateGuard.isDamaged),
+            stateBytes: node.storage.stateBytes,
+            quotaBytes: Int64(clamping: node.configuration.quotaBytes))
     }
 
-    package func clocks(_ context: RequestContext) -> [QuorumClock.Report] { node.clock.reports }
+    package func clocks(_ context: RequestContext) -> [QuorumClock.Report] {
+        node.prober.clock.reports
+    }
 
-    package var clockMicroseconds: UInt64 { node.clock.now() }
+    package var clockMicroseconds: UInt64 { node.prober.clock.now() }
 
-    package func metrics(_ context: RequestContext) -> String { node.metricsText() }
+    package func metrics(_ context: RequestContext) -> String { node.exporter.metricsText() }
 
     // MARK: Upgrades
 
-    package var clusterLevel: ClusterLevel { node.clusterLevel }
+    package var clusterLevel: ClusterLevel { node.level.clusterLevel }
 
     package func awaitLevel(_ level: ClusterLevel, _ context: RequestContext) async -> Bool {
-        await node.awaitLevel(level)
+        await node.level.awaitLevel(level)
     }
 
     package func upgradeStatus(_ context: RequestContext) async -> Result<UpgradeStatus, NodeError>
     {
-        await node.upgradeState(linearizable: true).map {
+        await node.level.upgradeState(linearizable: true).map {
             UpgradeStatus(level: $0.record.level, isHeld: $0.record.isHeld, members: $0.members)
         }
     }
 
     package func holdLevel(_ context: RequestContext) async -> Result<Void, UpgradeFailure> {
-        await node.holdLevel()
+        await node.level.holdLevel()
     }
 
     package func finalizeLevel(_ context: RequestContext) async -> Result<Void, UpgradeFailure> {
-        await node.finalizeLevel()
+        await node.level.finalizeLevel()
     }
 
     // MARK: Measurement
 
-    package var idleGroups: Int { node.idleGroups }
+    package var idleGroups: Int { node.context.origin.idleGroups }
 
     package func confirmIdleGroup(
         _ number: UInt32, _ context: RequestContext,
         completion: @escaping @Sendable (Result<Void, NodeError>) -> Void
     ) {
-        node.confirmIdle(number, run: completion)
+        node.reads.confirmIdle(number, run: completion)
     }
 }

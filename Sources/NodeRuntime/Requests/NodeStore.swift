@@ -19,22 +19,24 @@ package final class NodeStore: Store {
 
     package var cluster: ClusterID { node.cluster }
     package var member: NodeID { node.id }
-    package var leaseSecondsMin: Int64 { node.leaseSecondsMin }
-    package var takesReads: Bool { node.takesReads }
-    package var takesWrites: Bool { node.takesWrites }
+    package var leaseSecondsMin: Int64 { node.leases.leaseSecondsMin }
+    package var takesReads: Bool { node.reads.takesReads }
+    package var takesWrites: Bool { node.proposer.takesWrites }
 
-    package func status(of keyspace: KeyspaceID) -> GroupStatus? { node.status(of: keyspace) }
+    package func status(of keyspace: KeyspaceID) -> GroupStatus? {
+        node.context.board.status(of: keyspace.group)
+    }
 
     package func revision(of keyspace: KeyspaceID) -> Revision? {
-        node.stores[keyspace.group]?.revision
+        node.context.stores[keyspace.group]?.revision
     }
 
     package func watchableRevision(of keyspace: KeyspaceID) -> Revision? {
-        node.stores[keyspace.group]?.watchableRevision
+        node.context.stores[keyspace.group]?.watchableRevision
     }
 
     package func isTrusted(_ keyspace: KeyspaceID) -> Bool {
-        node.stores[keyspace.group]?.trust == .trusted
+        node.context.stores[keyspace.group]?.trust == .trusted
     }
 
     // MARK: Writes
@@ -42,21 +44,22 @@ package final class NodeStore: Store {
     package func submit(
         _ body: Command.Body, _ context: RequestContext, completion: @escaping ProposalCompletion
     ) {
-        node.submit(body, to: context.keyspace, completion: completion)
+        node.proposer.submit(body, to: context.keyspace, completion: completion)
     }
 
     package func submit(
         together commands: [(body: Command.Body, completion: ProposalCompletion)],
         _ context: RequestContext
     ) {
-        node.submit(together: commands, to: context.keyspace)
+        node.proposer.submit(together: commands, to: context.keyspace)
     }
 
     package func whenRemoved(
         through revision: Revision, _ context: RequestContext,
         completion: @escaping @Sendable (Result<Void, NodeError>) -> Void
     ) {
-        node.remover.whenRemoved(in: context.keyspace.group, through: revision, completion)
+        node.replicator.remover.whenRemoved(
+            in: context.keyspace.group, through: revision, completion)
     }
 
     // MARK: Reads
@@ -64,12 +67,12 @@ package final class NodeStore: Store {
     package func read(_ mode: ReadMode, _ context: RequestContext, run: @escaping ReadCompletion) {
         let keyspace = context.keyspace
         switch mode {
-        case .linearizable: node.read(keyspace, linearizable: true, run: run)
-        case .serializable: node.read(keyspace, linearizable: false, run: run)
-        case .reaching(let revision): node.read(keyspace, reaching: revision, run: run)
+        case .linearizable: node.reads.read(keyspace, linearizable: true, run: run)
+        case .serializable: node.reads.read(keyspace, linearizable: false, run: run)
+        case .reaching(let revision): node.reads.read(keyspace, reaching: revision, run: run)
         case .probe(let linearizable):
-            node.read(keyspace, linearizable: linearizable, isProbe: true, run: run)
-        case .feed: node.readForFeed(of: keyspace, run: run)
+            node.reads.read(keyspace, linearizable: linearizable, isProbe: true, run: run)
+        case .feed: node.reads.readForFeed(of: keyspace, run: run)
         }
     }
 
@@ -77,7 +80,7 @@ package final class NodeStore: Store {
         consistency: ReadConsistency, _ context: RequestContext,
         run: @escaping @Sendable (Result<(RecordReader, staleness: Duration?), NodeError>) -> Void
     ) {
-        node.read(context.keyspace, consistency, run: run)
+        node.reads.read(context.keyspace, consistency, run: run)
     }
 
     package func scan<Value: Sendable>(
@@ -85,13 +88,13 @@ package final class NodeStore: Store {
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value,
         completion: @escaping @Sendable (Result<Value, NodeError>) -> Void
     ) {
-        node.scan(
+        node.reads.scan(
             found, of: context.keyspace, isWanted: { !context.isCancelled }, body,
             completion: completion)
     }
 
     package func failed(_ failure: RecordReadFailure, of reader: RecordReader) -> NodeError {
-        node.failed(failure, of: reader)
+        node.reads.failed(failure, of: reader)
     }
 
     // MARK: Leases
@@ -100,7 +103,7 @@ package final class NodeStore: Store {
         _ lease: LeaseID, _ context: RequestContext,
         completion: @escaping @Sendable (Result<Int64?, NodeError>) -> Void
     ) {
-        node.ask(.keepAlive, lease, in: context.keyspace) { result in
+        node.leases.ask(.keepAlive, lease, in: context.keyspace) { result in
             completion(
                 result.map { outcome -> Int64? in
                     switch outcome {
@@ -117,7 +120,7 @@ package final class NodeStore: Store {
         of lease: LeaseID, _ context: RequestContext,
         completion: @escaping @Sendable (Result<(left: Int64, granted: Int64)?, NodeError>) -> Void
     ) {
-        node.ask(.timeToLive, lease, in: context.keyspace) { result in
+        node.leases.ask(.timeToLive, lease, in: context.keyspace) { result in
             completion(
                 result.map { outcome -> (left: Int64, granted: Int64)? in
                     guard case .left(let seconds, let granted) = outcome else { return nil }
@@ -135,11 +138,11 @@ package final class NodeStore: Store {
     }
 
     package func add(observer: any ChangeObserver, _ context: RequestContext) -> Bool {
-        node.feeds.add(observer, of: context.keyspace.group)
+        node.watching.feed.feeds.add(observer, of: context.keyspace.group)
     }
 
     package func remove(observer: any ChangeObserver, _ context: RequestContext) {
-        node.feeds.remove(observer, of: context.keyspace.group)
+        node.watching.feed.feeds.remove(observer, of: context.keyspace.group)
     }
 
     package func add(stream: any RequestStream, _ context: RequestContext) -> Bool {
@@ -153,13 +156,15 @@ package final class NodeStore: Store {
     // MARK: Audit
 
     package func auditRequest(_ operation: String, _ context: RequestContext) {
-        AuditLog(logger: node.logger).requested(operation, in: context.keyspace, by: context.caller)
+        AuditLog(logger: node.context.logger).requested(
+            operation, in: context.keyspace, by: context.caller)
     }
 
     package func auditRefusal(
         _ operation: String, because reason: String, _ context: RequestContext
     ) {
-        AuditLog(logger: node.logger).refused(operation, in: context.keyspace, because: reason)
+        AuditLog(logger: node.context.logger).refused(
+            operation, in: context.keyspace, because: reason)
     }
 }
 

@@ -35,32 +35,3 @@ final class PipelineBoard: Sendable {
         for stream in streams { stream.stop() }
     }
 }
-
-extension Node {
-    /// Proposes commands that came together: they reach consensus together, and become one append
-    /// to the log, or one message to the leader. Each `completion` is called once, from any thread, and must
-    /// not block.
-    func submit(
-        together commands: [(body: Command.Body, completion: ProposalCompletion)],
-        to keyspace: KeyspaceID
-    ) {
-        guard takesWrites else {
-            for command in commands { command.completion(.failure(.overloaded)) }
-            return
-        }
-        let store = stores[keyspace.group]
-        var proposals: [NodeProposal] = []
-        proposals.reserveCapacity(commands.count)
-        for (body, completion) in commands {
-            if store?.takes(body) == false || store?.alarms.refusal(of: body) != nil {
-                submit(body, to: keyspace, completion: completion)
-            } else if let proposal = prepare(body, for: keyspace, completion) {
-                proposals.append(proposal)
-            }
-        }
-        if turns.post(together: proposals.map(NodeEvent.propose)) { return }
-        for proposal in proposals {
-            completions.take(proposal.sequence)?(.failure(.overloaded))
-        }
-    }
-}

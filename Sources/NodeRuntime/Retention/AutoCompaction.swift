@@ -94,30 +94,3 @@ struct CompactionClock: Sendable {
         return wanted > floor && wanted > .none ? wanted : nil
     }
 }
-
-extension Node {
-    /// Keyspace `default` alone: the others retain all. Until the task is cancelled.
-    func compactRegularly() async {
-        guard let interval = configuration.autoCompaction.interval,
-            let store = stores[KeyspaceID.default.group]
-        else { return }
-        var clock = CompactionClock(configuration.autoCompaction)
-        while (try? await Task.sleep(for: interval)) != nil {
-            let now = MonotonicTime(nanoseconds: monotonicNanoseconds())
-            let revision = clock.look(
-                at: now, revision: store.revision, compacted: store.compactRevision,
-                skipped: store.skippedRevisions)
-            guard let revision, board.status(of: KeyspaceID.default.group)?.role == .leader else {
-                continue
-            }
-            switch await submit(.compact(through: revision), to: .default) {
-            case .success(let outcome):
-                guard case .success = outcome.result else { continue }
-                clock.compacted(at: now)
-                logger.info("compacted", metadata: ["revision": "\(revision)"])
-            case .failure(let error):
-                logger.info("not compacted: \(error)", metadata: ["revision": "\(revision)"])
-            }
-        }
-    }
-}

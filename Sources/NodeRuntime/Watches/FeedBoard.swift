@@ -46,19 +46,3 @@ final class FeedBoard: Sendable {
         for stream in streams { stream.ended(.stopping) }
     }
 }
-
-extension Node {
-    /// Reads what this node has applied; `run` is called once, from any thread.
-    ///
-    /// A feed that is far behind reads without a pause, and after a start of its node every feed may be: they have
-    /// threads of their own, so that only their like waits for them.
-    func readForFeed(
-        of keyspace: KeyspaceID,
-        run: @escaping @Sendable (Result<RecordReader, NodeError>) -> Void
-    ) {
-        // However long its turn takes to come, its client waits for it.
-        let waiter = ReadWaiter(deadline: .max, asked: enduringNanoseconds(), run: run)
-        let work = ReadWork(group: keyspace.group, waiters: [waiter])
-        if !feedMailbox.post(work) { run(.failure(.overloaded)) }
-    }
-}

@@ -1,11 +1,41 @@
+import PeerProtocol
 import Primitives
 import RecordModel
 import RecordStore
+import StoreAPI
 import Threading
 import WireProtocol
 
-/// What the lease thread is given of its node.
-extension Node {
+/// Starts the lease thread, and passes clients' keep-alives and time-to-live requests to it.
+struct LeaseManager: NodeComponent {
+    let context: NodeContext
+    let proposer: Proposer
+    let reads: ReadCoordinator
+    let transport: PeerTransport
+    let stateGuard: StateGuard
+
+    /// - Parameter clocks: from `leaseClocks`.
+    func start(clocks: [GroupID: LeaseClock], firstToken: UInt64, in threads: ThreadGroup) {
+        threads.start("spine-leases") {
+            LeaseKeeper(environment: environment, clocks: clocks, firstToken: firstToken).run()
+        }
+    }
+
+    func close() { mailboxes.leases.close() }
+
+    /// Asks the leader about a lease; `completion` is called once, from any thread, and must not block.
+    func ask(
+        _ kind: LeaseQuestion.Kind, _ lease: LeaseID, in keyspace: KeyspaceID,
+        completion: @escaping @Sendable (Result<LeaseReply.Outcome, NodeError>) -> Void
+    ) {
+        guard !context.isStopping else { return completion(.failure(.stopping)) }
+        let request = LeaseRequest(
+            group: keyspace.group, lease: lease, kind: kind,
+            deadline: monotonicNanoseconds() + context.requestTimeout.nanoseconds,
+            completion: completion)
+        if !mailboxes.leases.post(.asked(request)) { completion(.failure(.overloaded)) }
+    }
+
     /// The leases of each group as its state stands now, before more is applied.
     func leaseClocks() throws(ConfigurationError) -> [GroupID: LeaseClock] {
         let now = MonotonicTime(nanoseconds: monotonicNanoseconds())
@@ -27,14 +57,12 @@ extension Node {
         return clocks
     }
 
-    func leaseEnvironment(
-        mailbox: Mailbox<LeaseEvent>, consensus: Mailbox<NodeEvent>
-    ) -> LeaseKeeper.Environment {
+    private var environment: LeaseKeeper.Environment {
         LeaseKeeper.Environment(
-            own: id, mailbox: mailbox, consensus: consensus,
+            own: id, mailbox: mailboxes.leases, consensus: mailboxes.consensus,
             patience: configuration.electionTimeout.nanoseconds,
             propose: { [self] command, group, completion in
-                submit(.lease(command), to: KeyspaceID(group: group)) { result in
+                proposer.submit(.lease(command), to: KeyspaceID(group: group)) { result in
                     if case .success(let outcome) = result, case .success = outcome.result {
                         completion(true)
                     } else {
@@ -43,7 +71,7 @@ extension Node {
                 }
             },
             confirm: { [self] group, completion in
-                self.confirm(KeyspaceID(group: group), run: completion)
+                reads.confirm(KeyspaceID(group: group), run: completion)
             },
             send: { [self] traffic, node in transport.send(traffic, to: node) })
     }

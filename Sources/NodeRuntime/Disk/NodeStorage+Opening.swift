@@ -8,7 +8,7 @@ import RocksDBEngine
 import StorageEngine
 
 /// What a start finds on the disk, and what it tells the operator when that cannot be trusted.
-extension Node {
+extension NodeStorage {
     /// The log, and what it holds of each seat.
     ///
     /// - Parameter hasPeers: damage does not keep the node from starting then: what is lost is named, and comes
@@ -170,7 +170,7 @@ extension Node {
         try directory.setStateAside()
         // Table files are counted from the first again.
         try ScrubPlace.write(nil, in: directory.path)
-        mark = RebuildMark(isEverything: false, groups: Set(groupIDs))
+        mark = RebuildMark(isEverything: false, groups: Set(GroupSetup.groupIDs))
         try mark.write(in: directory.path)
     }
 
@@ -192,7 +192,7 @@ extension Node {
             throw .storage(error)
         }
         let stores: KeyspaceRegistry = [:]
-        for group in groupIDs {
+        for group in GroupSetup.groupIDs {
             stores.insert(
                 try RecordStore(engine: engine, group: group, keyspace: KeyspaceID(group: group)))
         }

@@ -8,18 +8,18 @@ import StoreAPI
 import WireProtocol
 
 /// Changes of membership, as operators ask for them of any member.
-extension Node {
+extension MembershipManager {
     /// Writes the change into group 0, if the cluster can bear it; then waits until it can be relied
     /// upon: an addition and a new address at once, a promotion once every group has the voter, a removal
     /// once no group has the member, what is wished of zones once every keyspace's group holds to it. When
     /// that takes longer than a request may, the answer is a time-out, and the change goes on.
-    package func change(_ request: MembershipRequest) async -> Result<Void, MembershipFailure> {
-        let deadline = ContinuousClock.now + requestTimeout
+    func change(_ request: MembershipRequest) async -> Result<Void, MembershipFailure> {
+        let deadline = ContinuousClock.now + context.requestTimeout
         var asked: NodeID?
         if case .promote(let node) = request { asked = node }
         let health = await health(of: asked)
         while true {
-            let read = await read(.system) {
+            let read = await reads.read(.system) {
                 reader throws(RecordReadFailure) in try MembershipRecords.read(reader)
             }
             let records: MembershipRecords
@@ -39,7 +39,7 @@ extension Node {
                 return .failure(.refused(error))
             }
             let txn = MembershipRecords.replacing(before, at: records.revision, with: next)
-            switch await submit(.operation(.txn(txn)), to: .system) {
+            switch await proposer.submit(.operation(.txn(txn)), to: .system) {
             case .failure(let error): return .failure(.node(error))
             case .success(let outcome):
                 guard case .success(.operation(.txn(let result))) = outcome.result else {
@@ -52,9 +52,6 @@ extension Node {
             return await done(request, by: deadline)
         }
     }
-
-    /// Of a cluster whose members nobody has changed.
-    var founding: Membership { Membership(members: origin.members) }
 
     private func done(
         _ request: MembershipRequest, by deadline: ContinuousClock.Instant
@@ -72,7 +69,7 @@ extension Node {
         case .remove(let node):
             return keeper.isGone || roster.current.membership.removed.contains(node)
         case .promote(let node):
-            return await withGroups { multi in
+            return await mailboxes.withGroups { multi in
                 multi.views.allSatisfy { view in
                     view.isSettled
                         && view.configuration.seat(of: node).map {
@@ -107,7 +104,7 @@ extension Node {
     }
 
     func census(_ question: UInt64, of member: NodeID?) async -> CensusAnswer? {
-        await withGroups { multi in
+        await mailboxes.withGroups { multi in
             let (led, behind) = multi.census(of: member)
             return CensusAnswer(
                 id: question, led: UInt32(led),

@@ -10,21 +10,36 @@ import Synchronization
 /// Alarms: group 0 owns them, and every keyspace's group takes them from its own log. Whoever changes them
 /// gives them to the groups at once; the member that leads group 0 gives them to those that lack them,
 /// however the change ended.
-extension Node {
+final class AlarmManager: NodeComponent {
     /// Beyond it another is refused: every change writes all of them.
     private static let alarmsMax = 100
+
+    let context: NodeContext
+    private let proposer: Proposer
+    private let reads: ReadCoordinator
+    private let roster: PeerRoster
+    /// The newest record of the alarms that this node has seen.
+    private let alarmBoard = Mutex(AlarmRecord())
+
+    init(_ context: NodeContext, proposer: Proposer, reads: ReadCoordinator, roster: PeerRoster) {
+        self.context = context
+        self.proposer = proposer
+        self.reads = reads
+        self.roster = roster
+    }
+
     /// What clients read and write.
     private var alarmedKeyspaces: [KeyspaceID] { stores.keyspaces.filter { $0 != .system } }
 
     /// The alarms as this node has heard of them, without asking anybody.
-    package var knownAlarms: [Alarm] { alarmBoard.withLock { $0.alarms } }
+    var knownAlarms: [Alarm] { alarmBoard.withLock { $0.alarms } }
 
-    package func alarms() async -> Result<[Alarm], NodeError> {
+    func alarms() async -> Result<[Alarm], NodeError> {
         await alarmRecord().map(\.alarms)
     }
 
     private func alarmRecord() async -> Result<AlarmRecord, NodeError> {
-        let read = await read(.system) { reader throws(RecordReadFailure) in
+        let read = await reads.read(.system) { reader throws(RecordReadFailure) in
             try AlarmRecord.read(reader)
         }
         return read.flatMap(\.self)
@@ -33,7 +48,7 @@ extension Node {
     /// Answers once every keyspace refuses, or serves again.
     ///
     /// - Returns: the alarm that was raised or cleared; nil when there was none to clear.
-    package func change(_ change: AlarmChange) async -> Result<Alarm?, AlarmFailure> {
+    func change(_ change: AlarmChange) async -> Result<Alarm?, AlarmFailure> {
         while true {
             let record: AlarmRecord
             switch await alarmRecord() {
@@ -47,7 +62,7 @@ extension Node {
                 return await give(record.forShards).map { alarm }
             }
             let txn = record.replacing(with: alarms)
-            switch await submit(.operation(.txn(txn)), to: .system) {
+            switch await proposer.submit(.operation(.txn(txn)), to: .system) {
             case .failure(let error): return .failure(.node(error))
             case .success(let outcome):
                 guard case .success(.operation(.txn(let result))) = outcome.result else {
@@ -67,7 +82,8 @@ extension Node {
         let missing = await withTaskGroup(of: KeyspaceID?.self) { group in
             for keyspace in alarmedKeyspaces where lacks(alarms, keyspace) {
                 group.addTask {
-                    guard case .success = await self.submit(.alarms(alarms), to: keyspace) else {
+                    guard case .success = await self.proposer.submit(.alarms(alarms), to: keyspace)
+                    else {
                         return keyspace
                     }
                     return nil
@@ -105,7 +121,8 @@ extension Node {
     ///
     /// - Returns: whether some group has not taken it.
     func followAlarms() async -> Bool {
-        let read = await read(.system, linearizable: false) { reader throws(RecordReadFailure) in
+        let read = await reads.read(.system, linearizable: false) {
+            reader throws(RecordReadFailure) in
             try AlarmRecord.read(reader)
         }
         guard case .success(.success(let record)) = read else { return true }
@@ -120,24 +137,6 @@ extension Node {
         }
         if case .failure = await give(record.forShards) { return true }
         return false
-    }
-
-    /// Whether a command is refused before it is put into the log, which a full disk has no room for. The
-    /// group's own word at the time of the request counts: an alarm may have ended that this replica still
-    /// has.
-    func refusalByAlarms(
-        of body: Command.Body, in keyspace: KeyspaceID,
-        _ completion: @escaping @Sendable (CommandRefusal?) -> Void
-    ) {
-        read(keyspace, linearizable: true) { result in
-            guard case .success(let reader) = result, let refusal = reader.alarms.refusal(of: body)
-            else { return completion(nil) }
-            // What was applied before is answered as it was.
-            if case .write(_, let token?) = body, (try? reader.isNew(token)) != true {
-                return completion(nil)
-            }
-            completion(refusal)
-        }
     }
 }
 

@@ -1,15 +1,46 @@
 import Consensus
 import Primitives
+import RPC
 import RecordModel
 import RecordStore
 import StoreAPI
+import Synchronization
 
-extension Node {
+/// Collects the components' metrics in the Prometheus text format.
+final class MetricsExporter: NodeComponent {
+    let context: NodeContext
+    let storage: NodeStorage
+    let proposer: Proposer
+    let reads: ReadCoordinator
+    let replicator: Replicator
+    let watching: WatchService
+    let alarms: AlarmManager
+    let zones: ZoneMonitor
+    let prober: PeerProber
+    /// The client listeners, which know how many response bytes their clients have not read.
+    let clientServers = Mutex<[RPCServer]>([])
+
+    init(
+        _ context: NodeContext, storage: NodeStorage, proposer: Proposer, reads: ReadCoordinator,
+        replicator: Replicator, watching: WatchService, alarms: AlarmManager, zones: ZoneMonitor,
+        prober: PeerProber
+    ) {
+        self.context = context
+        self.storage = storage
+        self.proposer = proposer
+        self.reads = reads
+        self.replicator = replicator
+        self.watching = watching
+        self.alarms = alarms
+        self.zones = zones
+        self.prober = prober
+    }
+
     /// The body of `/metrics`.
     func metricsText() -> String {
         let queues = queues()
         var text = ""
-        let groups = stores.keyspaces.map { ($0, status(of: $0)) }
+        let groups = stores.keyspaces.map { ($0, board.status(of: $0.group)) }
         func perGroup(
             _ name: String, _ help: String, _ type: String, _ value: (GroupStatus) -> UInt64
         ) {
@@ -46,7 +77,7 @@ extension Node {
         }
         single(
             "etcd_server_proposals_pending", "Proposals without an answer yet.", "gauge",
-            completions.backlog.waiting)
+            proposer.completions.backlog.waiting)
         single(
             "etcd_server_proposals_failed_total", "Proposals that were answered with an error.",
             "counter", metrics.proposalsFailed.value)
@@ -68,7 +99,8 @@ extension Node {
             metrics.peerReceivedBytes.value)
         for line in configuration.processLimits.metricLines { line.write(into: &text) }
         MetricLine(
-            name: "spine_queue_length", help: "What waits in each queue (docs/operations/overload.md).",
+            name: "spine_queue_length",
+            help: "What waits in each queue (docs/operations/overload.md).",
             type: "gauge", samples: queues.map { ("queue=\"\($0.name)\"", "\($0.length)") }
         ).write(into: &text)
         MetricLine(
@@ -111,7 +143,7 @@ extension Node {
             help: "Entries whose contents this node's log has lost, until others give them back.",
             type: "gauge",
             samples: stores.keyspaces.map { keyspace in
-                ("keyspace=\"\(keyspace)\"", "\(damagedEntries(of: keyspace))")
+                ("keyspace=\"\(keyspace)\"", "\(storage.damagedEntries(of: keyspace))")
             }
         ).write(into: &text)
         single(
@@ -165,15 +197,15 @@ extension Node {
         }
         MetricLine(
             name: "etcd_debugging_server_alarms", help: "Alarms that are active.", type: "gauge",
-            samples: knownAlarms.map {
+            samples: alarms.knownAlarms.map {
                 ("server_id=\"\($0.member)\",alarm_type=\"\($0.kind.name)\"", "1")
-            } + clockAlarmSamples
+            } + prober.clockAlarmSamples
         ).write(into: &text)
-        for line in zoneMetrics + probeMetrics { line.write(into: &text) }
+        for line in zones.zoneMetrics + prober.probeMetrics { line.write(into: &text) }
         for line in metrics.stalls.lines { line.write(into: &text) }
         single(
             "etcd_mvcc_db_total_size_in_bytes", "Bytes of the state on disk and in memory.",
-            "gauge", stateBytes)
+            "gauge", storage.stateBytes)
         single(
             "etcd_debugging_mvcc_db_compaction_keys_total",
             "Rows removed because compactions hide them.", "counter", metrics.rowsRemoved.value)

@@ -10,14 +10,16 @@ import Synchronization
 import Threading
 import WireProtocol
 
-/// Follows what group 0 says of the alarms and the members, and brings the groups there when this node leads it.
-extension Node {
+/// Follows what group 0 says of the members, and brings the groups there when this node leads it.
+extension MembershipManager {
     /// Until the node stops.
-    func keepMembership() async {
+    ///
+    /// - Parameter follow: runs first on each change, for the other records of group 0. It returns whether it
+    ///   must run again soon.
+    func keepMembership(follow: () async -> Bool) async {
         for await _ in keeper.changes {
-            let isWanting = await followAlarms()
-            let isRaising = await followLevel()
-            guard await lookAtMembership() || isWanting || isRaising else { continue }
+            let isWanting = await follow()
+            guard await lookAtMembership() || isWanting else { continue }
             Task { [keeper] in
                 try? await Task.sleep(for: MembershipKeeper.pause)
                 keeper.wake()
@@ -27,7 +29,7 @@ extension Node {
 
     /// - Returns: whether there is more to be done.
     private func lookAtMembership() async -> Bool {
-        let read = await read(.system, linearizable: false) {
+        let read = await reads.read(.system, linearizable: false) {
             reader throws(RecordReadFailure) in try MembershipRecords.read(reader)
         }
         guard case .success(.success(let records)) = read else { return true }
@@ -39,7 +41,7 @@ extension Node {
         }
         let isLeaving = known.membership.member(id)?.role == .leaving
         if isLeaving {
-            if await withGroups({ $0.hasLeftAllGroups }) == true { leave() }
+            if await mailboxes.withGroups({ $0.hasLeftAllGroups }) == true { leave() }
         }
         guard !keeper.isGone, board.status(of: .system)?.role == .leader else {
             return isLeaving && !keeper.isGone
@@ -71,13 +73,13 @@ extension Node {
     /// The groups are looked at before the record is read, and that is read as of now: a record older
     /// than the groups would bring back whoever has been removed since.
     private func reconcile() async -> Bool {
-        guard let views = await withGroups({ $0.views }) else { return false }
-        let read = await read(.system) {
+        guard let views = await mailboxes.withGroups({ $0.views }) else { return false }
+        let read = await reads.read(.system) {
             reader throws(RecordReadFailure) in try MembershipRecords.read(reader)
         }
         guard case .success(.success(let records)) = read else { return true }
         let membership = records.membership ?? founding
-        let isHandedOver = await withGroups { [id, keeper] multi in
+        let isHandedOver = await mailboxes.withGroups { [id, keeper] multi in
             let ready = multi.nodesInStep(in: .system)
             guard let successor = membership.successor(of: id, seeing: views, ready: ready),
                 membership.member(id)?.role == .leaving || !views.contains(where: \.isQuarantined)
@@ -91,7 +93,7 @@ extension Node {
         // Looked at after the read: whatever made another group follow group 0's word is known here then.
         let steps = membership.nextSteps(
             seeing: views, zones: records.zones, isOverridden: await zoneRuleIsOverridden())
-        let led = await withGroups { multi in
+        let led = await mailboxes.withGroups { multi in
             steps.map { step in (step, multi.leaderNode(for: step)) }
         }
         guard let led else { return false }
@@ -101,7 +103,7 @@ extension Node {
                 logger.info(
                     "membership: group 0 notes a step", metadata: ["next": "\(record.summary)"])
                 // Whoever has written meanwhile has changed what the next look finds.
-                _ = await submit(
+                _ = await proposer.submit(
                     .operation(
                         .txn(
                             MembershipRecords.replacing(
@@ -119,7 +121,7 @@ extension Node {
     }
 
     func carryOut(_ order: GroupOrder) async {
-        let outcome = await withGroups { [clock] in
+        let outcome = await mailboxes.withGroups { [clock] in
             $0.carryOut(order, wallClock: clock.now())
         }
         guard let outcome, outcome != .void else { return }
@@ -185,7 +187,7 @@ extension Node {
             let rosters = await RosterQuery.ask(
                 addresses.filter { !configuration.listenPeerURLs.contains($0) },
                 security: configuration.peerSecurity?.client, on: eventLoops)
-            for found in rosters where found.cluster == cluster {
+            for found in rosters where found.cluster == origin.cluster {
                 learn(found.membership, at: found.revision)
             }
             try? await Task.sleep(for: configuration.electionTimeout)
@@ -196,24 +198,12 @@ extension Node {
     func clusterRoster() -> ClusterRoster {
         let known = roster.current
         return ClusterRoster(
-            cluster: cluster, idleGroups: UInt32(origin.idleGroups), founders: origin.founders,
+            cluster: origin.cluster, idleGroups: UInt32(origin.idleGroups),
+            founders: origin.founders,
             membership: known.membership, revision: known.revision,
             started: known.membership.members.map(\.node).filter {
                 $0 == id || directories.directory(of: $0) != nil
             })
-    }
-
-    /// Runs within a turn of consensus, and must not block.
-    ///
-    /// - Returns: nil when the node stops.
-    func withGroups<Value: Sendable>(
-        _ body: @escaping @Sendable (inout MultiRaft) -> Value
-    ) async -> Value? {
-        await withCheckedContinuation { continuation in
-            let isPosted = consensusMailbox.postRegardless(
-                .tell { continuation.resume(returning: body(&$0)) })
-            if !isPosted { continuation.resume(returning: nil) }
-        }
     }
 }
 

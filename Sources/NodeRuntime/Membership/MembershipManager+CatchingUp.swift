@@ -3,15 +3,19 @@ import Primitives
 import RecordModel
 import RecordStore
 
-extension Node {
+extension MembershipManager {
     /// Returns once a member that has just joined has what the others have: until then its clients
     /// would wait for every answer. All other nodes serve at once.
-    package func caughtUp() async {
-        guard !origin.isFounder, committedAtOpen.values.allSatisfy({ $0 == .zero }) else { return }
+    ///
+    /// - Parameter isEmpty: whether this member had committed nothing when it was opened.
+    func caughtUp(isEmpty: Bool) async {
+        guard !origin.isFounder, isEmpty else { return }
         var lastSaid = ContinuousClock.now
         for keyspace in stores.keyspaces {
             while keeper.mayWait {
-                let read = await read(keyspace, isProbe: true) { _ throws(RecordReadFailure) in }
+                let read = await reads.read(keyspace, isProbe: true) {
+                    _ throws(RecordReadFailure) in
+                }
                 if case .success = read { break }
                 if ContinuousClock.now - lastSaid > .seconds(5) {
                     lastSaid = .now
@@ -27,7 +31,4 @@ extension Node {
             }
         }
     }
-
-    /// The process is to end: nobody waits for `caughtUp` any more.
-    package func stopWaiting() { keeper.hurry() }
 }

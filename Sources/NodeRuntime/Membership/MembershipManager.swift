@@ -1,14 +1,61 @@
 import Consensus
 import Logging
 import MultiRaft
+import NIOCore
 import Primitives
 import RecordModel
 import RecordStore
 import StoreAPI
+import Synchronization
 import TransportSecurity
 
-/// Who belongs to the cluster, as group 0 says.
-extension Node {
+/// Follows and changes the cluster's membership and zone policy, which group 0 stores.
+final class MembershipManager: NodeComponent {
+    let context: NodeContext
+    let proposer: Proposer
+    let reads: ReadCoordinator
+    let transport: PeerTransport
+    let clock: ClusterClock
+    let roster: PeerRoster
+    let directory: DataDirectory
+    let directories: MemberDirectories
+    let eventLoops: any EventLoopGroup
+    /// Called once, on a thread of its own, when this member has been removed.
+    let wasRemoved: @Sendable (String) -> Void
+    let keeper = MembershipKeeper()
+    /// Held while the members' addresses are written to the data directory.
+    let addressBook = Mutex(())
+
+    init(
+        _ context: NodeContext, proposer: Proposer, reads: ReadCoordinator,
+        transport: PeerTransport, clock: ClusterClock, roster: PeerRoster,
+        directory: DataDirectory, directories: MemberDirectories, eventLoops: any EventLoopGroup,
+        removed: @escaping @Sendable (String) -> Void
+    ) {
+        self.context = context
+        self.proposer = proposer
+        self.reads = reads
+        self.transport = transport
+        self.clock = clock
+        self.roster = roster
+        self.directory = directory
+        self.directories = directories
+        self.eventLoops = eventLoops
+        wasRemoved = removed
+    }
+
+    var origin: ClusterOrigin { context.origin }
+    var founding: Membership { origin.founding }
+
+    /// A peer remembers another data directory of this member.
+    func stopAsForgotten() {
+        context.fatal(
+            "member \(id) (\(configuration.name)) of this cluster had another data directory than "
+                + "\(directory.path): its votes and its log are lost, and it must not take part as if "
+                + "it remembered. Start it with the directory that it had, or "
+                + Replacement.steps(for: id))
+    }
+
     /// Tells group 0 who this node is and where clients find it, until it is known there. Members
     /// that have not told yet are listed from the flags, without a name, as etcd lists them.
     func publishMember() async {
@@ -24,7 +71,7 @@ extension Node {
             let txn = TxnRequest(
                 compares: [Compare(range: .key(key), relation: .equal, target: .value(value))],
                 failure: [.put(PutRequest(key: key, value: value))])
-            switch await submit(.operation(.txn(txn)), to: .system) {
+            switch await proposer.submit(.operation(.txn(txn)), to: .system) {
             case .success(let outcome):
                 guard case .failure(let refusal) = outcome.result else { return }
                 logger.error("group 0 refused this member's record: \(ErrorText.describe(refusal))")
@@ -38,8 +85,8 @@ extension Node {
     }
 
     /// All members but those that are leaving, in the order of their ids.
-    package func members(linearizable: Bool) async -> Result<[MemberRecord], NodeError> {
-        let read = await read(.system, linearizable: linearizable) {
+    func members(linearizable: Bool) async -> Result<[MemberRecord], NodeError> {
+        let read = await reads.read(.system, linearizable: linearizable) {
             reader throws(RecordReadFailure) in try MembershipRecords.read(reader)
         }
         return read.flatMap(\.self).map { records in
@@ -64,7 +111,7 @@ extension Node {
         _ members: Result<[MemberRecord], NodeError>, in keyspace: KeyspaceID
     ) async -> Result<[MemberRecord], NodeError> {
         guard case .success(let known) = members else { return members }
-        let configuration = await withGroups { $0.group(keyspace.group)?.configuration }
+        let configuration = await mailboxes.withGroups { $0.group(keyspace.group)?.configuration }
         guard let configuration = configuration.flatMap(\.self) else { return .failure(.stopping) }
         let leaving = roster.current.membership
         return .success(

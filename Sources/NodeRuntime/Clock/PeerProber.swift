@@ -7,11 +7,19 @@ import Threading
 import WireProtocol
 
 /// The exchange of probes, which carry each member's cluster level and clock.
-extension Node {
+struct PeerProber: NodeComponent {
+    let context: NodeContext
+    let clock: ClusterClock
+    let level: LevelManager
+    let transport: PeerTransport
+    let roster: PeerRoster
+    /// Called when a member's offered level has changed.
+    let offerChanged: @Sendable () -> Void
+
     private static let probeInterval: Duration = .seconds(1)
 
     /// Until the task is cancelled.
-    func probePeers() async {
+    func run() async {
         repeat {
             let membership = roster.current.membership
             clock.update(membership)
@@ -20,16 +28,16 @@ extension Node {
             }
             logClockAlarms()
             // Repeats a write of the data directory that failed.
-            adopt(levels.committed)
+            level.adopt(level.levels.committed)
         } while (try? await Task.sleep(for: Self.probeInterval)) != nil
     }
 
     /// A request, or the response to `request`.
     func probe(respondingTo request: PeerProbe? = nil) -> PeerProbe {
         PeerProbe(
-            supported: .latest, offered: configuration.levelMax, level: levels.committed,
+            supported: .latest, offered: configuration.levelMax, level: level.levels.committed,
             wallClock: wallClockMicroseconds(), isResponse: request != nil,
-            incarnation: request?.incarnation ?? incarnation,
+            incarnation: request?.incarnation ?? context.incarnation,
             requestedAt: request?.requestedAt ?? ClusterClock.monotonic)
     }
 
@@ -37,11 +45,11 @@ extension Node {
     func received(_ probe: PeerProbe, from peer: NodeID) {
         if !probe.isResponse { transport.send(self.probe(respondingTo: probe), to: peer) }
         // A response to an earlier start may quote another boot's monotonic clock.
-        if !probe.isResponse || probe.incarnation == incarnation {
+        if !probe.isResponse || probe.incarnation == context.incarnation {
             clock.received(probe, from: peer)
         }
-        if levels.offered(probe.offered, by: peer) { keeper.wake() }
-        adopt(probe.level)
+        if level.levels.offered(probe.offered, by: peer) { offerChanged() }
+        level.adopt(probe.level)
     }
 
     private func logClockAlarms() {
@@ -64,7 +72,7 @@ extension Node {
         [
             MetricLine(
                 name: "spine_cluster_level", help: "The cluster level that this member uses.",
-                type: "gauge", samples: [("", "\(clusterLevel)")]),
+                type: "gauge", samples: [("", "\(level.clusterLevel)")]),
             MetricLine(
                 name: "spine_cluster_level_supported",
                 help: "The highest cluster level that this member supports.", type: "gauge",

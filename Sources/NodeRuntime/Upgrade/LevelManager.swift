@@ -21,16 +21,22 @@ struct UpgradeState: Sendable {
 }
 
 /// Raises and follows the cluster level (docs/operations/upgrades.md).
-extension Node {
+struct LevelManager: NodeComponent {
+    let context: NodeContext
+    let proposer: Proposer
+    let reads: ReadCoordinator
+    let directory: DataDirectory
+    let levels: LevelTracker
+
     /// Formats above this level must not be used.
-    package var clusterLevel: ClusterLevel { levels.durable }
+    var clusterLevel: ClusterLevel { levels.durable }
 
     /// Waits up to one request timeout for the level: a new cluster starts at level 1 and rises once its
     /// members have exchanged probes.
     ///
     /// - Returns: false when a member is older or unreachable, or the level is held.
-    package func awaitLevel(_ level: ClusterLevel) async -> Bool {
-        let deadline = ContinuousClock.now + requestTimeout
+    func awaitLevel(_ level: ClusterLevel) async -> Bool {
+        let deadline = ContinuousClock.now + context.requestTimeout
         while clusterLevel < level {
             if case .success(let state) = await upgradeState(linearizable: false),
                 state.record.level < level,
@@ -47,7 +53,7 @@ extension Node {
     }
 
     func upgradeState(linearizable: Bool) async -> Result<UpgradeState, NodeError> {
-        let read = await read(.system, linearizable: linearizable) {
+        let read = await reads.read(.system, linearizable: linearizable) {
             reader throws(RecordReadFailure) in
             (try LevelRecord.read(reader), try MembershipRecords.read(reader))
         }
@@ -59,7 +65,7 @@ extension Node {
     private func upgradeState(_ record: LevelRecord, _ records: MembershipRecords) -> UpgradeState {
         UpgradeState(
             record: record, membershipRevision: records.revision,
-            members: (records.membership ?? founding).members.map { member in
+            members: (records.membership ?? context.origin.founding).members.map { member in
                 MemberLevel(
                     id: member.node,
                     name: records.members.first { $0.id == member.node }?.name ?? "",
@@ -125,7 +131,7 @@ extension Node {
     ) async -> Result<Bool, NodeError> {
         let txn = state.record.replacing(
             level: level, isHeld: isHeld, membershipRevision: state.membershipRevision)
-        return await submit(.operation(.txn(txn)), to: .system).flatMap { outcome in
+        return await proposer.submit(.operation(.txn(txn)), to: .system).flatMap { outcome in
             guard case .success(.operation(.txn(let result))) = outcome.result else {
                 return .failure(.storage("group 0 refused the record of the cluster level"))
             }
@@ -141,7 +147,7 @@ extension Node {
     /// Records a committed level in the data directory, then starts using it. Does not block.
     func adopt(_ committed: ClusterLevel) {
         guard committed <= .latest else {
-            return fatal(
+            return context.fatal(
                 "the cluster is at level \(committed), and this spined supports up to level "
                     + "\(ClusterLevel.latest): start this member with the other members' release")
         }

@@ -11,7 +11,7 @@ import WireProtocol
 /// What operators see and ask of availability zones (docs/operations/zones.md). What they wish stands in group 0's record
 /// of the members. An override cannot: while writes wait for a zone, that record's would as well. So it stands
 /// in the configuration of group 0 itself, whose entry a majority is enough for, and the other groups follow it.
-extension Node {
+extension MembershipManager {
     /// As this node knows it: it must be told while nothing can be written.
     func zones() async -> Result<ZoneReport, NodeError> {
         let records: MembershipRecords
@@ -53,10 +53,10 @@ extension Node {
     /// Lets writes go on that wait for a zone, or has them wait again from now on. Answers once every keyspace's
     /// group holds to it.
     func overrideZoneRule(_ isOverridden: Bool) async -> Result<Void, MembershipFailure> {
-        let deadline = ContinuousClock.now + requestTimeout
+        let deadline = ContinuousClock.now + context.requestTimeout
         if !isOverridden, let failure = await reasonNotToRestore() { return .failure(failure) }
         while true {
-            let seats = await withGroups { multi in
+            let seats = await mailboxes.withGroups { multi in
                 var seats: [(view: GroupView, leader: NodeID?)] = []
                 for group in self.stores.keys {
                     guard let view = multi.view(of: group) else { continue }
@@ -142,20 +142,20 @@ extension Node {
 
     /// What group 0 says, for all groups.
     func zoneRuleIsOverridden() async -> Bool {
-        await withGroups {
+        await mailboxes.withGroups {
             $0.view(of: .system)?.configuration.zoneRule.isOverridden ?? false
         } ?? false
     }
 
     private func knownMembershipRecords() async -> Result<MembershipRecords, NodeError> {
-        let read = await read(.system, linearizable: false) {
+        let read = await reads.read(.system, linearizable: false) {
             reader throws(RecordReadFailure) in try MembershipRecords.read(reader)
         }
         return read.flatMap(\.self)
     }
 
     private func keyspaceViews() async -> [GroupView]? {
-        await withGroups { multi in
+        await mailboxes.withGroups { multi in
             var views: [GroupView] = []
             for group in self.stores.keys {
                 if let view = multi.view(of: group) { views.append(view) }

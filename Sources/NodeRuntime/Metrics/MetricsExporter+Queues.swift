@@ -21,40 +21,37 @@ struct QueueLength: Sendable {
     }
 }
 
-extension Node {
-    /// Of the clients' ports: they know what their clients have not read.
-    package func clientsAreServed(by servers: [RPCServer]) {
-        clientServers.withLock { $0 = servers }
-    }
-
+extension MetricsExporter {
     /// Every queue as it stands, looked at when asked: next to nothing is counted on the way of a request.
     func queues() -> [QueueLength] {
-        let writes = completions.backlog
-        let reads = waitingReads.withLock { $0 }
-        let unapplied = stores.keyspaces.compactMap { status(of: $0) }.map {
+        let writes = proposer.completions.backlog
+        let reads = self.reads.waitingReads.withLock { $0 }
+        let unapplied = stores.keyspaces.compactMap { board.status(of: $0.group) }.map {
             Int($0.commitIndex.rawValue) - Int($0.appliedIndex.rawValue)
         }
         var queues = [
             QueueLength(
                 "proposals", writes.waiting, of: writes.limit ?? NodeLimits.pendingProposals),
-            QueueLength("proposal_bytes", completions.bytes, of: NodeLimits.pendingProposalBytes),
+            QueueLength(
+                "proposal_bytes", proposer.completions.bytes, of: NodeLimits.pendingProposalBytes),
             QueueLength("reads", reads.waiting, of: reads.limit ?? NodeLimits.waitingReads),
-            QueueLength("raft", consensusMailbox),
-            QueueLength("log", logMailbox),
-            QueueLength("apply", applyMailbox),
+            QueueLength("raft", mailboxes.consensus),
+            QueueLength("log", mailboxes.log),
+            QueueLength("apply", mailboxes.apply),
             QueueLength(
                 "apply_entries", unapplied.reduce(0, max), of: Int(NodeLimits.applyBacklogEntries)),
-            QueueLength("read_batches", readMailbox),
-            QueueLength("scans", scanMailbox),
-            QueueLength("feeds", feedMailbox),
-            QueueLength("fetch", fetchMailbox),
-            QueueLength("leases", leaseMailbox),
-            QueueLength("snapshots_out", snapshotSourceMailbox),
-            QueueLength("snapshots_in", snapshotFetcherMailbox),
-            QueueLength("digests", exchangeMailbox),
-            remover.queue,
+            QueueLength("read_batches", mailboxes.reads),
+            QueueLength("scans", mailboxes.scans),
+            QueueLength("feeds", mailboxes.feeds),
+            QueueLength("fetch", mailboxes.fetch),
+            QueueLength("leases", mailboxes.leases),
+            QueueLength("snapshots_out", mailboxes.snapshotSource),
+            QueueLength("snapshots_in", mailboxes.snapshotFetcher),
+            QueueLength("digests", mailboxes.digests),
+            replicator.remover.queue,
             QueueLength(
-                "peer_bytes", transport.bytesWaitingMost, of: PeerTransport.outboundBytesMax),
+                "peer_bytes", replicator.transport.bytesWaitingMost,
+                of: PeerTransport.outboundBytesMax),
         ]
         queues += watching.queues
         let servers = clientServers.withLock { $0 }

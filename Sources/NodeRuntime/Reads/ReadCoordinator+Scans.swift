@@ -8,7 +8,7 @@ import Threading
 /// Reads that may go through a whole keyspace, whatever they answer with. Reading threads are few and everybody's,
 /// so they give such a read a moment. What takes longer begins anew on threads where only its like waits for it, and
 /// ends when its client has gone.
-extension Node {
+extension ReadCoordinator {
     /// On a reading thread.
     ///
     /// - Parameters:
@@ -25,11 +25,11 @@ extension Node {
         if let first { return completion(first) }
         guard isWanted() else { return completion(.failure(.readTimedOut)) }
         // What is applied here by now holds all that the read had to see.
-        let waiter = ReadWaiter(deadline: requestDeadline, asked: enduringNanoseconds()) {
+        let waiter = ReadWaiter(deadline: context.requestDeadline, asked: enduringNanoseconds()) {
             completion(self.attempt($0, while: isWanted, body) ?? .failure(.readTimedOut))
         }
         let work = ReadWork(group: keyspace.group, waiters: [waiter])
-        if !scanMailbox.post(work) { waiter.run(.failure(.overloaded)) }
+        if !mailboxes.scans.post(work) { waiter.run(.failure(.overloaded)) }
     }
 
     /// - Returns: nil: it was given up, since `goesOn` has said no.

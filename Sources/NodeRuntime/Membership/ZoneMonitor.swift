@@ -6,16 +6,21 @@ import StoreAPI
 import Synchronization
 
 /// Whether writes can come to as many zones as they must, for whoever watches over the cluster.
-extension Node {
+final class ZoneMonitor: NodeComponent {
     private static let zoneInterval: Duration = .seconds(1)
+
+    let context: NodeContext
+    private let zoneBoard = Mutex<[GroupID: ZoneStanding]>([:])
+
+    init(_ context: NodeContext) { self.context = context }
 
     /// As this node last saw it, by group; empty until it has looked.
     var zoneStandings: [GroupID: ZoneStanding] { zoneBoard.withLock { $0 } }
 
     /// Until the task is cancelled.
-    func watchZones() async {
+    func run() async {
         while (try? await Task.sleep(for: Self.zoneInterval)) != nil {
-            let standings = await withGroups { multi in
+            let standings = await mailboxes.withGroups { multi in
                 var standings: [GroupID: ZoneStanding] = [:]
                 for group in self.stores.keys { standings[group] = multi.zoneStanding(of: group) }
                 return standings
@@ -24,9 +29,7 @@ extension Node {
             zoneBoard.withLock { $0 = standings }
         }
     }
-}
 
-extension Node {
     /// docs/operations/zones.md, "What to watch".
     var zoneMetrics: [MetricLine] {
         let standings = zoneStandings

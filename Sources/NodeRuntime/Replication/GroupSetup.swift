@@ -8,7 +8,10 @@ import StoreAPI
 import TransportSecurity
 
 /// The Raft groups of a node, as its disk has them.
-extension Node {
+enum GroupSetup {
+    /// The groups that a node opens at its start, one for each built-in keyspace.
+    static let groupIDs: [GroupID] = KeyspaceID.all.map(\.group)
+
     /// Ticks in a heartbeat interval: the resolution in which election timeouts are drawn.
     static let ticksPerHeartbeat = 5
     /// A group that has had nothing to do for so many election timeouts is put to sleep.

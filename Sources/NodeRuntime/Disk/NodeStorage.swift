@@ -1,0 +1,75 @@
+import Logging
+import MultiRaft
+import Primitives
+import RecordModel
+import RecordStore
+import ReplicatedLog
+import RocksDBEngine
+import StorageEngine
+
+/// A node's data directory, with its open log and state.
+struct NodeStorage: Sendable {
+    let directory: DataDirectory
+    let log: ReplicatedLog
+    let engine: RocksDBEngine
+    let stores: KeyspaceRegistry
+
+    /// What `open` read from the disk. Only the assembly of the node needs it.
+    struct Recovered {
+        var origin: ClusterOrigin
+        var members: [ClusterMember]
+        var groups: [GroupID: RecoveredGroup]
+        var mark: RebuildMark
+        var disputes: [GroupID: Dispute]
+    }
+
+    static func open(
+        _ configuration: NodeConfiguration, joining: ClusterOrigin?, logger: Logger
+    ) throws(ConfigurationError) -> (NodeStorage, Recovered) {
+        let known = try ClusterOrigin.read(in: configuration.dataDirectory)
+        let origin = known ?? joining ?? ClusterOrigin(founding: configuration)
+        try origin.check(configuration)
+        let directory = try DataDirectory.open(
+            path: configuration.dataDirectory, cluster: origin.cluster, node: origin.node)
+        if known == nil { try origin.write(in: directory.path) }
+        // Who is a member now stands in what is to be opened.
+        let members = try ClusterOrigin.addresses(in: directory.path) ?? origin.members
+        let hasPeers = members.contains { $0.node != origin.node }
+        let (log, recovered) = try openLog(
+            directory, configuration, seats: GroupSetup.seats(of: origin), hasPeers: hasPeers,
+            logger: logger)
+        directory.removeDiscardedState()
+        var mark = try RebuildMark.read(in: directory.path)
+        let disputes = try Dispute.read(in: directory.path)
+        let (engine, stores) = try openState(
+            directory, &mark, settings: configuration.engineSettings,
+            mergingLeaves: configuration.diskReserveBytes / 2, hasPeers: hasPeers, logger: logger)
+        for group in disputes.keys { stores[group]?.setTrust(.disputed) }
+        try directory.markInitialized()
+        return (
+            NodeStorage(directory: directory, log: log, engine: engine, stores: stores),
+            Recovered(
+                origin: origin, members: members, groups: recovered, mark: mark, disputes: disputes)
+        )
+    }
+
+    /// Entries of the keyspace's log whose contents are lost here, and have not come back yet.
+    func damagedEntries(of keyspace: KeyspaceID) -> UInt64 {
+        log.damaged(of: keyspace.group).reduce(0) { count, range in
+            count + range.upperBound.rawValue - range.lowerBound.rawValue + 1
+        }
+    }
+
+    /// Bytes of the state on disk and in memtables.
+    var stateBytes: Int { Int(engine.diskBytes + engine.memtableBytes) }
+
+    /// Flushes the state, so that the next start replays nothing. No thread may be using it.
+    func close(logger: Logger) {
+        // What hinders it is told by whoever closes the engine.
+        for store in stores.values { try? store.keepCounts() }
+        do throws(StorageError) { try engine.close() } catch {
+            logger.error("the state could not be flushed, the next start replays it: \(error)")
+        }
+        directory.release()
+    }
+}

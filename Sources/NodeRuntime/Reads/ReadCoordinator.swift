@@ -1,0 +1,173 @@
+import Consensus
+import MultiRaft
+import Primitives
+import RecordModel
+import RecordStore
+import StoreAPI
+import Synchronization
+import Threading
+
+/// Admits reads, obtains read indexes for them, and runs them on the read, scan and feed threads.
+final class ReadCoordinator: NodeComponent {
+    let context: NodeContext
+    /// Reads in flight, from clients and from this node.
+    let waitingReads = Mutex(Backlog())
+    private let stateGuard: StateGuard
+
+    init(_ context: NodeContext, stateGuard: StateGuard) {
+        self.context = context
+        self.stateGuard = stateGuard
+    }
+
+    func start(in threads: ThreadGroup) {
+        let pools = [
+            ("read", mailboxes.reads, NodeLimits.readThreads),
+            ("scan", mailboxes.scans, NodeLimits.scanThreads),
+            ("feed", mailboxes.feeds, NodeLimits.feedThreads),
+        ]
+        for (name, mailbox, count) in pools {
+            let pool = ReadPool(stores: stores, mailbox: mailbox, stateGuard: stateGuard)
+            for number in 0..<count { threads.start("spine-\(name)-\(number)") { pool.run() } }
+        }
+    }
+
+    func close() {
+        for mailbox in [mailboxes.reads, mailboxes.scans, mailboxes.feeds] { mailbox.close() }
+    }
+
+    /// False while clients' reads of records are refused as overload (docs/operations/overload.md).
+    var takesReads: Bool { waitingReads.withLock { $0.hasRoom } }
+
+    /// Reads the keyspace; `run` is called once on a thread that may wait for the disk.
+    ///
+    /// - Parameters:
+    ///   - linearizable: false reads what this node has applied, without asking anybody.
+    ///   - isProbe: only asks whether this member is ready, which is no reason for it to hurry (`Replays`).
+    func read(
+        _ keyspace: KeyspaceID, linearizable: Bool, isProbe: Bool = false,
+        run: @escaping @Sendable (Result<RecordReader, NodeError>) -> Void
+    ) {
+        guard !context.isStopping else { return run(.failure(.stopping)) }
+        // It would wait for the state that is to come.
+        guard stores[keyspace.group]?.trust == .trusted else { return run(.failure(.untrusted)) }
+        if linearizable && !isProbe { board.requested(keyspace.group) }
+        waitingReads.withLock { $0.add() }
+        let waiter = ReadWaiter(deadline: context.requestDeadline, asked: enduringNanoseconds()) {
+            [self] result in
+            run(result)
+            let now: UInt64? = if case .success = result { monotonicNanoseconds() } else { nil }
+            waitingReads.withLock { $0.remove(answeredAt: now) }
+        }
+        let posted =
+            linearizable
+            ? mailboxes.turns.post(.read(keyspace.group, waiter))
+            : mailboxes.reads.post(ReadWork(group: keyspace.group, waiters: [waiter]))
+        if !posted { waiter.run(.failure(.overloaded)) }
+    }
+
+    /// The term of the entry applied last, once a linearizable read could be served; `run` is called
+    /// once, from any thread, and must not block.
+    func confirm(
+        _ keyspace: KeyspaceID, run: @escaping @Sendable (Result<Term, NodeError>) -> Void
+    ) {
+        guard !context.isStopping else { return run(.failure(.stopping)) }
+        guard let store = stores[keyspace.group] else {
+            preconditionFailure("no group \(keyspace.group)")
+        }
+        guard store.trust == .trusted else { return run(.failure(.untrusted)) }
+        let waiter = ConfirmWaiter(deadline: context.requestDeadline) {
+            run($0.map { store.appliedTerm })
+        }
+        if !mailboxes.turns.post(.confirm(keyspace.group, waiter)) { run(.failure(.overloaded)) }
+    }
+
+    /// As `confirm`, for one of the groups without records.
+    ///
+    /// - Parameter number: below `NodeConfiguration.idleGroups`.
+    func confirmIdle(
+        _ number: UInt32, run: @escaping @Sendable (Result<Void, NodeError>) -> Void
+    ) {
+        let group = GroupID(GroupSetup.firstIdleGroup + number)
+        let waiter = ConfirmWaiter(deadline: context.requestDeadline, run: run)
+        if !mailboxes.turns.post(.confirm(group, waiter)) { run(.failure(.overloaded)) }
+    }
+
+    /// The value that `body` computes on a reading thread.
+    func read<Value: Sendable>(
+        _ keyspace: KeyspaceID, linearizable: Bool = true, isProbe: Bool = false,
+        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value
+    ) async -> Result<Value, NodeError> {
+        await withCheckedContinuation { continuation in
+            read(keyspace, linearizable: linearizable, isProbe: isProbe) { result in
+                continuation.resume(
+                    returning: result.flatMap { reader in
+                        do throws(RecordReadFailure) {
+                            return .success(try body(reader))
+                        } catch {
+                            return .failure(self.failed(error, of: reader))
+                        }
+                    })
+            }
+        }
+    }
+
+    /// Reads the keyspace for a client; `run` is called once on a thread that may wait for the disk, with
+    /// the staleness that the read got, where it is known.
+    ///
+    /// A read whose bound the state meets is answered without asking anybody. The others are
+    /// linearizable: those that come together share one round, which makes the state fresh again for
+    /// all that follow.
+    func read(
+        _ keyspace: KeyspaceID, _ consistency: ReadConsistency,
+        run: @escaping @Sendable (Result<(RecordReader, staleness: Duration?), NodeError>) -> Void
+    ) {
+        guard takesReads else { return run(.failure(.overloaded)) }
+        let staleness = board.freshness.staleness(of: keyspace.group, now: enduringNanoseconds())
+        let isLocal: Bool =
+            switch consistency {
+            case .linearizable: false
+            case .within(let bound): staleness.map { $0 <= bound } ?? false
+            case .applied: true
+            }
+        read(keyspace, linearizable: !isLocal) { result in
+            run(result.map { ($0, staleness: isLocal ? staleness : .zero) })
+        }
+    }
+
+    /// Reads where the keyspace has reached the revision: what this node has applied, if it has come so
+    /// far, since a past revision is the same everywhere; else a linearizable read, which sees all
+    /// revisions that anybody has been told of.
+    func read(
+        _ keyspace: KeyspaceID, reaching revision: Revision,
+        run: @escaping @Sendable (Result<RecordReader, NodeError>) -> Void
+    ) {
+        let hasReached = (stores[keyspace.group]?.revision ?? .none) >= revision
+        read(keyspace, linearizable: !hasReached, run: run)
+    }
+
+    /// Reads what this node has applied; `run` is called once, from any thread.
+    ///
+    /// A feed that is far behind reads without a pause, and after a start of its node every feed may be: they have
+    /// threads of their own, so that only their like waits for them.
+    func readForFeed(
+        of keyspace: KeyspaceID,
+        run: @escaping @Sendable (Result<RecordReader, NodeError>) -> Void
+    ) {
+        // However long its turn takes to come, its client waits for it.
+        let waiter = ReadWaiter(deadline: .max, asked: enduringNanoseconds(), run: run)
+        let work = ReadWork(group: keyspace.group, waiters: [waiter])
+        if !mailboxes.feeds.post(work) { run(.failure(.overloaded)) }
+    }
+
+    /// What a read that gave no answer means for its client. When it is this node's data that cannot
+    /// be trusted, another member's take their place, or the node stops.
+    func failed(_ failure: RecordReadFailure, of reader: RecordReader) -> NodeError {
+        switch failure {
+        case .refused(let refusal): return .refused(refusal)
+        case .store(let error):
+            return stateGuard.failed(
+                error, in: reader.group, of: reader.generation, "the state cannot be read")
+                ? .untrusted : .storage("\(error)")
+        }
+    }
+}

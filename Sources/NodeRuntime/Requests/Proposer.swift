@@ -1,0 +1,153 @@
+import MultiRaft
+import Primitives
+import RecordModel
+import RecordStore
+import StoreAPI
+import Synchronization
+
+/// Admits commands, proposes them to consensus, and tracks them until they are applied.
+final class Proposer: NodeComponent {
+    let context: NodeContext
+    let completions = CompletionTable()
+    private let reads: ReadCoordinator
+    /// Starts at random. A restored volume repeats incarnation numbers, and its log still holds the proposals of
+    /// the first start with that number: a result for one of those must not match a new proposal.
+    private let sequence: Atomic<UInt64>
+
+    init(_ context: NodeContext, reads: ReadCoordinator, firstSequence: UInt64) {
+        self.context = context
+        self.reads = reads
+        sequence = Atomic(firstSequence)
+    }
+
+    /// False while clients' writes of records are refused as overload (docs/operations/overload.md). Commands for
+    /// leases, sessions, locks, members and alarms are still taken: they are small, and other work waits for them.
+    var takesWrites: Bool { completions.backlog.hasRoom }
+
+    /// Fails the commands in flight. Call it once apply has stopped.
+    func abandonAll() {
+        for completion in completions.takeAll() { completion(.failure(.outcomeUnknown)) }
+    }
+
+    /// Proposes a command; `completion` is called once, from any thread, and must not block.
+    func submit(
+        _ body: Command.Body, to keyspace: KeyspaceID,
+        completion: @escaping @Sendable (Result<CommandOutcome, NodeError>) -> Void
+    ) {
+        let store = stores[keyspace.group]
+        // It would be carried out, and its client could not be told how.
+        guard store?.takes(body) != false else {
+            return completion(.failure(.untrusted))
+        }
+        guard store?.alarms.refusal(of: body) != nil else {
+            return propose(body, to: keyspace, completion: completion)
+        }
+        refusalByAlarms(of: body, in: keyspace) { [self] refusal in
+            if let refusal { return completion(.failure(.refused(refusal))) }
+            propose(body, to: keyspace, completion: completion)
+        }
+    }
+
+    func submit(
+        _ body: Command.Body, to keyspace: KeyspaceID
+    ) async -> Result<CommandOutcome, NodeError> {
+        await withCheckedContinuation { continuation in
+            submit(body, to: keyspace) { continuation.resume(returning: $0) }
+        }
+    }
+
+    /// Proposes commands that came together: they reach consensus together, and become one append
+    /// to the log, or one message to the leader. Each `completion` is called once, from any thread, and must
+    /// not block.
+    func submit(
+        together commands: [(body: Command.Body, completion: ProposalCompletion)],
+        to keyspace: KeyspaceID
+    ) {
+        guard takesWrites else {
+            for command in commands { command.completion(.failure(.overloaded)) }
+            return
+        }
+        let store = stores[keyspace.group]
+        var proposals: [NodeProposal] = []
+        proposals.reserveCapacity(commands.count)
+        for (body, completion) in commands {
+            if store?.takes(body) == false || store?.alarms.refusal(of: body) != nil {
+                submit(body, to: keyspace, completion: completion)
+            } else if let proposal = prepare(body, for: keyspace, completion) {
+                proposals.append(proposal)
+            }
+        }
+        if mailboxes.turns.post(together: proposals.map(NodeEvent.propose)) { return }
+        for proposal in proposals {
+            completions.take(proposal.sequence)?(.failure(.overloaded))
+        }
+    }
+
+    private func propose(
+        _ body: Command.Body, to keyspace: KeyspaceID,
+        completion: @escaping @Sendable (Result<CommandOutcome, NodeError>) -> Void
+    ) {
+        guard let proposal = prepare(body, for: keyspace, completion) else { return }
+        if !mailboxes.turns.post(.propose(proposal)) {
+            completions.take(proposal.sequence)?(.failure(.overloaded))
+        }
+    }
+
+    /// Notes who waits for the command. Nil: `completion` has been told why it cannot be proposed.
+    private func prepare(
+        _ body: Command.Body, for keyspace: KeyspaceID, _ completion: @escaping ProposalCompletion
+    ) -> NodeProposal? {
+        func refuse(_ error: NodeError) -> NodeProposal? {
+            completion(.failure(error))
+            return nil
+        }
+        guard !context.isStopping else { return refuse(.stopping) }
+        let refusal = body.resourceWriteRefusal(
+            in: keyspace, isResourceKey: context.configuration.isResourceKey)
+        if let refusal { return refuse(.refused(refusal)) }
+        let sequence = sequence.wrappingAdd(1, ordering: .relaxed).oldValue
+        let command = Command(
+            id: ProposalID(node: id, incarnation: context.incarnation, sequence: sequence),
+            body: body
+        ).encode()
+        guard command.count <= RequestLimits.commandBytes else {
+            return refuse(.tooLarge(bytes: command.count, limit: RequestLimits.commandBytes))
+        }
+        guard completions.insert(completion, sequence: sequence, bytes: command.count) else {
+            return refuse(.overloaded)
+        }
+        board.requested(keyspace.group)
+        return NodeProposal(
+            sequence: sequence, group: keyspace.group, command: command,
+            deadline: MonotonicTime(nanoseconds: context.requestDeadline))
+    }
+
+    /// Whether a command is refused before it is put into the log, which a full disk has no room for. The
+    /// group's own word at the time of the request counts: an alarm may have ended that this replica still
+    /// has.
+    private func refusalByAlarms(
+        of body: Command.Body, in keyspace: KeyspaceID,
+        _ completion: @escaping @Sendable (CommandRefusal?) -> Void
+    ) {
+        reads.read(keyspace, linearizable: true) { result in
+            guard case .success(let reader) = result, let refusal = reader.alarms.refusal(of: body)
+            else { return completion(nil) }
+            // What was applied before is answered as it was.
+            if case .write(_, let token?) = body, (try? reader.isNew(token)) != true {
+                return completion(nil)
+            }
+            completion(refusal)
+        }
+    }
+}
+
+extension RecordStore {
+    /// Alarms are taken while members differ: they are what stops the other keyspaces' writes.
+    func takes(_ body: Command.Body) -> Bool {
+        switch trust {
+        case .trusted: true
+        case .disputed: if case .alarms = body { true } else { false }
+        case .distrusted: false
+        }
+    }
+}

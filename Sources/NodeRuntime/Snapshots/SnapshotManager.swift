@@ -1,0 +1,50 @@
+import ReplicatedLog
+import Threading
+
+/// Truncates the log, and sends and fetches the group snapshots that replace truncated entries.
+final class SnapshotManager: NodeComponent {
+    let context: NodeContext
+    let trimmer: LogTrimmer
+    private let storage: NodeStorage
+    private let stateGuard: StateGuard
+
+    init(_ context: NodeContext, storage: NodeStorage, stateGuard: StateGuard) {
+        self.context = context
+        self.storage = storage
+        self.stateGuard = stateGuard
+        trimmer = LogTrimmer(
+            stores: storage.stores, engine: storage.engine, log: storage.log,
+            bytesKept: context.configuration.logBytesKept, consensus: context.mailboxes.consensus,
+            metrics: context.metrics, logger: context.logger, stateGuard: stateGuard,
+            fatal: context.fatal)
+    }
+
+    func start(
+        transport: PeerTransport, watchFeed: WatchFeed, remover: Remover, firstToken: UInt64,
+        in threads: ThreadGroup
+    ) {
+        let source = SnapshotSource(
+            stores: stores, mailbox: mailboxes.snapshotSource, consensus: mailboxes.consensus,
+            metrics: metrics, send: { transport.send($0, to: $1) }, stateGuard: stateGuard,
+            logBytesKept: configuration.logBytesKept,
+            logWritten: { [log = storage.log] in log.writtenBytes })
+        let fetcher = SnapshotFetcher.Environment(
+            stores: stores, mailbox: mailboxes.snapshotFetcher, apply: mailboxes.apply,
+            consensus: mailboxes.consensus, leases: mailboxes.leases, watchFeed: watchFeed,
+            remover: remover, stateGuard: stateGuard, metrics: metrics, logger: logger,
+            send: { transport.send($0, to: $1) },
+            bytesLeft: { [directory = storage.directory] in directory.reserve.disk?.left },
+            bytesLeftMin: configuration.spaceWatch.leftMin, fatal: context.fatal)
+        threads.start("spine-snap-out") { source.run() }
+        threads.start("spine-snap-in") {
+            SnapshotFetcher(environment: fetcher, firstQuestion: firstToken).run()
+        }
+        threads.start("spine-trim") { [trimmer] in trimmer.run() }
+    }
+
+    func close() {
+        mailboxes.snapshotSource.close()
+        mailboxes.snapshotFetcher.close()
+        trimmer.close()
+    }
+}
