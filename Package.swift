@@ -25,6 +25,8 @@ func test(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
 }
 
 let log: Target.Dependency = .product(name: "Logging", package: "swift-log")
+let deque: Target.Dependency = .product(name: "DequeModule", package: "swift-collections")
+let heap: Target.Dependency = .product(name: "HeapModule", package: "swift-collections")
 let nioCore: Target.Dependency = .product(name: "NIOCore", package: "swift-nio")
 let nioPosix: Target.Dependency = .product(name: "NIOPosix", package: "swift-nio")
 let nioHTTP1: Target.Dependency = .product(name: "NIOHTTP1", package: "swift-nio")
@@ -69,6 +71,7 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-nio-http2", from: "1.46.0"),
         .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
         .package(url: "https://github.com/apple/swift-protobuf", from: "1.39.0"),
+        .package(url: "https://github.com/apple/swift-collections", from: "1.1.0"),
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
         .package(url: "https://github.com/apple/swift-argument-parser", from: "1.8.2"),
         .package(
@@ -82,21 +85,23 @@ let package = Package(
         // The one thing in C beneath it: instructions that Swift does not reach.
         .target(name: "CChecksum"),
         pure("Primitives", ["CChecksum"]),
-        pure("Consensus", ["Primitives"]),
-        pure("MultiRaft", ["Primitives", "Consensus"]),
+        pure("Consensus", ["Primitives", deque]),
+        pure("MultiRaft", ["Primitives", "Consensus", heap]),
         pure("ReplicatedLog", ["Primitives"]),
         pure("RecordModel", ["Primitives"]),
         pure("StorageEngine", ["Primitives"]),
         pure("BoltFile", ["Primitives"]),
-        pure("RecordStore", ["Primitives", "RecordModel", "StorageEngine"]),
+        pure("RecordStore", ["Primitives", "RecordModel", "StorageEngine", heap]),
         pure(
             "Simulation",
             [
                 "Primitives", "Consensus", "ReplicatedLog", "MultiRaft", "RecordModel",
-                "StorageEngine", "RecordStore",
+                "StorageEngine", "RecordStore", heap,
             ]),
+        pure("JSON"),
         .target(
-            name: "FHIRCore", exclude: ["Tables/generate.py"], swiftSettings: strict),
+            name: "FHIRCore", dependencies: ["JSON"], exclude: ["Tables/generate.py"],
+            swiftSettings: strict),
 
         // Edge ring: one door each to C libraries and to the wire.
         .systemLibrary(
@@ -116,7 +121,7 @@ let package = Package(
             swiftSettings: strict),
         .target(
             name: "SnapshotArchive",
-            dependencies: ["Primitives", "RecordModel", "COpenSSL", "CZstd"],
+            dependencies: ["Primitives", "RecordModel", "JSON", "COpenSSL", "CZstd"],
             swiftSettings: strict),
         .target(
             name: "WireProtocol",
@@ -193,7 +198,8 @@ let package = Package(
         .target(
             name: "FHIRServer",
             dependencies: [
-                "Primitives", "RecordModel", "FHIRCore", "TransportSecurity", "ResourceLimits",
+                "Primitives", "RecordModel", "JSON", "FHIRCore", "TransportSecurity",
+                "ResourceLimits",
                 hummingbird, lifecycle, nioCore, nioHTTP1, log,
             ],
             swiftSettings: strict),
@@ -203,7 +209,9 @@ let package = Package(
             name: "SpineTesting",
             dependencies: [
                 "SpineClient", "Primitives", "RecordModel", "RecordStore", "StorageEngine",
-                "FHIRCore", "WireProtocol", "RPC", nioCore, nioPosix, protobuf, log,
+                "FHIRCore", "WireProtocol", "RPC", "Consensus", "MultiRaft", "ResourceLimits",
+                "StoreAPI", "ServiceSupport", "EtcdAPI", "RecordsAPI", nioCore, nioPosix, protobuf,
+                log,
             ],
             swiftSettings: strict),
 
@@ -214,7 +222,7 @@ let package = Package(
                 "NodeRuntime", "FHIRServer", "FHIRCore", "RPC", "TransportSecurity", "RecordModel",
                 "RecordStore", "Primitives", "ResourceLimits", "CJemalloc", "StoreAPI",
                 "ServiceSupport", "EtcdAPI", "RecordsAPI", "AdminAPI", "FHIRAPI", nioCore, nioPosix,
-                arguments, log,
+                arguments, log, unixSignals,
             ],
             swiftSettings: strict),
         .executableTarget(
@@ -274,7 +282,7 @@ let package = Package(
         test("HygieneTests", []),
         test("PrimitivesTests", ["Primitives"]),
         test("BoltFileTests", ["BoltFile", "Primitives"]),
-        test("ConsensusTests", ["Consensus", "Primitives"]),
+        test("ConsensusTests", ["Consensus", "Primitives", deque]),
         test("MultiRaftTests", ["MultiRaft", "Consensus", "Primitives"]),
         test("ReplicatedLogTests", ["ReplicatedLog", "Primitives"]),
         // Damages RocksDB directories, and says what becomes of them: StorageEngineTests runs it.
@@ -293,11 +301,11 @@ let package = Package(
                 "Simulation", "Primitives", "Consensus", "ReplicatedLog", "MultiRaft",
                 "RecordModel", "StorageEngine", "RecordStore",
             ]),
-        test("FHIRCoreTests", ["FHIRCore"]),
+        test("FHIRCoreTests", ["FHIRCore", "JSON"]),
         test(
             "FHIRServerTests",
             [
-                "FHIRServer", "FHIRCore", "RecordModel", "RecordStore", "StorageEngine",
+                "FHIRServer", "FHIRCore", "JSON", "RecordModel", "RecordStore", "StorageEngine",
                 "Primitives", hummingbirdTesting,
             ]),
         test("SnapshotArchiveTests", ["SnapshotArchive", "RecordModel", "Primitives"]),

@@ -1,3 +1,4 @@
+import DequeModule
 import Primitives
 
 extension LogEntry {
@@ -18,7 +19,7 @@ extension LogEntry {
 
 /// The recent end of a log, in memory.
 struct EntryCache: Sendable {
-    private var entries = Queue<LogEntry>()
+    private var entries = Deque<LogEntry>()
     /// The first entry held; the next to be appended when none is.
     private(set) var firstIndex: LogIndex
     private(set) var bytes = 0

@@ -1,3 +1,4 @@
+import DequeModule
 import Primitives
 
 /// What a leader knows of the time in which nobody else can be elected (thesis §6.4.1): voters that
@@ -17,7 +18,7 @@ struct LeaderLease: Sendable {
     /// the lease.
     static let roundsMax = 64
 
-    private var rounds = Queue<Round>()
+    private var rounds = Deque<Round>()
     private var confirmed: Round?
     /// Once the target of a transfer may campaign, no lease holds for the rest of the term: voters
     /// grant such a campaign its votes however lately they heard this leader, and its requests may
@@ -26,14 +27,14 @@ struct LeaderLease: Sendable {
 
     mutating func sent(round number: UInt64, at time: MonotonicTime, configuration: LogIndex) {
         guard !isForfeited else { return }
-        if rounds.count >= Self.roundsMax { rounds.popFirst() }
+        if rounds.count >= Self.roundsMax { rounds.removeFirst() }
         rounds.append(Round(number: number, sentAt: time, configurationIndex: configuration))
     }
 
     mutating func confirmed(through number: UInt64) {
         while let round = rounds.first, round.number <= number {
             confirmed = round
-            rounds.popFirst()
+            rounds.removeFirst()
         }
     }
 

@@ -1,3 +1,4 @@
+import DequeModule
 import Primitives
 
 /// What is true only while a replica leads.
@@ -38,7 +39,7 @@ struct Leadership: Sendable {
     /// Wait for the term's first commit.
     var heldReads: [ReadOrigin] = []
     /// Wait for their round, ascending.
-    var pendingReads = Queue<PendingRead>()
+    var pendingReads = Deque<PendingRead>()
 
     struct ZoneWait: Hashable, Sendable {
         /// At a quorum when the wait began; it is over once this is committed.
@@ -81,7 +82,7 @@ struct PendingRead: Sendable {
 /// Reads of a replica that does not lead, on their way to the leader.
 struct ForwardedReads: Sendable {
     /// Wait until the batch before them is answered, or a leader is known; ascending by deadline.
-    var waiting = Queue<Read>()
+    var waiting = Deque<Read>()
     var outstanding: Batch?
     var nextSequence: UInt64 = 0
 
@@ -94,20 +95,20 @@ struct ForwardedReads: Sendable {
     struct Batch: Sendable {
         let context: ReadContext
         /// All of them came before the context was first sent.
-        var reads: Queue<Read>
+        var reads: Deque<Read>
         var ticksSinceSent = 0
     }
 
     var count: Int { waiting.count + (outstanding?.reads.count ?? 0) }
 }
 
-extension Queue<ForwardedReads.Read> {
+extension Deque<ForwardedReads.Read> {
     /// Removes those that have waited long enough.
     mutating func expired(at ticks: UInt64) -> [ForwardedReads.Read] {
         var late: [ForwardedReads.Read] = []
         while let oldest = first, oldest.deadline <= ticks {
             late.append(oldest)
-            popFirst()
+            removeFirst()
         }
         return late
     }

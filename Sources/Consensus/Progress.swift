@@ -1,3 +1,4 @@
+import DequeModule
 import Primitives
 
 /// What a leader knows of one other replica (etcd-io/raft `tracker`, thesis §10.2.1).
@@ -123,7 +124,7 @@ struct Progress: Sendable {
 
 /// The appends sent to one follower and not answered: the window of its flow control.
 struct Inflight: Sendable {
-    private var appends = Queue<Sent>()
+    private var appends = Deque<Sent>()
     private(set) var bytes = 0
 
     private struct Sent: Sendable {
@@ -147,7 +148,7 @@ struct Inflight: Sendable {
     mutating func free(through index: LogIndex) {
         while let oldest = appends.first, oldest.lastIndex <= index {
             bytes -= oldest.bytes
-            appends.popFirst()
+            appends.removeFirst()
         }
     }
 

@@ -1,3 +1,4 @@
+import DequeModule
 import Primitives
 
 extension RaftGroup {

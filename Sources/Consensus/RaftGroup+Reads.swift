@@ -1,3 +1,4 @@
+import DequeModule
 import Primitives
 
 // Linearizable reads without a log entry: ReadIndex, thesis §6.4.
@@ -66,7 +67,7 @@ extension RaftGroup {
         leadership!.confirmedRound = agreed
         leadership!.lease.confirmed(through: agreed)
         while let read = leadership!.pendingReads.first, read.round <= agreed {
-            leadership!.pendingReads.popFirst()
+            leadership!.pendingReads.removeFirst()
             answer(read.origin, .ready(read.index))
         }
         startRound()

@@ -1,3 +1,4 @@
+import DequeModule
 import Primitives
 
 /// A replica's log as consensus sees it: terms of all entries, the recent ones themselves, and how
@@ -21,9 +22,9 @@ struct RaftLog: Sendable {
     /// The state machine's state cannot be trusted: only a snapshot of this index or above takes its
     /// place, and until then nothing is handed out.
     private(set) var distrustedThrough: LogIndex?
-    private(set) var appendsInFlight = Queue<AppendInFlight>()
+    private(set) var appendsInFlight = Deque<AppendInFlight>()
     /// Where each handout ends that has not been applied.
-    private(set) var handouts = Queue<LogIndex>()
+    private(set) var handouts = Deque<LogIndex>()
 
     /// What becomes durable with a ticket.
     struct AppendInFlight: Hashable, Sendable {
@@ -114,7 +115,7 @@ struct RaftLog: Sendable {
     mutating func acknowledged(_ ticket: AppendTicket) {
         while let oldest = appendsInFlight.first, oldest.ticket <= ticket {
             durableIndex = max(durableIndex, oldest.end)
-            appendsInFlight.popFirst()
+            appendsInFlight.removeFirst()
         }
         damage.acknowledged(ticket)
     }
@@ -165,7 +166,7 @@ struct RaftLog: Sendable {
     mutating func applied(through index: LogIndex) {
         precondition(index <= handedIndex, "applied \(index), handed out \(handedIndex)")
         appliedIndex = max(appliedIndex, index)
-        while let end = handouts.first, end <= appliedIndex { handouts.popFirst() }
+        while let end = handouts.first, end <= appliedIndex { handouts.removeFirst() }
     }
 
     mutating func persisted(through index: LogIndex) {

@@ -1,3 +1,5 @@
+import JSON
+
 /// Rewrites the references inside the resources of a transaction to the identities that the server
 /// gave (FHIR R4 "RESTful API", "Transaction Processing Rules"): `Reference.reference`; for
 /// `urn:uuid:` and `urn:oid:` also elements of type uri, url, oid and uuid that equal the urn, and

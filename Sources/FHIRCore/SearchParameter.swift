@@ -1,3 +1,5 @@
+import JSON
+
 /// One search parameter of one resource type, from the official R4 definitions.
 package struct SearchParameter: Hashable, Sendable {
     /// What the elements are, and so which terms they give.

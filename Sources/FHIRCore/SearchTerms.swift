@@ -1,3 +1,5 @@
+import JSON
+
 /// Why a resource cannot be made searchable, and so is not taken.
 package enum SearchTermError: Error, Equatable, Sendable {
     case tokenTooLong(code: String, bytes: Int)

@@ -1,4 +1,5 @@
 import FHIRCore
+import JSON
 import RecordModel
 
 /// Why a request is not answered as asked: an HTTP status and what its OperationOutcome says.

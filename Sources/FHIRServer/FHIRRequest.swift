@@ -1,4 +1,5 @@
 import FHIRCore
+import JSON
 import RecordModel
 
 /// A request to the FHIR service, whether it came by HTTP or as an entry of a batch.

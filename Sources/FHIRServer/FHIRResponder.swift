@@ -1,6 +1,7 @@
 import FHIRCore
 import HTTPTypes
 import Hummingbird
+import JSON
 import Logging
 import NIOCore
 import ResourceLimits

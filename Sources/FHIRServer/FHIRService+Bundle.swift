@@ -1,4 +1,5 @@
 import FHIRCore
+import JSON
 import RecordModel
 
 extension FHIRService {

@@ -1,4 +1,5 @@
 import FHIRCore
+import JSON
 
 extension FHIRService {
     /// When this statement's contents last changed.

@@ -1,6 +1,7 @@
 import FHIRCore
 import HTTPTypes
 import Hummingbird
+import JSON
 import Primitives
 
 extension HTTPField.Name {

@@ -1,4 +1,5 @@
 import FHIRCore
+import JSON
 import RecordModel
 
 /// What the writing entries of a transaction come to, once conditions have been resolved: records

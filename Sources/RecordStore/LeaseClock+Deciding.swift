@@ -1,3 +1,4 @@
+import HeapModule
 import Primitives
 import RecordModel
 
@@ -51,9 +52,9 @@ extension LeaseClock {
     package mutating func advanced(now: MonotonicTime) -> [LeaseEffect] {
         var effects: [LeaseEffect] = []
         var checkpoints: [LeaseCheckpoint] = []
-        while let item = queue.first, item.time <= now {
+        while let item = queue.min, item.time <= now {
             if term != nil, inFlight >= settings.expiriesMax { break }
-            queue.removeFirst()
+            queue.removeMin()
             guard var slot = slots[item.id], slot.queuedAt == item.time else { continue }
             slot.queuedAt = .distantFuture
             defer { slots[item.id] = slot }

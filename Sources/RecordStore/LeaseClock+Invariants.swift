@@ -1,3 +1,4 @@
+import HeapModule
 import Primitives
 import RecordModel
 
@@ -7,7 +8,7 @@ extension LeaseClock {
         var proposed = 0
         for id in slots.keys.sorted() {
             guard let slot = slots[id] else { continue }
-            let items = queue.items.filter { $0.id == id && $0.time == slot.queuedAt }.count
+            let items = queue.unordered.filter { $0.id == id && $0.time == slot.queuedAt }.count
             precondition(items >= 1, "1: lease \(id) is not queued at \(slot.queuedAt)")
             if slot.isProposed { proposed += 1 }
             precondition(slot.isExpiring || !slot.isProposed, "3: \(id) is proposed alone")

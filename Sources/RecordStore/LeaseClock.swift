@@ -1,3 +1,4 @@
+import HeapModule
 import Primitives
 import RecordModel
 
@@ -79,7 +80,7 @@ package struct LeaseClock: Sendable {
         for lease in leases {
             slots[lease.id] = Slot(lease: lease, deadline: now, queuedAt: now)
         }
-        queue = LeaseQueue(leases.map { LeaseQueue.Item(time: now, id: $0.id) })
+        queue = LeaseQueue(leases.map { LeaseCheck(time: now, id: $0.id) })
         startAnew(now)
     }
 
@@ -94,7 +95,7 @@ package struct LeaseClock: Sendable {
 
     /// When the first lease may have ended, or must be looked at. Nil: there is none.
     package var nextLook: MonotonicTime? {
-        queue.first.flatMap { $0.time == .distantFuture ? nil : $0.time }
+        queue.min.flatMap { $0.time == .distantFuture ? nil : $0.time }
     }
 
     // MARK: Leadership
@@ -125,9 +126,9 @@ package struct LeaseClock: Sendable {
     /// Every lease has all its time again, or what a checkpoint left.
     private mutating func startAnew(_ now: MonotonicTime) {
         inFlight = 0
-        var items: [LeaseQueue.Item] = []
+        var items: [LeaseCheck] = []
         items.reserveCapacity(slots.count)
-        for item in queue.items {
+        for item in queue.unordered {
             // Stale items name leases that are gone, or stand elsewhere in the queue.
             guard var slot = slots[item.id], slot.queuedAt == item.time else { continue }
             let checkpointed = slot.lease.remainingSeconds
@@ -144,7 +145,7 @@ package struct LeaseClock: Sendable {
             scheduleCheckpoint(&slot, now)
             slot.queuedAt = slot.lookAt
             slots[item.id] = slot
-            items.append(LeaseQueue.Item(time: slot.queuedAt, id: item.id))
+            items.append(LeaseCheck(time: slot.queuedAt, id: item.id))
         }
         queue = LeaseQueue(items)
     }
@@ -159,7 +160,7 @@ package struct LeaseClock: Sendable {
 
     mutating func enqueue(_ id: LeaseID, _ slot: inout Slot, at time: MonotonicTime) {
         slot.queuedAt = time
-        queue.insert(LeaseQueue.Item(time: time, id: id))
+        queue.insert(LeaseCheck(time: time, id: id))
     }
 
     // MARK: The state machine
@@ -196,7 +197,7 @@ package struct LeaseClock: Sendable {
         guard let slot = slots.removeValue(forKey: id) else { return }
         if slot.isProposed { inFlight -= 1 }
         guard queue.count > 2 * slots.count + 64 else { return }
-        queue = LeaseQueue(queue.items.filter { slots[$0.id]?.queuedAt == $0.time })
+        queue = LeaseQueue(queue.unordered.filter { slots[$0.id]?.queuedAt == $0.time })
     }
 
     func waits(for id: LeaseID) -> Bool { waiting[id] != nil }

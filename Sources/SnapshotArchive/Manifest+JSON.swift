@@ -116,7 +116,7 @@ extension Manifest {
         do {
             text = try JSONText(bytes)
         } catch {
-            throw .malformed("not JSON of this format at byte \(error.offset): \(error.reason)")
+            throw .malformed("not JSON of this format: \(error.reason)")
         }
         // Only what says that this is a manifest, and of which version, is read before the
         // version is known: later ones may have other fields.

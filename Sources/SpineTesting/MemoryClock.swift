@@ -1,9 +1,11 @@
 import Glibc
 import Primitives
+import Synchronization
 
-/// This machine's clocks, put forward by a test. Confined to the node's event loop.
-final class MemoryClock {
-    private var nanosecondsAhead: UInt64 = 0
+/// This machine's clocks, put forward by a test.
+final class MemoryClock: Sendable {
+    private let ahead = Atomic<UInt64>(0)
+    private var nanosecondsAhead: UInt64 { ahead.load(ordering: .relaxed) }
 
     var now: MonotonicTime {
         MonotonicTime(nanoseconds: Self.nanoseconds(of: CLOCK_MONOTONIC) + nanosecondsAhead)
@@ -14,7 +16,7 @@ final class MemoryClock {
         (Self.nanoseconds(of: CLOCK_REALTIME) + nanosecondsAhead) / 1_000
     }
 
-    func advance(nanoseconds: UInt64) { nanosecondsAhead += nanoseconds }
+    func advance(nanoseconds: UInt64) { ahead.add(nanoseconds, ordering: .relaxed) }
 
     private static func nanoseconds(of clock: clockid_t) -> UInt64 {
         var time = timespec()

@@ -2,6 +2,8 @@ import NIOCore
 import Primitives
 import RecordModel
 import StorageEngine
+import StoreAPI
+import Synchronization
 import WireProtocol
 
 /// A cluster of one member that never fails by itself, in memory: its keyspaces, its clock, and what a test has
@@ -13,8 +15,11 @@ final class MemoryNode: @unchecked Sendable {
     let eventLoop: any EventLoop
     private let clock: MemoryClock
     private let shards: [MemoryShard]
-    private(set) var hasLeader = true
-    private(set) var alarms: AlarmSet = []
+    /// These two are also read by the services, from other threads.
+    private let leadership = Atomic(true)
+    private let activeAlarms = Mutex<AlarmSet>([])
+    var hasLeader: Bool { leadership.load(ordering: .acquiring) }
+    var alarms: AlarmSet { activeAlarms.withLock { $0 } }
     private var alarmRevision = Revision.none
     private var faults = PlannedFaults()
     /// Requests that their clients have given up, and that are still on their way.
@@ -65,13 +70,15 @@ final class MemoryNode: @unchecked Sendable {
         return shard
     }
 
+    var wallMicroseconds: UInt64 { clock.wallMicroseconds }
+
     // MARK: What tests do
 
     func advance(nanoseconds: UInt64) { clock.advance(nanoseconds: nanoseconds) }
 
     /// Without one nobody is told of changes, either.
     func setLeader(_ hasLeader: Bool) {
-        self.hasLeader = hasLeader
+        leadership.store(hasLeader, ordering: .releasing)
         if !hasLeader { endStreams(.noLeader) }
     }
 
@@ -79,7 +86,7 @@ final class MemoryNode: @unchecked Sendable {
         faults.plan(fault, for: requests, times: times)
     }
 
-    func nextFault(for path: String) -> SpineFault? { faults.next(for: path) }
+    func nextFault(for requests: SpineRequests) -> SpineFault? { faults.next(for: requests) }
 
     func hold(_ request: @escaping @Sendable (MemoryNode) -> Void) { held.append(request) }
 
@@ -94,7 +101,7 @@ final class MemoryNode: @unchecked Sendable {
     func catchUp() { for shard in shards { shard.catchUp() } }
 
     func setAlarms(_ active: AlarmSet) {
-        alarms = active
+        activeAlarms.withLock { $0 = active }
         alarmRevision = alarmRevision.next
         for shard in shards where shard.keyspace != .system {
             _ = shard.apply(.alarms(ShardAlarms(revision: alarmRevision, active: active)))
@@ -103,13 +110,13 @@ final class MemoryNode: @unchecked Sendable {
 
     func stop() {
         hasStopped = true
-        endStreams(.stopped)
+        endStreams(.stopping)
     }
 
-    private func endStreams(_ error: EtcdError) {
+    private func endStreams(_ error: NodeError) {
         for shard in shards {
             shard.endWatches(error)
-            shard.endFeeds(error)
+            shard.endFeeds(EtcdError(error))
         }
     }
 }

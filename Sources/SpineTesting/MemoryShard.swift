@@ -3,6 +3,7 @@ import Primitives
 import RecordModel
 import RecordStore
 import StorageEngine
+import StoreAPI
 import WireProtocol
 
 /// One keyspace in memory: the state machine that servers run, and beside it what its leader does. A command is
@@ -12,7 +13,7 @@ import WireProtocol
 final class MemoryShard {
     /// There is one leader, for ever.
     static let term = Term(1)
-    /// What lets versions go by their age looks this often (`Node.letGoRegularly`).
+    /// What lets versions go by their age looks this often (`RetentionScheduler.letGoRegularly`).
     private static let retentionInterval: UInt64 = 5_000_000_000
 
     let keyspace: KeyspaceID
@@ -26,7 +27,7 @@ final class MemoryShard {
     /// What reads see that may be old; nil: all there is.
     private var past: (reader: RecordReader, since: MonotonicTime)?
     var hub: WatchHub
-    var watchStreams: [WatchStreamID: MemoryStream] = [:]
+    var watchStreams: [WatchStreamID: any WatchSubscriber] = [:]
     /// By the ids of their streams.
     var feeds: [UInt64: MemoryFeed] = [:]
 
@@ -91,17 +92,10 @@ final class MemoryShard {
         while !Self.sound({ () throws(RecordStoreError) in try store.removeSuperseded() }).isDone {}
     }
 
-    /// The result of a command that a client asks for.
-    func carryOut(
-        _ body: Command.Body, refused: (CommandRefusal) -> EtcdError = { EtcdError($0) }
-    ) throws(EtcdError) -> (outcome: CommandOutcome, result: CommandResult) {
+    /// Checks a client's command as a member does, then applies it.
+    func submit(_ body: Command.Body) -> Result<CommandOutcome, NodeError> {
         let refusal = body.resourceWriteRefusal(in: keyspace) { ResourceKey($0) != nil }
-        if let refusal { throw refused(refusal) }
-        let outcome = apply(body)
-        switch outcome.result {
-        case .success(let result): return (outcome, result)
-        case .failure(let refusal): throw refused(refusal)
-        }
+        return refusal.map { .failure(.refused($0)) } ?? .success(apply(body))
     }
 
     // MARK: Reads
@@ -117,27 +111,26 @@ final class MemoryShard {
 
     func catchUp() { past = nil }
 
-    /// - Returns: besides, how old at most what it sees is, in milliseconds.
+    /// - Returns: besides, how old at most what it sees is.
     func makeReader(
         seeing consistency: ReadConsistency
-    ) -> (reader: RecordReader, staleness: Int64) {
-        guard let past else { return (makeReader(), 0) }
+    ) -> (reader: RecordReader, staleness: Duration) {
+        guard let past else { return (makeReader(), .zero) }
         let age = clock.now.nanoseconds - past.since.nanoseconds
         switch consistency {
-        case .linearizable: return (makeReader(), 0)
-        case .within(let bound) where Duration.nanoseconds(age) > bound: return (makeReader(), 0)
-        case .within, .applied: return (past.reader, Int64((age + 999_999) / 1_000_000))
+        case .linearizable: return (makeReader(), .zero)
+        case .within(let bound) where Duration.nanoseconds(age) > bound:
+            return (makeReader(), .zero)
+        case .within, .applied: return (past.reader, .nanoseconds(age))
         }
     }
 
-    /// - Parameter reader: nil: of all there is.
     func read<Value>(
-        with reader: RecordReader? = nil,
         _ body: (RecordReader) throws(RecordReadFailure) -> Value,
         refused: (CommandRefusal) -> EtcdError = { EtcdError($0) }
     ) throws(EtcdError) -> Value {
         do throws(RecordReadFailure) {
-            return try body(reader ?? makeReader())
+            return try body(makeReader())
         } catch {
             switch error {
             case .refused(let refusal): throw refused(refusal)
@@ -145,15 +138,6 @@ final class MemoryShard {
                 preconditionFailure("the store in memory has failed: \(failure)")
             }
         }
-    }
-
-    func header(_ revision: Revision) -> Etcdserverpb_ResponseHeader {
-        var header = Etcdserverpb_ResponseHeader()
-        header.clusterID = MemoryNode.cluster.rawValue
-        header.memberID = MemoryNode.member.rawValue
-        header.revision = revision.rawValue
-        header.raftTerm = Self.term.rawValue
-        return header
     }
 
     // MARK: Leases and time
@@ -168,6 +152,13 @@ final class MemoryShard {
             return nil
         }
         return seconds
+    }
+
+    /// - Returns: nil if the lease does not exist.
+    func timeToLive(of lease: LeaseID) -> (left: Int64, granted: Int64)? {
+        let standing = leases.remaining(of: lease, confirmedIn: store.appliedTerm, now: clock.now)
+        guard case .left(let seconds, let granted) = standing else { return nil }
+        return (seconds, granted)
     }
 
     private func perform(_ effects: [LeaseEffect]) {

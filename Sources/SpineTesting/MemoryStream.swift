@@ -1,5 +1,6 @@
 import NIOCore
 import RPC
+import ServiceSupport
 import WireProtocol
 
 /// A call in which the client or the server streams. What its client does is told to the node, in order.
@@ -34,13 +35,4 @@ final class MemoryStream: RPCStreamHandler {
     func cancelled() { tell(self, .closed) }
 
     func end(_ error: EtcdError) { writer.finish(RPCStatus(error)) }
-}
-
-extension RPCStatus {
-    init(_ error: EtcdError) {
-        guard let code = RPCStatusCode(rawValue: error.code) else {
-            preconditionFailure("gRPC has no code \(error.code)")
-        }
-        self.init(code, error.message)
-    }
 }

@@ -22,7 +22,7 @@ public enum SpineRequests: Hashable, Sendable {
     /// Puts, deletions, transactions, and what is written through sessions.
     case writes
 
-    fileprivate var paths: Set<String> {
+    var paths: Set<String> {
         switch self {
         case .reads:
             [
@@ -46,8 +46,8 @@ struct PlannedFaults {
         for _ in 0..<times { planned.append((fault, requests)) }
     }
 
-    mutating func next(for path: String) -> SpineFault? {
-        guard let place = planned.firstIndex(where: { $0.requests.paths.contains(path) }) else {
+    mutating func next(for requests: SpineRequests) -> SpineFault? {
+        guard let place = planned.firstIndex(where: { $0.requests == requests }) else {
             return nil
         }
         return planned.remove(at: place).fault

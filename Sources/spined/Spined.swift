@@ -123,7 +123,7 @@ struct Spined: AsyncParsableCommand {
     }
 
     func run() async throws {
-        let signals = StopSignals()
+        let signals = await StopSignals()
         // RocksDB creates its files with 0644 and its directories with 0755.
         umask(0o077)
         raiseFileLimit()

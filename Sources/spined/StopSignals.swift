@@ -1,42 +1,29 @@
-import Dispatch
 import Glibc
+import UnixSignals
 
-/// SIGTERM and SIGINT as an event instead of a death. SIGPIPE is ignored: a write to a client that
-/// has gone is an error of that write.
-final class StopSignals {
-    private let arrivals: AsyncStream<Int32>
-    private let continuation: AsyncStream<Int32>.Continuation
-    private let sources: [any DispatchSourceSignal]
+/// Delivers SIGTERM and SIGINT as a request to stop. SIGPIPE is ignored, so that a write to a closed connection
+/// returns an error.
+struct StopSignals {
+    private let requests = AsyncStream.makeStream(of: Int32.self)
 
-    init() {
-        let (stream, continuation) = AsyncStream.makeStream(of: Int32.self)
-        arrivals = stream
-        self.continuation = continuation
+    init() async {
         signal(SIGPIPE, SIG_IGN)
-        sources = [SIGTERM, SIGINT].map { number in
-            // The source sees the signal only when its default action is off.
-            signal(number, SIG_IGN)
-            let source = DispatchSource.makeSignalSource(
-                signal: number, queue: .global(qos: .userInitiated))
-            source.setEventHandler { continuation.yield(number) }
-            source.resume()
-            return source
+        let signals = await UnixSignalsSequence(trapping: .sigterm, .sigint)
+        Task { [continuation = requests.continuation] in
+            for await signal in signals { continuation.yield(signal.rawValue) }
         }
     }
 
-    /// For a stop that nobody has signalled.
+    /// Requests a stop without a signal.
     var raise: @Sendable () -> Void {
-        let continuation = continuation
-        return { continuation.yield(0) }
+        { [continuation = requests.continuation] in continuation.yield(0) }
     }
 
-    /// The first of them to come, 0 for `raise`; `then` runs before the task ends.
+    /// Waits for the first request and runs `then`. The task's value is the signal, or 0 for `raise`.
     func first(then: @escaping @Sendable () -> Void) -> Task<Int32, Never> {
-        let arrivals = arrivals
-        return Task {
+        Task { [stream = requests.stream] in
             defer { then() }
-            for await number in arrivals { return number }
-            return SIGTERM
+            return await stream.first { _ in true } ?? SIGTERM
         }
     }
 }

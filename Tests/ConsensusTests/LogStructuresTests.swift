@@ -1,3 +1,4 @@
+import DequeModule
 import Primitives
 import Testing
 
@@ -43,7 +44,7 @@ import Testing
 
     @Test func queueAgainstAnArray() {
         var chance = SeededGenerator(seed: 2)
-        var queue = Queue<Int>()
+        var queue = Deque<Int>()
         var model: [Int] = []
         for step in 0..<5_000 {
             switch chance.next() % 8 {

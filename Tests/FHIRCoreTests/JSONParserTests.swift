@@ -1,4 +1,5 @@
 import FHIRCore
+import JSON
 import Testing
 
 /// RFC 8259, to the letter where it leaves no choice.

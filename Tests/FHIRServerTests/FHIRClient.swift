@@ -3,6 +3,7 @@ import FHIRServer
 import HTTPTypes
 import Hummingbird
 import HummingbirdTesting
+import JSON
 import Logging
 import NIOCore
 import Synchronization

@@ -2,6 +2,7 @@ import FHIRCore
 import FHIRServer
 import HTTPTypes
 import HummingbirdTesting
+import JSON
 import Logging
 import NIOCore
 import Primitives

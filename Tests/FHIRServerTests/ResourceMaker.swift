@@ -1,4 +1,5 @@
 import FHIRCore
+import JSON
 import Primitives
 
 /// Resources of random shape: the forms that JSON has, with numbers and characters at its edges.

@@ -2,6 +2,7 @@ import FHIRCore
 import FHIRServer
 import Foundation
 import HTTPTypes
+import JSON
 import Testing
 
 /// Published resources, when they are beside the checkout (`../shared/fhir`), and resources made

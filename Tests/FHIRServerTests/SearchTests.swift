@@ -1,6 +1,7 @@
 import FHIRCore
 import FHIRServer
 import HTTPTypes
+import JSON
 import Primitives
 import RecordModel
 import Testing

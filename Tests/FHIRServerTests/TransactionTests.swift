@@ -1,5 +1,6 @@
 import FHIRCore
 import FHIRServer
+import JSON
 import Primitives
 import RecordModel
 import Testing

@@ -1,5 +1,6 @@
 import FHIRCore
 import HTTPTypes
+import JSON
 import Testing
 
 /// A parameter that R4 defines is applied or rejected, never ignored.

@@ -1,7 +1,7 @@
 /// The targets and who may import whom. A new target is added here first.
 enum Rings {
     /// From `docs/ARCHITECTURE.md`. The pure ring imports nothing of the outside but
-    /// `Synchronization`.
+    /// `pureLibraries`.
     static let pure: [String: Set<String>] = [
         "Primitives": [],
         "Consensus": ["Primitives"],
@@ -15,8 +15,11 @@ enum Rings {
             "Primitives", "Consensus", "MultiRaft", "ReplicatedLog", "RecordModel", "StorageEngine",
             "RecordStore",
         ],
-        "FHIRCore": ["Primitives"],
+        "JSON": [],
+        "FHIRCore": ["Primitives", "JSON"],
     ]
+
+    static let pureLibraries: Set = ["Synchronization", "DequeModule", "HeapModule"]
 
     /// One door for each C library: the module, and the only target that imports it.
     static let doors = [
@@ -76,7 +79,7 @@ enum Rings {
             return target == door ? nil : "only \(door) imports \(module): use what it offers"
         }
         if let allowed = pure[target] {
-            if allowed.contains(module) || module == "Synchronization" { return nil }
+            if allowed.contains(module) || pureLibraries.contains(module) { return nil }
             if all.contains(module) {
                 return "\(target) may import \(allowed.sorted()): move what both need down"
             }

@@ -126,9 +126,8 @@ import Testing
                 try log.sync()
             }
         }
-        print("800 appends beside 10,000 groups: \(elapsed)")
         // In a debug build each takes well below 1 ms; walking all groups takes more than 5.
-        #expect(elapsed < .seconds(4))
+        try reportTiming("800 appends beside 10,000 groups", elapsed, below: .seconds(4))
         #expect(try Fixture.open(device, settings: settings).groups.count == 10_000)
     }
 }

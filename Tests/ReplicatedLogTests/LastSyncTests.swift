@@ -3,8 +3,8 @@ import Testing
 
 @testable import ReplicatedLog
 
-/// docs/formats/log-segment.md, "What cannot be told": a lost sector "of the very last sync, with
-/// nothing behind it: it looks torn. As long as writes go on, the next batch ends this state".
+/// docs/formats/log-segment.md, "Limits of detection": a lost sector of the last sync looks like a torn
+/// write, until another batch follows it.
 @Suite struct LastSyncTests {
     private let group = GroupID(1)
 

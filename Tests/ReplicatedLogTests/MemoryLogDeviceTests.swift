@@ -167,8 +167,7 @@ import Testing
                 if i % 50 == 0 { try log.truncateLog(of: GroupID(1), through: LogIndex(i - 10)) }
             }
         }
-        print("1,000 small appends with their syncs: \(elapsed)")
         #expect(try device.listSegments().count < 4)
-        #expect(elapsed < .seconds(10))
+        try reportTiming("1,000 small appends with their syncs", elapsed, below: .seconds(10))
     }
 }

@@ -3,7 +3,7 @@ import Testing
 
 @testable import ReplicatedLog
 
-/// docs/formats/log-segment.md, "When the log lacks no group".
+/// docs/formats/log-segment.md, "Detecting lost groups".
 @Suite struct SeatListTests {
     private let one = GroupID(1)
     private let two = GroupID(2)

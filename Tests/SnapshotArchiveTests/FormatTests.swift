@@ -78,7 +78,7 @@ import Testing
     @Test(arguments: [
         "", "{", "[1,]", "[1 2]", "{\"a\" 1}", "{a: 1}", "nul", "true", "1.5", "1e3", "-1", "01",
         "\"a", "\"\\x\"", "\"\\u12\"", "\"\n\"", "[] []", "{\"a\": 1, \"a\": 1}", "\u{FEFF}{}",
-        "\"\\ud83d\\ude00\"", "\"\\u+123\"",
+        "\"\\ud83d\"", "-0", "\"\\u+123\"",
     ])
     func jsonThatTheFormatDoesNotHaveIsRefused(text: String) {
         #expect(throws: JSONText.Problem.self) { try JSONText(Bytes(text.utf8)) }
@@ -87,7 +87,7 @@ import Testing
     @Test func jsonValuesAreCounted() throws {
         let text = Bytes("[0, [1, null], {\"a\": 2}]".utf8)
         #expect(throws: Never.self) { try JSONText(text, valuesMax: 7) }
-        #expect(throws: JSONText.Problem(reason: "too many values", offset: 20)) {
+        #expect(throws: JSONText.Problem(reason: "more than 6 values at byte 21")) {
             try JSONText(text, valuesMax: 6)
         }
     }

@@ -60,7 +60,7 @@ extension Membership {
     /// What a group's configuration lacks of what is wished of zones: where its members stand, which of
     /// them are to lead, and the rule, all in one entry.
     ///
-    /// - Parameter isOverridden: what group 0 says of its own rule (`Node.overrideZoneRule`).
+    /// - Parameter isOverridden: what group 0 says of its own rule (`MembershipManager.overrideZoneRule`).
     /// - Returns: nil when it lacks nothing, or when something must end first.
     package func arrangement(
         of view: GroupView, _ zones: [NodeID: ZoneID], isOverridden: Bool

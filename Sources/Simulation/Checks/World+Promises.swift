@@ -143,7 +143,7 @@ extension World {
 
     /// What a start drops as torn was never synced, or nothing that is left says that it was. A last
     /// sync may have made several batches durable at once: when the first of them is lost, no later
-    /// one speaks of it (log-segment.md, "What cannot be told").
+    /// one speaks of it (log-segment.md, "Limits of detection").
     ///
     /// - Parameter left: the log as the start found it.
     func checkDropped(_ report: RecoveryReport, from left: MemoryLogDevice, _ node: Node) {

@@ -5,7 +5,7 @@ import RecordModel
 
 // The reconciler of memberships as it ships (`MultiRaft/Membership`), in some of the runs: group 0 holds who
 // is to belong to the cluster as the value of one key, and whoever leads it, or believes to, brings all
-// groups there. What `Node+Reconciling` is in the daemon is here: looks, reads and writes of the record, and
+// groups there. What `MembershipManager` is in the daemon is here: looks, reads and writes of the record, and
 // the way of orders, which are lost, late and repeated.
 //
 // Each node has one seat in a group, once. So no replica is lost in these runs (`mayLose`): in the daemon,

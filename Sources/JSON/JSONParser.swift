@@ -14,6 +14,7 @@ package struct JSONParseError: Error, Equatable, Sendable, CustomStringConvertib
         /// RFC 8259 leaves two members of one name open; no reading of them is without loss.
         case duplicateName
         case tooDeep(limit: Int)
+        case tooManyValues(limit: Int)
     }
 
     package var reason: Reason
@@ -41,6 +42,7 @@ package struct JSONParseError: Error, Equatable, Sendable, CustomStringConvertib
             case .invalidUTF8: "not UTF-8"
             case .duplicateName: "a second member of the same name"
             case .tooDeep(let limit): "nested deeper than \(limit) levels"
+            case .tooManyValues(let limit): "more than \(limit) values"
             }
         return "\(what) at byte \(offset)"
     }
@@ -60,21 +62,27 @@ package struct JSONParser {
 
     let bytes: UnsafeBufferPointer<UInt8>
     var position = 0
+    private let valuesMax: Int
+    private var valueCount = 0
     /// Unescaped text of the string being read, kept for its capacity.
     var scratch: [UInt8] = []
 
+    /// - Parameter valuesMax: bounds memory, since a value of two bytes takes tens of bytes once parsed.
     package static func parse(
-        _ bytes: some Collection<UInt8>
+        _ bytes: some Collection<UInt8>, valuesMax: Int = .max
     ) throws(JSONParseError) -> JSONValue {
         let parsed = bytes.withContiguousStorageIfAvailable { buffer in
-            var parser = JSONParser(bytes: buffer)
+            var parser = JSONParser(bytes: buffer, valuesMax: valuesMax)
             return Result { () throws(JSONParseError) in try parser.parseText() }
         }
         if let parsed { return try parsed.get() }
-        return try parse(Array(bytes))
+        return try parse(Array(bytes), valuesMax: valuesMax)
     }
 
-    private init(bytes: UnsafeBufferPointer<UInt8>) { self.bytes = bytes }
+    private init(bytes: UnsafeBufferPointer<UInt8>, valuesMax: Int) {
+        self.bytes = bytes
+        self.valuesMax = valuesMax
+    }
 
     private mutating func parseText() throws(JSONParseError) -> JSONValue {
         skipWhitespace()
@@ -104,6 +112,8 @@ package struct JSONParser {
 
     private mutating func parseValue(depth: Int) throws(JSONParseError) -> JSONValue {
         guard position < bytes.count else { throw failure(.unexpectedEnd) }
+        guard valueCount < valuesMax else { throw failure(.tooManyValues(limit: valuesMax)) }
+        valueCount += 1
         switch bytes[position] {
         case UInt8(ascii: "{"): return .object(try parseObject(depth: depth + 1))
         case UInt8(ascii: "["): return .array(try parseArray(depth: depth + 1))
