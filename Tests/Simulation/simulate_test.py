@@ -215,8 +215,12 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--program", required=True, type=Path, help="`simulate`, optimised")
     parser.add_argument("--seconds", type=int, default=60, help="of the fresh batch; 0 for none")
+    parser.add_argument("--committed-only", action="store_true", help="run only the committed seeds")
     options = parser.parse_args()
     checks = Checks("simulate_test")
+    if options.committed_only:
+        check_committed(checks, options.program)
+        checks.finish()
     check_refusals(checks, options.program)
     # The others have one process at a time, too, and leave a core to this.
     with ThreadPoolExecutor(1) as beside:

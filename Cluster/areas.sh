@@ -1,0 +1,63 @@
+# shellcheck shell=bash
+# The areas of `Cluster/run test`. Sourced by run and test.sh.
+#
+# Columns: name; `test` if every run includes it, `full` if only --full does; stage; the script, if it is one.
+# Stages `first` and `second` run side by side, because scripts mostly wait for their servers. Scripts that depend
+# on election and lease timeouts are all in `second`. Stage `alone` needs every core, and runs last.
+AREAS="
+lint             test  lint
+unit             test  unit
+consensus        test  alone
+seeds            test  alone
+simulator        full  alone
+planted-bugs     full  alone
+idle-groups      full  alone
+differential     test  first   Tests/Differential/differential_test.py
+etcdctl          test  first   Tests/Clients/etcdctl_test.py
+grpc             test  first   Tests/Clients/grpc_test.py
+records          test  first   Tests/Clients/records_test.py
+client           test  first   Tests/Clients/client_test.py
+fhir-keys        test  first   Tests/Clients/fhir_keys_test.py
+docs             test  second  Tests/Docs/docs_test.py
+stored-data      test  second  Tests/Compatibility/stored_data_test.py
+swift-api        test  second  Tests/Compatibility/swift_api_test.py
+spinectl         test  second  Tests/Clients/spinectl_test.py
+power-loss       test  second  Tests/Durability/power_loss.py
+demo             test  second  Cluster/demo.py --generated-only
+up               full  first   Tests/Clients/up_test.py
+flags            full  first   Tests/Clients/flags_test.py
+queries          full  first   Tests/Clients/queries_test.py
+python-etcd3     full  first   Tests/Clients/python_etcd3_test.py
+gateway          full  first   Tests/Clients/gateway_test.py
+etcd-snapshot    full  first   Tests/Clients/etcd_snapshot_test.py
+tls              full  first   Tests/Clients/tls_test.py
+restore          full  first   Tests/Clients/restore_test.py
+damaged-scans    full  first   Tests/Durability/damaged_scan_test.py
+data-directory   full  first   Tests/Durability/data_directory_test.py
+limits           full  first   Tests/Clients/limits_test.py
+upgrades         full  first   Tests/Durability/upgrade_test.py
+clocks           full  first   Tests/Durability/clock_test.py
+shutdown         full  first   Tests/Clients/shutdown_test.py
+dns              full  first   Tests/Clients/dns_test.py
+messages         full  first   Tests/Clients/messages_test.py
+scripts          full  first   Tests/Clients/scripts_test.py
+benchmarks       full  first   Tests/Clients/bench_test.py
+watches          full  first   Tests/Clients/watch_test.py
+members          full  second  Tests/Clients/member_test.py
+replacement      full  second  Tests/Durability/replacement_test.py
+failures         full  second  Tests/Durability/failures_test.py
+integrity        full  second  Tests/Durability/integrity_test.py
+leases           full  second  Tests/Durability/lease_test.py
+stalls           full  second  Tests/Durability/stall_test.py
+space            full  second  Tests/Durability/space_test.py
+group-snapshots  full  second  Tests/Durability/snapshot_test.py
+lossyfs          full  second  Tests/Durability/lossyfs_test.py
+torture          full  second  Tests/Durability/torture_test.py
+sync-order       full  second  Tests/Durability/sync_order.py
+"
+
+# Prints the rows that the arguments of `Cluster/run test` select: the named areas, all with --full, or the default.
+select_areas() {
+    awk -v words=" $* " -v count=$# \
+        'NF && (count == 0 ? $2 == "test" : index(words, " --full ") || index(words, " " $1 " "))' <<<"$AREAS"
+}

@@ -1,0 +1,36 @@
+#!/usr/bin/env bash
+# swift format on all Swift; ruff and shellcheck on scripts; mypy on Python outside Tests. Scripts that are listed in
+# lint-exempt.txt are not checked.
+set -uo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
+. Cluster/install.sh
+
+# Debian 12 has no ruff. The versions are pinned, so that a new release cannot fail an unchanged commit.
+TOOLS=.build/lint
+REQUIREMENTS=(ruff==0.17.8 mypy==2.5.0)
+
+install_tools() {
+    install_packages shellcheck python3-venv || return 1
+    [ "$(cat "$TOOLS/installed" 2>/dev/null)" != "${REQUIREMENTS[*]}" ] || return 0
+    "$PYTHON" -m venv --clear "$TOOLS" &&
+        "$TOOLS/bin/pip" install --quiet --disable-pip-version-check "${REQUIREMENTS[@]}" &&
+        echo "${REQUIREMENTS[*]}" >"$TOOLS/installed"
+}
+
+# Prints the files that match the conditions for find(1) and are not exempt.
+files() {
+    find .ci Benchmarks Cluster Sources Tests -type f \( "$@" \) | grep -vxFf Cluster/lint-exempt.txt | sort
+}
+
+install_tools || exit 1
+mapfile -t shell < <(files -name '*.sh' -o -name run)
+mapfile -t python < <(files -name '*.py')
+mapfile -t typed < <(files -name '*.py' ! -path 'Tests/*')
+
+code=0
+find Package.swift Sources Tests Benchmarks -name '*.swift' ! -name '*.pb.swift' ! -path '*/Generated/*' -print0 |
+    xargs -0 swift format lint --strict --parallel --configuration .swift-format || code=1
+shellcheck --external-sources "${shell[@]}" || code=1
+"$TOOLS/bin/ruff" check --quiet "${python[@]}" || code=1
+"$TOOLS/bin/mypy" "${typed[@]}" || code=1
+exit "$code"

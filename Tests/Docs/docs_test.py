@@ -1,0 +1,101 @@
+"""Runs the README's first session, and checks the links and paths that docs and code refer to."""
+
+import argparse
+import os
+import re
+import shlex
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "Cluster"))
+from lib.checks import Checks
+
+TEXT_SUFFIXES = {".md", ".swift", ".py", ".sh", ".proto", ".cc", ".h", ""}
+SESSION_SECONDS = 400
+# Own namespaces: the session's ports are fixed, and its servers must end with it whatever happens.
+ISOLATED = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc",
+            "sh", "-c", 'ip link set lo up && "$@"', "session"]
+
+
+def text_files():
+    yield from ROOT.glob("*.md")
+    for folder in ("docs", "Sources", "Tests", "Cluster", "Benchmarks"):
+        yield from (p for p in (ROOT / folder).rglob("*") if p.is_file() and p.suffix in TEXT_SUFFIXES)
+
+
+def prose(page):
+    return re.sub(r"(?ms)^```.*?^```", "", page.read_text())
+
+
+def anchors(page):
+    headings = re.findall(r"(?m)^#+ (.*)$", prose(page))
+    return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def links(page):
+    """The file and anchor of each local link."""
+    for link in re.findall(r"\]\(([^)\s]+)\)", re.sub(r"`[^`\n]*`", "", prose(page))):
+        if "://" not in link:
+            path, _, anchor = link.partition("#")
+            yield (page.parent / path).resolve() if path else page, anchor
+
+
+def check_links(checks):
+    pages = [path for path in text_files() if path.suffix == ".md"]
+    broken = [f"{page.relative_to(ROOT)}: {target}#{anchor}" for page in pages for target, anchor in links(page)
+              if not target.exists() or anchor and anchor not in anchors(target)]
+    checks.expect(f"the links of {len(pages)} pages resolve", pages and not broken, "\n".join(broken))
+
+    linked = {target for page in pages for target, _ in links(page) if target != page}
+    orphans = [str(page.relative_to(ROOT)) for page in (ROOT / "docs").rglob("*.md")
+               if page not in linked and page.parent not in linked]
+    checks.expect("every page under docs is linked", not orphans, "\n".join(orphans))
+
+    missing = [f"{path.relative_to(ROOT)}: {name}" for path in text_files()
+               for name in re.findall(r"(?<![\w/.])docs/[\w/-]+\.md", path.read_text(errors="replace"))
+               if not (ROOT / name).exists()]
+    missing += [f"{page.relative_to(ROOT)}: {name}" for page in pages
+                for name in re.findall(r"`((?:Sources|Tests|Benchmarks)/[\w/+.-]+)`", page.read_text())
+                if not (ROOT / name).exists()]
+    checks.expect("the files that docs and code name exist", not missing, "\n".join(missing))
+
+
+def session_script(binaries):
+    """The section's shell blocks. A comment `# prints TEXT` becomes a check of that command's output."""
+    section = (ROOT / "README.md").read_text().split("\n## A first session\n")[1].split("\n## ")[0]
+    script = "".join(re.findall(r"(?ms)^```sh\n(.*?)^```", section))
+    script = script.replace("$PWD/.build/release", shlex.quote(str(binaries)))
+    return re.subn(r"(?m)^(.*?) +# prints (.*)$",
+                   lambda found: f"{found[1]} | tee -a /dev/stderr | grep -cF {shlex.quote(found[2])}", script)
+
+
+def check_session(checks, binaries):
+    name = "the README's first session runs and prints what it says"
+    if subprocess.run([*ISOLATED, "true"], capture_output=True, check=False).returncode:
+        checks.skip(name, "needs permission to create namespaces")
+        return
+    with checks.check(name), tempfile.TemporaryDirectory() as folder:
+        script, expectations = session_script(binaries)
+        assert expectations >= 3, script
+        run = subprocess.run(
+            [*ISOLATED, "bash", "-euxo", "pipefail", "-c", script], cwd=ROOT, stdin=subprocess.DEVNULL,
+            env={**os.environ, "TMPDIR": folder, "SPINE_CONFIGURATION": binaries.name}, text=True,
+            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=SESSION_SECONDS, check=False)
+        assert run.returncode == 0, run.stdout[-3000:]
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--bin", required=True, type=Path, help=".build/debug or .build/release")
+    options = parser.parse_args()
+    checks = Checks("docs_test")
+    check_links(checks)
+    check_session(checks, options.bin.absolute())
+    checks.finish()
+
+
+if __name__ == "__main__":
+    main()
