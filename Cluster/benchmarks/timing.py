@@ -29,6 +29,7 @@ SCENARIOS = {
     "idle-300": [IDLE_GROUPS, "--groups", "300", "--seconds", "20"],
     "idle-10000": [IDLE_GROUPS, "--slow-elections"],
     "simulator": ["Tests/Simulation/simulate_test.py", "--seconds", "60"],
+    "log": ["--filter", "appendsDoNotCostMoreWithManyGroups|smallSyncsAreCheap"],
 }
 QUICK = ["watches", "idle-300"]
 # Only bounds a hang.
@@ -51,8 +52,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace, results: Results) -> None:
     rows, missed = [], []
     for scenario in options.only or (QUICK if options.quick else SCENARIOS):
-        if scenario == "simulator" and not (options.tools / "simulate").exists():
-            reason = "simulator: not built; run `Cluster/run simulate --seeds 1` first"
+        if reason := not_built(scenario, options):
             if options.only:
                 results.failed(reason)
             else:
@@ -70,7 +70,17 @@ def run(options: argparse.Namespace, results: Results) -> None:
         sys.exit(f"Cluster/run bench: limits not met: {'; '.join(missed)}. Figures: {results.path}")
 
 
+def not_built(scenario: str, options: argparse.Namespace) -> str | None:
+    if scenario == "simulator" and not (options.tools / "simulate").exists():
+        return "simulator: not built; run `Cluster/run simulate --seeds 1` first"
+    if scenario == "log" and not list((ROOT / ".build" / "debug").glob("*.xctest")):
+        return "log: not built; run `Cluster/run test unit` first"
+    return None
+
+
 def command(scenario: str, options: argparse.Namespace) -> list[str | Path]:
+    if scenario == "log":
+        return ["env", "SPINE_PART=rest", "swift", "test", "--package-path", ROOT, "--skip-build", *SCENARIOS[scenario]]
     script, *arguments = SCENARIOS[scenario]
     if script == IDLE_GROUPS and options.bin.name == "debug":
         arguments.append("--debug-build")

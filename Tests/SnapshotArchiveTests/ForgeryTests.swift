@@ -275,16 +275,16 @@ import Testing
         let changes: [(from: String, to: String, reason: String)] = [
             ("\"format\": \"spine-recovery-point\"", "\"format\": \"x\"", "format is not"),
             ("\"formatVersion\": 1", "\"formatVersion\": 0", "formatVersion 0 does not exist"),
-            ("\"formatVersion\": 1", "\"formatVersion\": 1.0", "not an integer"),
+            ("\"formatVersion\": 1", "\"formatVersion\": 1.0", "not an unsigned integer"),
             ("\"formatVersion\": 1,", "", "formatVersion is missing"),
             ("\"previous\": null", "\"previous\": \"x\"", "previous is not null"),
             ("\"sealing\": null", "\"sealing\": {}", "sealing is not null"),
             ("\"previous\": null", "\"previous\": null, \"x\": null", "x is not a field"),
-            ("\"previous\": null", "\"previous\": null, \"previous\": null", "there twice"),
+            ("\"previous\": null", "\"previous\": null, \"previous\": null", "same name"),
             ("\"revision\": 100", "\"revision\": 9223372036854775808", "not within"),
-            ("\"revision\": 100", "\"revision\": 99999999999999999999", "beyond 64 bits"),
-            ("\"revision\": 100", "\"revision\": -1", "not a value"),
-            ("\"revision\": 100", "\"revision\": 0100", "leading zero"),
+            ("\"revision\": 100", "\"revision\": 99999999999999999999", "of 64 bits"),
+            ("\"revision\": 100", "\"revision\": -1", "not an unsigned integer"),
+            ("\"revision\": 100", "\"revision\": 0100", "not a JSON number"),
             ("\"revision\": 100", "\"revision\": \"100\"", "not an integer"),
             ("\"compactRevision\": 0", "\"compactRevision\": 101", "not within"),
             (sha, "../../../../etc/passwd", "sha256 is not"),
@@ -294,8 +294,8 @@ import Testing
             ("\"clusterId\": \"c", "\"clusterId\": \"0", "clusterId is not"),
             ("\"firstKey\": \"61\"", "\"firstKey\": \"6\"", "firstKey is not"),
             ("\"packs\": 1", "\"packs\": 2", "the totals are not"),
-            ("\"keyspaces\": [", "\"keyspaces\": {", "is missing"),
-            ("\"productVersion\": \"0.1.0\"", "\"productVersion\": \"\\ud800\"", "no character"),
+            ("\"keyspaces\": [", "\"keyspaces\": {", "unexpected byte"),
+            ("\"productVersion\": \"0.1.0\"", "\"productVersion\": \"\\ud800\"", "surrogate"),
         ]
         for (from, to, reason) in changes {
             let found = try forgery.verifyManifest { text in
@@ -323,7 +323,7 @@ import Testing
         let forgery = try Forgery()
         let found = try forgery.verify(
             manifest: Bytes(repeating: UInt8(ascii: "["), count: 1 << 20))
-        #expect(found.first?.reason.hasSuffix("nested too deeply") == true)
+        #expect(found.first?.reason.contains("nested deeper than") == true)
     }
 
     @Test func aDigestOfRowsInAnEmptyKeyspaceIsNamed() throws {
