@@ -129,8 +129,10 @@ def check_stalled_leader(checks, cluster, spinectl, part, stall):
     client, direct = etcd.Client(others[0].endpoint), etcd.Client(stalled.endpoint)
     member = direct.status()["header"]["member_id"]
     direct.close()
-    subprocess.run([spinectl, "--endpoints", stalled.endpoint, "zones", "prefer", stalled.zone],
-                   check=True, capture_output=True, timeout=PATIENCE)
+    # Refused until the member has registered its zone, shortly after its first start.
+    prefer = [spinectl, "--endpoints", stalled.endpoint, "zones", "prefer", stalled.zone]
+    processes.wait_until("the zone is preferred",
+                         lambda: subprocess.run(prefer, capture_output=True, timeout=PATIENCE).returncode == 0, PATIENCE)
     renewers = []
     for node in (stalled, others[0]):
         renewers.append(Renewer(node, grant(client)))
