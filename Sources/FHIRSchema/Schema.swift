@@ -1,0 +1,103 @@
+/// The types of FHIR R4 4.0.1, read from the generated tables on first use.
+///
+///     let observation = Schema.r4.resourceType(named: "Observation")
+///     observation?.property(named: "valueQuantity")?.type.name  // "Quantity"
+package final class Schema: Sendable {
+    package static let r4 = Schema()
+
+    /// All types, nested ones included, each after its base.
+    package let types: [TypeDefinition]
+    /// Every declared element, once.
+    package let elements: [ElementDefinition]
+    /// The 146 types that a resource can have, in alphabetical order.
+    package let resourceTypes: [TypeDefinition]
+    /// The value sets of the required bindings.
+    package let valueSets: [ValueSetDefinition]
+    private let typesByName: NameTable<TypeDefinition>
+    private let valueSetsByURL: NameTable<ValueSetDefinition>
+
+    /// Any type, by `TypeDefinition.name`.
+    package func type(named name: String) -> TypeDefinition? { typesByName[name] }
+
+    /// The type for a `resourceType` property; nil for data types and abstract types.
+    package func resourceType(named name: String) -> TypeDefinition? {
+        guard let type = typesByName[name], type.kind == .resource, !type.isAbstract else {
+            return nil
+        }
+        return type
+    }
+
+    /// The value set of a required binding, by its URL without a version.
+    package func valueSet(url: String) -> ValueSetDefinition? { valueSetsByURL[url] }
+
+    private init() {
+        let valueSets = TableRow.sections(of: ValueSetTable.text, tag: "V").map { head, rows in
+            let includes = rows.map {
+                ValueSetDefinition.Include(system: $0[1], codes: $0.fields(from: 2))
+            }
+            return (head[1], ValueSetDefinition(url: head[2], includes: includes))
+        }
+        self.valueSets = valueSets.map { $0.1 }
+        valueSetsByURL = NameTable(valueSets.map { ($0.1.url, $0.1) })
+
+        let sections = TableRow.sections(of: TypeTable.text, tag: "T")
+        types = Self.makeTypes(sections)
+        typesByName = NameTable(types.map { ($0.name, $0) })
+        resourceTypes = types.filter { $0.kind == .resource && !$0.isAbstract }
+            .sorted { $0.name < $1.name }
+        elements = Self.defineElements(
+            of: types, rows: sections.map { $0.1 }, typesByName: typesByName,
+            valueSets: NameTable(valueSets))
+    }
+
+    private static func makeTypes(_ sections: [(TableRow, [TableRow])]) -> [TypeDefinition] {
+        var byName: [String: TypeDefinition] = [:]
+        return sections.enumerated().map { index, section in
+            let (head, rows) = section
+            guard let kind = TypeDefinition.Kind(rawValue: head[2]),
+                head[3].isEmpty || byName[head[3]] != nil
+            else { preconditionFailure("type table: bad kind or base for \(head[1])") }
+            let type = TypeDefinition(
+                name: head[1], index: index, kind: kind, isAbstract: !head[4].isEmpty,
+                base: byName[head[3]], invariants: rows.prefix { $0[0] == "I" }.map(invariant))
+            byName[type.name] = type
+            return type
+        }
+    }
+
+    private static func defineElements(
+        of types: [TypeDefinition], rows: [[TableRow]], typesByName: NameTable<TypeDefinition>,
+        valueSets: NameTable<ValueSetDefinition>
+    ) -> [ElementDefinition] {
+        func reference(_ word: String) -> ElementDefinition.TypeReference {
+            let names = TableRow.split(word, at: ",")
+            guard let type = typesByName[names[0]] else {
+                preconditionFailure("type table: unknown type \(word)")
+            }
+            return (type, Array(names.dropFirst()))
+        }
+
+        var all: [ElementDefinition] = []
+        for (type, rows) in zip(types, rows) {
+            let first = all.count
+            let inherited = type.base?.elements.count ?? 0
+            for (at, row) in rows.enumerated() where row[0] == "E" {
+                all.append(
+                    ElementDefinition(
+                        row: row, owner: type.name, position: inherited + all.count - first,
+                        index: all.count, types: row.words(3).map(reference),
+                        requiredBinding: valueSets[row[4]],
+                        invariants: rows[(at + 1)...].prefix { $0[0] == "J" }.map(invariant)))
+            }
+            type.define(ownElements: Array(all[first...]))
+        }
+        return all
+    }
+
+    private static func invariant(_ row: TableRow) -> Invariant {
+        guard let severity = Invariant.Severity(rawValue: row[2]) else {
+            preconditionFailure("type table: bad severity for \(row[1])")
+        }
+        return Invariant(key: row[1], severity: severity, expression: row[3], human: row[4])
+    }
+}
