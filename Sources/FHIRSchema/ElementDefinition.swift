@@ -45,17 +45,18 @@ package final class ElementDefinition: Sendable {
         self.isContentReference = row.has(flag: "r", in: 2)
         self.requiredBinding = requiredBinding
         self.invariants = invariants
-        self.types = types.map { type, targets in
+        self.types = types.map { type in
             let suffix = isChoice ? type.code.prefix(1).uppercased() + type.code.dropFirst() : ""
-            return ElementType(propertyName: name + suffix, type: type, targets: targets)
+            return ElementType(
+                propertyName: name + suffix, typeIndex: type.index, targets: type.targets)
         }
     }
 
-    typealias TypeReference = (type: TypeDefinition, targets: [String])
+    typealias TypeReference = (index: Int, code: String, targets: [String])
 
     /// One property per type.
     package var properties: [Property] {
-        types.indices.map { Property(element: self, type: types[$0].type, choice: $0) }
+        types.indices.map { Property(element: self, typeIndex: types[$0].typeIndex, choice: $0) }
     }
 }
 
@@ -63,19 +64,23 @@ package final class ElementDefinition: Sendable {
 package struct ElementType: Sendable {
     /// The name in JSON and XML: `birthDate`, `valueQuantity`.
     package let propertyName: String
-    /// `Resource` for an element that holds any resource: read `resourceType` for the real type.
-    package let type: TypeDefinition
+    /// Types refer to each other in cycles, so an element holds an index into `Schema.types`.
+    package let typeIndex: Int
     /// The resource types that a Reference or canonical may point to. Empty means any.
     package let targets: [String]
+
+    /// `Resource` for an element that holds any resource: read `resourceType` for the real type.
+    package var type: TypeDefinition { Schema.r4.types[typeIndex] }
 }
 
 /// An element with one of its types, as selected by a name in JSON or XML.
 package struct Property: Sendable {
     package let element: ElementDefinition
-    package let type: TypeDefinition
+    package let typeIndex: Int
     /// The index in `element.types`.
     package let choice: Int
 
+    package var type: TypeDefinition { Schema.r4.types[typeIndex] }
     package var name: String { element.types[choice].propertyName }
     /// See `ElementType.targets`.
     package var targets: [String] { element.types[choice].targets }

@@ -40,58 +40,51 @@ package final class Schema: Sendable {
         self.valueSets = valueSets.map { $0.1 }
         valueSetsByURL = NameTable(valueSets.map { ($0.1.url, $0.1) })
 
-        let sections = TableRow.sections(of: TypeTable.text, tag: "T")
-        types = Self.makeTypes(sections)
+        (types, elements) = Self.readTypes(valueSets: NameTable(valueSets))
         typesByName = NameTable(types.map { ($0.name, $0) })
         resourceTypes = types.filter { $0.kind == .resource && !$0.isAbstract }
             .sorted { $0.name < $1.name }
-        elements = Self.defineElements(
-            of: types, rows: sections.map { $0.1 }, typesByName: typesByName,
-            valueSets: NameTable(valueSets))
     }
 
-    private static func makeTypes(_ sections: [(TableRow, [TableRow])]) -> [TypeDefinition] {
-        var byName: [String: TypeDefinition] = [:]
-        return sections.enumerated().map { index, section in
-            let (head, rows) = section
-            guard let kind = TypeDefinition.Kind(rawValue: head[2]),
-                head[3].isEmpty || byName[head[3]] != nil
-            else { preconditionFailure("type table: bad kind or base for \(head[1])") }
-            let type = TypeDefinition(
-                name: head[1], index: index, kind: kind, isAbstract: !head[4].isEmpty,
-                base: byName[head[3]], invariants: rows.prefix { $0[0] == "I" }.map(invariant))
-            byName[type.name] = type
-            return type
-        }
-    }
-
-    private static func defineElements(
-        of types: [TypeDefinition], rows: [[TableRow]], typesByName: NameTable<TypeDefinition>,
+    private static func readTypes(
         valueSets: NameTable<ValueSetDefinition>
-    ) -> [ElementDefinition] {
+    ) -> ([TypeDefinition], [ElementDefinition]) {
+        let sections = TableRow.sections(of: TypeTable.text, tag: "T")
+        let indexes = NameTable(sections.enumerated().map { ($1.0[1], $0) })
+
         func reference(_ word: String) -> ElementDefinition.TypeReference {
             let names = TableRow.split(word, at: ",")
-            guard let type = typesByName[names[0]] else {
+            guard let index = indexes[names[0]] else {
                 preconditionFailure("type table: unknown type \(word)")
             }
-            return (type, Array(names.dropFirst()))
+            let head = sections[index].0
+            return (index, head[2] == "profile" ? head[3] : head[1], Array(names.dropFirst()))
         }
 
-        var all: [ElementDefinition] = []
-        for (type, rows) in zip(types, rows) {
-            let first = all.count
-            let inherited = type.base?.elements.count ?? 0
+        var types: [TypeDefinition] = []
+        var elements: [ElementDefinition] = []
+        for (head, rows) in sections {
+            guard let kind = TypeDefinition.Kind(rawValue: head[2]) else {
+                preconditionFailure("type table: bad kind for \(head[1])")
+            }
+            let base = indexes[head[3]].map { types[$0] }
+            let inherited = base?.elements.count ?? 0
+            let first = elements.count
             for (at, row) in rows.enumerated() where row[0] == "E" {
-                all.append(
+                elements.append(
                     ElementDefinition(
-                        row: row, owner: type.name, position: inherited + all.count - first,
-                        index: all.count, types: row.words(3).map(reference),
+                        row: row, owner: head[1], position: inherited + elements.count - first,
+                        index: elements.count, types: row.words(3).map(reference),
                         requiredBinding: valueSets[row[4]],
                         invariants: rows[(at + 1)...].prefix { $0[0] == "J" }.map(invariant)))
             }
-            type.define(ownElements: Array(all[first...]))
+            types.append(
+                TypeDefinition(
+                    name: head[1], index: types.count, kind: kind, isAbstract: !head[4].isEmpty,
+                    base: base, invariants: rows.prefix { $0[0] == "I" }.map(invariant),
+                    ownElements: Array(elements[first...])))
         }
-        return all
+        return (types, elements)
     }
 
     private static func invariant(_ row: TableRow) -> Invariant {

@@ -1,9 +1,7 @@
 /// A data type, a resource type, or the unnamed type of a nested element such as `Patient.contact`.
 ///
-/// Types refer to each other in cycles, so `Schema` fills in the elements after it has created all
-/// types. Nothing changes once the schema is loaded, which makes the class safe to share.
 /// There is one instance per type: compare with `===`.
-package final class TypeDefinition: @unchecked Sendable {
+package final class TypeDefinition: Sendable {
     package enum Kind: String, Sendable {
         case primitive
         case complex
@@ -31,13 +29,13 @@ package final class TypeDefinition: @unchecked Sendable {
     package let invariants: [Invariant]
 
     /// In definition order, inherited ones first. A primitive has `id` and `extension` only.
-    package private(set) var elements: [ElementDefinition] = []
-    private var elementsByName = NameTable<ElementDefinition>()
-    private var propertiesByName = NameTable<Property>()
+    package let elements: [ElementDefinition]
+    private let elementsByName: NameTable<ElementDefinition>
+    private let propertiesByName: NameTable<Property>
 
     init(
         name: String, index: Int, kind: Kind, isAbstract: Bool, base: TypeDefinition?,
-        invariants: [Invariant]
+        invariants: [Invariant], ownElements: [ElementDefinition]
     ) {
         self.name = name
         self.code = kind == .nested || kind == .profile ? base?.name ?? name : name
@@ -47,10 +45,6 @@ package final class TypeDefinition: @unchecked Sendable {
         self.base = base
         self.primitive = kind == .primitive ? PrimitiveType(rawValue: name) : nil
         self.invariants = (base?.invariants ?? []) + invariants
-    }
-
-    /// Called once while the schema loads, after the same call on the base.
-    func define(ownElements: [ElementDefinition]) {
         elements = (base?.elements ?? []) + ownElements
         elementsByName = NameTable(elements.map { ($0.name, $0) })
         propertiesByName = NameTable(elements.flatMap { $0.properties }.map { ($0.name, $0) })
