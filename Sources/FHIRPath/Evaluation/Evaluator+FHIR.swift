@@ -58,7 +58,8 @@ extension Evaluator {
             return result
         case .memberOf:
             guard let url = try argument.string(for: function.label) else { return nil }
-            return try environment.memberOf?(item, url) ?? isInRequiredValueSet(item, url)
+            if let result = environment.memberOf?(item, url) { return result }
+            return try isInRequiredValueSet(item, url)
         default:
             guard let hook = environment.subsumes else { throw unavailable }
             guard let a = item.node, let b = try argument.single(for: function.label)?.node else {

@@ -55,19 +55,19 @@ extension Evaluator {
             return try join(pieces, replacement)
         case .replaceMatches:
             if pattern.isEmpty { return Items(.string(text)) }
-            let program = try call.regex ?? compile(pattern, anchored: false)
+            let program = try regex(of: call, pattern)
             return try built(program.replacing(in: text, with: replacement, budget: &budget))
         default:
-            let anchored = call.function == .matchesFull
-            let program = try call.regex ?? compile(pattern, anchored: anchored)
+            let program = try regex(of: call, pattern)
             return Items(boolean: try program.matches(text, budget: &budget))
         }
     }
 
-    private mutating func compile(_ pattern: String, anchored: Bool) throws(FHIRPathError)
+    private mutating func regex(of call: Call, _ pattern: String) throws(FHIRPathError)
         -> RegexProgram
     {
-        let program = try RegexCompiler.compile(pattern, anchored: anchored)
+        if let compiled = call.regex { return compiled }
+        let program = try RegexCompiler.compile(pattern, anchored: call.function == .matchesFull)
         try budget.charge(4 * pattern.utf8.count + FHIRPathLimits.regexSizeMax / 16)
         return program
     }
