@@ -1,0 +1,76 @@
+import FHIRCore
+import FHIRSchema
+
+/// Validates resources against the base definitions of FHIR R4 4.0.1.
+///
+/// It has no mutable state, so threads can share one. The first validator in a process loads the
+/// schema and compiles the invariants: create it at startup to keep that out of a request.
+package struct ResourceValidator: Sendable {
+    /// Validation stops at this many errors. Warnings beyond this many are dropped.
+    package static let issuesMax = 100
+    /// Elements within elements. A deeper element is an error and is not examined.
+    package static let depthMax = 64
+    /// Longer text from the resource is cut when a message quotes it.
+    package static let quotedCharactersMax = 80
+    /// The limit that R4 sets for `string` and the types derived from it.
+    package static let stringCharactersMax = 1_048_576
+
+    private let rules = RuleTable.r4
+
+    package init() {}
+
+    /// - Parameter warnings: false skips the checks that can only warn, which is faster.
+    package func validate(_ resource: JSONValue, warnings: Bool = true) -> ValidationResult {
+        var walker = Walker(rules: rules, reportsWarnings: warnings)
+        walker.checkResource(resource, isContained: false)
+        return walker.result
+    }
+}
+
+/// The state of one validation. It visits each element once, guided by the schema; its extensions
+/// in the other files hold the checks.
+struct Walker {
+    let rules: RuleTable
+    let reportsWarnings: Bool
+    var path = ElementPath()
+    var scope = ResourceScope()
+    /// The innermost Bundle around the current element.
+    var bundle: BundleScope?
+    /// An invariant has hit a FHIRPath limit. The resource is rejected, so no more are evaluated.
+    var hasExceededLimit = false
+    private(set) var errors: [ValidationIssue] = []
+    private var warnings: [ValidationIssue] = []
+
+    init(rules: RuleTable, reportsWarnings: Bool) {
+        self.rules = rules
+        self.reportsWarnings = reportsWarnings
+    }
+
+    var isFull: Bool { errors.count >= ResourceValidator.issuesMax }
+
+    var result: ValidationResult {
+        var issues = errors + warnings
+        if isFull || warnings.count >= ResourceValidator.issuesMax {
+            issues.append(
+                ValidationIssue(
+                    severity: .information, code: .tooCostly, location: path.root,
+                    message: "Only the first \(ResourceValidator.issuesMax) "
+                        + "\(isFull ? "errors" : "warnings") are listed. Fix them and try again."))
+        }
+        return ValidationResult(issues: issues)
+    }
+
+    /// Records an issue at the current element or at a child of it.
+    mutating func report(
+        _ code: ValidationIssue.Code, severity: ValidationIssue.Severity = .error,
+        at child: @autoclosure () -> String? = nil, _ message: @autoclosure () -> String
+    ) {
+        let isError = severity == .error
+        guard isError ? !isFull : reportsWarnings && warnings.count < ResourceValidator.issuesMax
+        else { return }
+        let issue = ValidationIssue(
+            severity: severity, code: code, location: path.location(child: child()),
+            message: message())
+        if isError { errors.append(issue) } else { warnings.append(issue) }
+    }
+}

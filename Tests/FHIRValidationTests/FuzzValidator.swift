@@ -1,0 +1,14 @@
+import FHIRCore
+import FHIRValidation
+
+/// The fuzz entry point. For any input the issues are bounded, skipping the warnings leaves the
+/// errors unchanged, the OperationOutcome is valid, and listing the references ends.
+func fuzzValidator(_ bytes: [UInt8]) -> Bool {
+    guard let resource = try? JSONParser.parse(bytes) else { return true }
+    let validator = ResourceValidator()
+    let result = validator.validate(resource)
+    return result.issues.count <= 2 * ResourceValidator.issuesMax + 1
+        && validator.validate(resource, warnings: false).errors == result.errors
+        && validator.validate(result.operationOutcome).isValid
+        && ResourceReference.all(in: resource).count <= bytes.count
+}

@@ -1,0 +1,86 @@
+import FHIRCore
+import FHIRValidation
+import Foundation
+import Testing
+
+@Suite struct LimitTests {
+    @Test func errorsAreBoundedAndWarningsDoNotHideThem() {
+        let blank = Array(repeating: JSONValue.string(" "), count: 500)
+        let wrong = Array(repeating: JSONValue.bool(true), count: 500)
+        let result = validator.validate([
+            "resourceType": "Patient", "name": [["given": .array(blank), "prefix": .array(wrong)]],
+        ])
+        #expect(result.errors.count == ResourceValidator.issuesMax)
+        #expect(result.issues.count == 2 * ResourceValidator.issuesMax + 1)
+        #expect(result.issues.last?.message.contains("first 100 errors") == true)
+    }
+
+    @Test func quotedTextIsCut() {
+        // One character of many scalars.
+        let long = "a" + String(repeating: "\u{301}", count: 10_000)
+        let object = JSONObject([
+            .init("resourceType", "Patient"), .init("gender", .string(long)), .init(long, true),
+        ])
+        let errors = validator.validate(.object(object)).errors
+        #expect(errors.count == 2 && errors.allSatisfy { $0.description.utf8.count < 600 })
+    }
+
+    @Test func deepNestingIsAnErrorEvenOnASmallStack() async {
+        @Sendable func patient(depth: Int) -> JSONValue {
+            var item: JSONValue = ["url": "urn:x", "valueCode": "a"]
+            for _ in 1..<depth { item = ["url": "urn:x", "extension": [item]] }
+            return ["resourceType": "Patient", "extension": [item]]
+        }
+        let codes: [[ValidationIssue.Code]] = await withCheckedContinuation { continuation in
+            let thread = Thread {
+                let limit = ResourceValidator.depthMax
+                continuation.resume(
+                    returning: [limit, limit + 1, 300].map {
+                        validator.validate(patient(depth: $0)).errors.map(\.code)
+                    })
+            }
+            thread.stackSize = 512 << 10
+            thread.start()
+        }
+        #expect(codes == [[], [.tooCostly], [.tooCostly]])
+    }
+
+    @Test func damagedResourcesGiveBoundedValidOutcomes() throws {
+        let cases =
+            ReferenceTests.contained + ReferenceTests.nested + StructureTests.primitiveExtensions
+        let seeds = try (cases + InvariantTests.published + InvariantTests.corrected).map {
+            try json($0.text)
+        }
+        var generator = SplitMix(state: 1)
+        for round in 0..<1_500 {
+            let other = seeds.randomElement(using: &generator) ?? .null
+            let damaged = damage(seeds[round % seeds.count], with: other, using: &generator)
+            #expect(fuzzValidator(damaged.serialized()), "round \(round)")
+        }
+    }
+
+    /// Replaces, wraps or renames one part of a value.
+    private func damage(
+        _ value: JSONValue, with other: JSONValue, using generator: inout SplitMix
+    ) -> JSONValue {
+        let descends = Int.random(in: 0..<8, using: &generator) > 0
+        if descends, var members = value.object?.members, !members.isEmpty {
+            let at = Int.random(in: members.indices, using: &generator)
+            if Int.random(in: 0..<8, using: &generator) == 0 {
+                members[at].name = "_" + members[at].name
+            } else {
+                members[at].value = damage(members[at].value, with: other, using: &generator)
+            }
+            return .object(JSONObject(members))
+        }
+        if descends, var items = value.array, !items.isEmpty {
+            let at = Int.random(in: items.indices, using: &generator)
+            items[at] = damage(items[at], with: other, using: &generator)
+            return .array(items)
+        }
+        let replacements: [JSONValue] = [
+            .null, [], [:], "", "#", true, .number("-1e999"), [value, value], [.null], other,
+        ]
+        return replacements.randomElement(using: &generator) ?? .null
+    }
+}
