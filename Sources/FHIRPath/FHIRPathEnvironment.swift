@@ -10,6 +10,8 @@ package struct FHIRPathEnvironment {
     /// The date-time for `now()`, `today()` and `timeOfDay()`.
     package var now: Temporal?
     package var stepLimit = FHIRPathLimits.stepsDefault
+    /// Makes `|` keep equal items. Search indexing needs both 1 g and 1000 mg, which are equal.
+    package var unionKeepsDuplicates = false
 
     /// Finds the target of a reference that is neither contained nor in the enclosing Bundle.
     /// Without the hook, such references resolve to nothing. See `FHIRNode.placeholder`.

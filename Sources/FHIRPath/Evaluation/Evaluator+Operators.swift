@@ -28,7 +28,9 @@ extension Evaluator {
         case .equivalent, .notEquivalent:
             let same = try left.isEquivalent(to: right, &budget)
             return Items(boolean: same == (operation == .equivalent))
-        case .union: return try setFunction(.union, left, right)
+        case .union:
+            return try setFunction(
+                environment.unionKeepsDuplicates ? .combine : .union, left, right)
         case .in, .contains:
             let (one, many) = operation == .in ? (left, right) : (right, left)
             guard let item = try one.single(for: operation.label) else { return Items() }
@@ -82,7 +84,7 @@ extension Operator {
         case (.temporal(let a), .temporal(let b)) where (a.kind == .time) == (b.kind == .time):
             return a.compare(b)
         default:
-            // A FHIR Quantity is still a node here if it has no value.
+            // A FHIR Quantity is still a node here if it has no value or has a comparator.
             if a.node?.isQuantity == true || b.node?.isQuantity == true { return nil }
             guard let left = a.quantity, let right = b.quantity else { throw mismatch(a, b) }
             return left.compare(right)

@@ -10,8 +10,7 @@ extension Evaluator {
         let source = item.node?.enclosingResource?.container ?? rootResource
         if reference.hasPrefix("#") {
             // A contained resource may be the context without a link to its container.
-            let root =
-                source?.parent == nil && source?.json["contained"] == nil ? rootResource : source
+            let root = source === resource ? rootResource : source
             if reference == "#" { return root }
             let id = JSONValue.string(String(reference.dropFirst()))
             let contained = root?.children(named: "contained") ?? Items()

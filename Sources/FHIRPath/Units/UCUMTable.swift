@@ -29,7 +29,7 @@ enum UCUMTable {
         [sin_i]=[in_i]2 [sft_i]=[ft_i]2 [syd_i]=[yd_i]2 [cin_i]=[in_i]3 [cft_i]=[ft_i]3
         [cyd_i]=[yd_i]3
         [ft_us]=1200.m/3937 [in_us]=[ft_us]/12 [yd_us]=3.[ft_us] [mi_us]=5280.[ft_us]
-        [acr_us]=43560.[ft_us]2
+        [rd_us]=16.5:[ft_us] [fur_us]=660.[ft_us] [acr_us]=43560.[ft_us]2
         [lb_av]=453.59237:g [gr]=[lb_av]/7000 [oz_av]=[lb_av]/16 [dr_av]=[lb_av]/256
         [stone_av]=14.[lb_av] [scwt_av]=100.[lb_av] [lcwt_av]=112.[lb_av] [ston_av]=2000.[lb_av]
         [lton_av]=2240.[lb_av] [pwt_tr]=24.[gr] [oz_tr]=480.[gr] [lb_tr]=5760.[gr]

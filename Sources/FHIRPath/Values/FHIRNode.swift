@@ -64,7 +64,9 @@ package final class FHIRNode: Sendable {
 
     /// This node if it is a resource, or else the nearest resource around it.
     package var enclosingResource: FHIRNode? {
-        sequence(first: self, next: \.parent).first { $0.type.kind == .resource }
+        var node: FHIRNode? = self
+        while let current = node, current.type.kind != .resource { node = current.parent }
+        return node
     }
 
     /// For a contained resource, its container; otherwise this node.
@@ -136,8 +138,8 @@ extension FHIRNode {
     static let ucumSystem = "http://unitsofmeasure.org"
     private static let quantityType = Schema.r4.type(named: "Quantity")!
 
-    /// The System value of a primitive, or of a Quantity that has a value. A primitive that is
-    /// malformed for its type is a string.
+    /// The System value of a primitive, or of a Quantity that has a value and no comparator:
+    /// "<5 mg" is not 5 mg. A primitive that is malformed for its type is a string.
     package var systemValue: FHIRPathValue? {
         guard let primitive = type.primitive else { return quantity.map { .quantity($0) } }
         switch json {
@@ -161,7 +163,8 @@ extension FHIRNode {
     var isQuantity: Bool { type.isSubtype(of: Self.quantityType) }
 
     private var quantity: Quantity? {
-        guard isQuantity, case .number(let text) = json["value"], let value = ExactDecimal(text)
+        guard isQuantity, json["comparator"] == nil, case .number(let text) = json["value"],
+            let value = ExactDecimal(text)
         else { return nil }
         let (system, code) = (json["system"]?.string, json["code"]?.string)
         if system == Self.ucumSystem, let code { return Quantity(value, .ucum(code)) }
