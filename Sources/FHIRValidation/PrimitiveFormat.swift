@@ -12,7 +12,7 @@ enum PrimitiveFormat {
             case .boolean: text == "true" || text == "false"
             case .uri, .url, .canonical: !bytes.contains { $0 <= 0x20 }
             case .code: isCode(bytes)
-            case .id: ResourceID.isValid(text)
+            case .id: isID(bytes)
             case .oid: isOID(bytes)
             case .uuid: isUUID(bytes)
             case .base64Binary: base64Size(bytes) != nil
@@ -65,6 +65,14 @@ enum PrimitiveFormat {
             }
         }
         return digits > 0 && padding <= 2 && (digits + padding) % 4 == 0 ? digits * 3 / 4 : nil
+    }
+
+    /// The rule of `ResourceID.isValid`, on bytes: its generic form is slow from another module.
+    static func isID(_ bytes: UTF8Bytes) -> Bool {
+        (1...ResourceID.charactersMax).contains(bytes.count)
+            && bytes.allSatisfy {
+                $0.isLetter || $0.isDigit || $0 == UInt8(ascii: "-") || $0 == UInt8(ascii: ".")
+            }
     }
 
     private static func isCode(_ bytes: UTF8Bytes) -> Bool {

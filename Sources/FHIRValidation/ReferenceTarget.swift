@@ -1,4 +1,3 @@
-import FHIRCore
 import FHIRSchema
 
 /// The parsed value of `Reference.reference` (R4 "References", "Literal References").
@@ -58,7 +57,8 @@ package enum ReferenceTarget: Equatable, Sendable {
             return .malformed
         }
         if end < bytes.count {
-            return ResourceID.isValid(string(bytes[(end + 1)...])) ? .opaque : .malformed
+            return PrimitiveFormat.isID(UTF8Bytes(rebasing: bytes[(end + 1)...]))
+                ? .opaque : .malformed
         }
         return .relative(type: tail.type, id: tail.id, version: tail.version)
     }
@@ -78,12 +78,14 @@ package enum ReferenceTarget: Equatable, Sendable {
         var type = previousSegment()
         var version: String?
         if type == "_history" {
-            guard ResourceID.isValid(id) else { return nil }
+            guard id.withBytes(PrimitiveFormat.isID) else { return nil }
             version = id
             id = previousSegment()
             type = previousSegment()
         }
-        guard Schema.r4.resourceType(named: type) != nil, ResourceID.isValid(id) else { return nil }
+        guard Schema.r4.resourceType(named: type) != nil, id.withBytes(PrimitiveFormat.isID) else {
+            return nil
+        }
         return (start, type, id, version)
     }
 

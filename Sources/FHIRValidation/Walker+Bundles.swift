@@ -3,6 +3,9 @@ import FHIRSchema
 
 /// A Bundle's entries by URL, and the entry that is being checked.
 struct BundleScope {
+    /// Relative references are not resolved against a longer base, because each lookup copies it.
+    static let baseBytesMax = 2_048
+
     let type: String?
     private var resources: [String: JSONValue] = [:]
     /// The service base in the current entry's fullUrl, if that is a RESTful URL.
@@ -27,7 +30,9 @@ struct BundleScope {
     mutating func enter(entry: JSONObject) {
         entriesEntered += 1
         base = nil
-        if case .absolute(let base, _, _, _) = entry["fullUrl"]?.string.map(ReferenceTarget.init) {
+        if case .absolute(let base, _, _, _) = entry["fullUrl"]?.string.map(ReferenceTarget.init),
+            base.utf8.count <= Self.baseBytesMax
+        {
             self.base = base
         }
     }

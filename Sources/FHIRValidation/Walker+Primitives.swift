@@ -63,10 +63,11 @@ extension Walker {
         let name = text.prefix { $0 != "|" && $0 != "#" }
         if PrimitiveFormat.accepts(String(name), as: type) { return }
         // A transaction replaces its placeholders, so they are never stored. Official examples
-        // have malformed OIDs.
+        // have malformed OIDs and uppercase UUIDs.
         let isPlaceholder = bundle?.isRequest == true && bundle?.entry(fullURL: text) != nil
+        let isTolerated = type == .oid || PrimitiveFormat.accepts(name.lowercased(), as: .uuid)
         report(
-            .value, severity: isPlaceholder || type == .oid ? .warning : .error,
+            .value, severity: isPlaceholder || isTolerated ? .warning : .error,
             "\(quoted(text)) is not a valid \(type). \(PrimitiveFormat.advice(for: type))")
     }
 }

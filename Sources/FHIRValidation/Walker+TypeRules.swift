@@ -42,7 +42,10 @@ extension Walker {
         case .bundle: checkBundle(object)
         case .bundleEntry: checkBundleEntry(object)
         case .careTeamParticipant: checkCareTeamParticipant(object)
-        case .valueSetInclude: requireAbsolute("system", in: object)
+        case .valueSetInclude:
+            // An official example names a contained code system by its id.
+            let isLocal = object["system"]?.string?.hasBytes(prefix: "#") == true
+            requireAbsolute("system", in: object, severity: isLocal ? .warning : .error)
         case .canonicalResource: checkCanonicalResource(object)
         }
     }

@@ -45,6 +45,18 @@ import Testing
         #expect(codes == [[], [.tooCostly], [.tooCostly]])
     }
 
+    /// obs-7 compares each component's code with all codes of the observation.
+    @Test func anInvariantThatIsTooCostlyRejects() {
+        let long = String(repeating: "a", count: 100_000)
+        let components = Array(
+            repeating: ["code": ["coding": [["code": "b"]]]] as JSONValue, count: 2_000)
+        let result = validator.validate([
+            "resourceType": "Observation", "status": "final", "valueString": "a",
+            "code": ["coding": [["code": .string(long)]]], "component": .array(components),
+        ])
+        #expect(result.errors.map(\.code) == [.tooCostly])
+    }
+
     @Test func damagedResourcesGiveBoundedValidOutcomes() throws {
         let cases =
             ReferenceTests.contained + ReferenceTests.nested + StructureTests.primitiveExtensions

@@ -29,7 +29,10 @@ import Testing
             "Id", "a-B.1|" + String(repeating: "a", count: 64),
             "a_b|é|" + String(repeating: "a", count: 65),
         ],
-        ["Uri", "a|urn:oid:1.2|http://a/b?c=%20", "a b|urn:uuid:1"],
+        [
+            "Uri", "a|urn:uuid:C757873D-ec9a-4326-a141-556f43239520|http://a/b?c=%20",
+            "a b|urn:uuid:1",
+        ],
         ["Oid", "urn:oid:2.16.0", "2.16|urn:oid:3.1|urn:oid:1|urn:oid:1.02|urn:oid:1..2|urn:oid:"],
         [
             "Uuid", "urn:uuid:c757873d-ec9a-4326-a141-556f43239520",
@@ -86,7 +89,7 @@ import Testing
         identifier(NHSNumber.system, "943 476 5919", "ten digits"),
         Case("ValueSet", "'status':'draft','url':'ValueSet/a'", at: "url", "absolute"),
         Case(
-            "ValueSet", "'status':'draft','compose':{'include':[{'system':'#a'}]}",
+            "ValueSet", "'status':'draft','compose':{'include':[{'system':'a'}]}",
             at: "compose.include[0].system", "absolute"),
         Case(
             "CodeSystem", "'status':'draft','content':'complete','supplements':'urn:x'",
