@@ -1,0 +1,158 @@
+import FHIRCore
+import FHIRSchema
+import Testing
+
+@testable import FHIRTerminology
+
+private func filter(_ property: String, _ operation: String, _ value: String) -> String {
+    "'include':[{'system':'urn:d','filter':"
+        + "[{'property':'\(property)','op':'\(operation)','value':'\(value)'}]}]"
+}
+
+private let composeCases: [(String, String)] = [
+    (filter("concept", "is-a", "antibiotic"), "antibiotic penicillin amoxicillin"),
+    (filter("concept", "descendent-of", "antibiotic"), "penicillin amoxicillin"),
+    (filter("concept", "is-not-a", "antibiotic"), "drug aspirin water"),
+    (filter("concept", "generalizes", "penicillin"), "drug antibiotic penicillin"),
+    (filter("form", "=", "tablet"), "aspirin"),
+    (filter("parent", "=", "drug"), "antibiotic aspirin"),
+    (filter("code", "in", "water, aspirin"), "aspirin water"),
+    (filter("parent", "exists", "false"), "drug water"),
+    (filter("parent", "exists", "false") + ",'inactive':false", "drug"),
+    ("'include':[{'valueSet':['urn:two']},{'valueSet':['urn:two']}]", "water aspirin"),
+    ("'include':[{'valueSet':['urn:two','urn:drugs']}]", "aspirin"),
+    (
+        "'include':[{'valueSet':['urn:drugs']}],'exclude':[{'valueSet':['urn:two']}]",
+        "drug antibiotic penicillin amoxicillin"
+    ),
+]
+
+@Suite struct ValueSetTests {
+    let builtIn = Terminology(source: InMemoryDefinitions())
+
+    @Test(arguments: composeCases)
+    func expansionAndMembershipFollowTheRules(compose: String, expected: String) throws {
+        let two = "'include':[{'system':'urn:d','concept':[{'code':'water'},{'code':'aspirin'}]}]"
+        let terminology = try drugs([
+            valueSet("urn:v", "'compose':{\(compose)}"), valueSet("urn:two", "'compose':{\(two)}"),
+            valueSet("urn:drugs", "'compose':{\(filter("concept", "is-a", "drug"))}"),
+        ])
+        let codes = try terminology.expand(url: "urn:v").members.map { $0.code }
+        #expect(codes.joined(separator: " ") == expected)
+        for code in ["drug", "antibiotic", "penicillin", "amoxicillin", "aspirin", "water", "x"] {
+            for system in ["urn:d", nil] {
+                let found = try terminology.contains(
+                    system: system, code: code, valueSet: "urn:v", allowsAbstract: true)
+                #expect(found == (codes.contains(code) ? .member : .notMember), "\(code)")
+            }
+        }
+    }
+
+    @Test func builtInValueSetsAgreeWithTheSchema() throws {
+        var compared = 0
+        for expected in Schema.r4.valueSets where expected.isEnumerated {
+            let members = try builtIn.expand(url: expected.url + "|4.0.1").members
+            let codes = Set(members.filter { !$0.isAbstract }.map { $0.code })
+            #expect(codes == Set(expected.includes.flatMap { $0.codes }), "\(expected.url)")
+            compared += 1
+        }
+        #expect(compared > 200)
+    }
+
+    @Test func everyBuiltInValueSetExpandsOrNamesAMissingDefinition() throws {
+        // This example filters on a property that its code system does not have.
+        let urls = Terminology.coreValueSets.urls.filter { !$0.hasSuffix("/example-filter") }
+        let kinds = urls.map { url in
+            failure { try builtIn.expand(url: url) }
+        }
+        #expect(kinds.count { $0 == nil } > 1000)
+        #expect(kinds.count { $0 != nil && $0 != .notFound } == 0)
+    }
+
+    @Test func aStoredDefinitionReplacesTheBuiltInOne() throws {
+        let url = "http://hl7.org/fhir/ValueSet/name-use"
+        let stored = try drugs([valueSet(url, "'compose':{\(filter("form", "=", "tablet"))}")])
+        #expect(try stored.expand(url: url).total == 1)
+        #expect(failure { try builtIn.expand(url: url + "|9") } == .notFound)
+    }
+
+    @Test func aMissingSystemMattersOnlyForItsOwnCodes() throws {
+        let rules = "'include':[{'system':'urn:missing'},{'system':'urn:d'}]"
+        let exclude = "'exclude':[{'system':'urn:missing','concept':[{'code':'out'}]}]"
+        let terminology = try drugs([valueSet("urn:v", "'compose':{\(rules),\(exclude)}")])
+        func test(_ system: String?, _ code: String) throws -> Membership {
+            try terminology.contains(system: system, code: code, valueSet: "urn:v")
+        }
+        #expect(try test(nil, "aspirin") == .member)
+        #expect(try test("urn:d", "Aspirin") == .notMember)
+        #expect(try test("urn:d", "drug") == .notMember)
+        #expect(try test("urn:missing", "out") == .notMember)
+        #expect(try test("urn:missing", "a") == .unknown("CodeSystem urn:missing is not loaded."))
+        #expect(failure { try terminology.expand(url: "urn:v") } == .notFound)
+    }
+
+    @Test func anExistingExpansionIsUsedOnlyIfComplete() throws {
+        let contains = "'contains':[{'contains':[{'system':'urn:s','code':'a'}]}]"
+        let terminology = try drugs([
+            valueSet(
+                "urn:all", "'compose':{'include':[{'system':'urn:s'}]},'expansion':{\(contains)}"),
+            valueSet("urn:page", "'expansion':{'total':2,\(contains)}"),
+        ])
+        #expect(try terminology.expand(url: "urn:all").members.map { $0.code } == ["a"])
+        #expect(
+            try terminology.contains(system: "urn:s", code: "a", valueSet: "urn:all") == .member)
+        #expect(
+            try terminology.contains(system: nil, code: "b", valueSet: "urn:page") != .notMember)
+        #expect(failure { try terminology.expand(url: "urn:page") } == .notSupported)
+    }
+
+    @Test func cyclesAndLimitsAreErrors() throws {
+        func importing(_ url: String, _ next: String) throws -> JSONValue {
+            try valueSet(url, "'compose':{'include':[{'valueSet':['\(next)','\(next)']}]}")
+        }
+        let codes = (0...TerminologyLimits.pageCodesMax).map { "{'code':'c\($0)'}" }
+        let large = "{'system':'urn:s','concept':[\(codes.joined(separator: ","))]}"
+        let terminology = try drugs(
+            (0..<40).map { try importing("urn:\($0)", "urn:\($0 + 1)") } + [
+                importing("urn:loop", "urn:loop"),
+                valueSet("urn:large", "'compose':{'include':[\(large)]}"),
+                valueSet("urn:regex", "'compose':{\(filter("code", "regex", "a.*"))}"),
+            ])
+        #expect(failure { try terminology.expand(url: "urn:loop") } == .invalid)
+        #expect(failure { try terminology.expand(url: "urn:0") } == .tooCostly)
+        #expect(failure { try terminology.expand(url: "urn:large") } == .tooCostly)
+        #expect(failure { try terminology.expand(url: "urn:regex") } == .notSupported)
+        #expect(try terminology.expand(url: "urn:large", options: .init(count: 1)).total == 10_001)
+        #expect(try terminology.contains(system: nil, code: "a", valueSet: "urn:0") != .notMember)
+    }
+
+    @Test func errorsOfTheSourcePropagate() {
+        struct Broken: DefinitionSource, Error {
+            func definition(_ type: String, url: String, version: String?) throws -> JSONValue? {
+                if type == "CodeSystem" { throw self }
+                return nil
+            }
+        }
+        let url = "http://hl7.org/fhir/ValueSet/name-use"
+        let terminology = Terminology(source: Broken())
+        #expect(throws: Broken.self) { try terminology.expand(url: url) }
+        #expect(throws: Broken.self) {
+            try terminology.contains(system: nil, code: "old", valueSet: url)
+        }
+    }
+
+    @Test func subsumptionFollowsNestingAndParentProperties() throws {
+        let sets = try drugs().subsumption(system: "urn:d", code: "penicillin")
+        #expect(sets?.descendants == ["penicillin", "amoxicillin"])
+        #expect(sets?.ancestors == ["penicillin", "antibiotic", "drug"])
+        #expect(try drugs().subsumption(system: "http://snomed.info/sct", code: "1") == nil)
+    }
+
+    @Test func theLatestVersionIsTheDefault() throws {
+        let source = InMemoryDefinitions(
+            try ["1.9", "1.10", "1.10-draft"].map { try valueSet("urn:v", "'version':'\($0)'") })
+        #expect(source.definition("ValueSet", url: "urn:v", version: nil)?["version"] == "1.10")
+        #expect(source.definition("ValueSet", url: "urn:v", version: "1.9")?["version"] == "1.9")
+        #expect(source.definition("CodeSystem", url: "urn:v", version: nil) == nil)
+    }
+}
