@@ -15,6 +15,11 @@ extension PathOperation {
                 throw failure("selects an element that cannot have children")
             }
             var children = node.members
+            // The other operations pay for the list that they copy when the path selects it.
+            let width = children.members.reduce(0) { $0 + ($1.value.array?.count ?? 1) }
+            guard width <= stepLimit else {
+                throw failure("has too many children for a patch this long; split it", .tooCostly)
+            }
             try value.add(named: name, to: &children, of: node.type, depth: node.jsonDepth)
             return node.resource(withMembers: children)
         case .insert(let value, let index):

@@ -175,6 +175,19 @@ private let patient = """
         #expect(error?.kind == .tooCostly)
     }
 
+    @Test(arguments: [
+        delete("name.given[0]"), add("Patient", "name", "'valueHumanName':{'text':'x'}"),
+    ])
+    func workIsSharedBetweenOperations(operation: String) throws {
+        let wide = JSONValue.array(Array(repeating: ["given": ["a"]], count: 10_001))
+        let many = Array(repeating: operation, count: PatchLimits.operationsMax)
+        let patch = try FHIRPathPatch(json(parameters(many.joined(separator: ","))))
+        let error = #expect(throws: PatchError.self) {
+            try patch.applied(to: ["resourceType": "Patient", "name": wide])
+        }
+        #expect(error?.kind == .tooCostly)
+    }
+
     @Test func nestingIsLimitedToWhatJSONCanStore() async throws {
         func nested(_ levels: Int) -> String {
             (1..<levels).reduce("'part':[{'name':'url','valueUri':'u'}]") { inner, _ in
