@@ -55,6 +55,9 @@ extension Command {
         case .restore(let command):
             writer.write(BodyTag.restore)
             command.encode(into: &writer)
+        case .derived(let command):
+            writer.write(BodyTag.derived)
+            command.encode(into: &writer)
         }
         return writer.bytes
     }
@@ -68,7 +71,7 @@ extension Command {
             while at < bytes.count, bytes[at] >= 0x80 { at += 1 }
             at += 1
         }
-        return at < bytes.count && bytes[at] == BodyTag.restore
+        return at < bytes.count && (bytes[at] == BodyTag.restore || bytes[at] == BodyTag.derived)
             ? ClusterLevel.two.semantics : .first
     }
 
@@ -132,6 +135,7 @@ extension Command {
         case BodyTag.retention:
             body = .retention(try RetentionCommand(decoding: &reader))
         case BodyTag.restore: body = .restore(try RestoreCommand(decoding: &reader))
+        case BodyTag.derived: body = .derived(try DerivedCommand(decoding: &reader))
         default:
             throw .invalid(field: "body", offset: at)
         }
@@ -152,6 +156,7 @@ extension Command {
         static let retention: UInt8 = 12
         static let restoreBeginWithFloor: UInt8 = 13
         static let restore: UInt8 = 14
+        static let derived: UInt8 = 15
     }
 }
 

@@ -44,6 +44,8 @@ package struct Command: Hashable, Sendable {
         case retention(RetentionCommand)
         /// Only at cluster level 2 and above.
         case restore(RestoreCommand)
+        /// Only at cluster level 2 and above.
+        case derived(DerivedCommand)
     }
 
     package var id: ProposalID

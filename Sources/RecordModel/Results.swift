@@ -122,6 +122,8 @@ package enum CommandResult: Hashable, Sendable {
     /// The policy stands, or the hold was released, or time was told.
     case retained
     case held(RetentionHold)
+    /// A pass of the derived index has begun, or a step was applied or ignored.
+    case indexed
 }
 
 /// Where a restore into a keyspace stands.

@@ -16,10 +16,11 @@ package enum Table: UInt8, Sendable, CaseIterable {
     case applied = 0x0A
     case removal = 0x0B
     case installation = 0x0C
+    case derived = 0x0D
 
     /// Those of which ordinary writes delete small rows: terms that a record has no more, keys that leave their lease,
     /// answers that a client has had.
-    package static let withRoutineDeletions: [Table] = [.index, .leaseKeys, .sessions]
+    package static let withRoutineDeletions: [Table] = [.index, .leaseKeys, .sessions, .derived]
 }
 
 /// Half-open bounds over keys of the engine.
@@ -81,7 +82,7 @@ struct KeyLayout: Hashable, Sendable {
     var dataRanges: [RawRange] {
         [
             currentRange, historyRange, revisionsRange, indexRange, leasesRange, leaseKeysRange,
-            sessionsRange, policyRange, holdsRange,
+            sessionsRange, policyRange, holdsRange, all(.derived, segment),
         ]
     }
     var currentRange: RawRange { all(.current, keyspace.rawValue) }

@@ -21,6 +21,7 @@ enum Effect {
     static let holdStored: UInt64 = 23
     static let holdEnded: UInt64 = 24
     static let historyFloor: UInt64 = 25
+    static let derivedRow: UInt64 = 26
 }
 
 extension ShardWriter {

@@ -30,6 +30,9 @@ final class ShardWriter {
     /// Of the answers to all commands so far.
     private(set) var answerBytes = 0
 
+    /// The derived terms that the command in hand supplies, by key.
+    var suppliedTerms: [Bytes: DerivedTerms] = [:]
+
     let limits: CommandLimits
 
     init(
@@ -161,6 +164,7 @@ final class ShardWriter {
             take(alarms)
             return .alarmsTaken
         case .retention(let command): return try perform(command, at: timestamp)
+        case .derived(let command): return try perform(command, at: timestamp)
         }
     }
 
@@ -215,7 +219,7 @@ final class ShardWriter {
         return result
     }
 
-    private func perform(
+    func perform(
         _ operation: Operation, at timestamp: HybridTimestamp
     ) throws(RecordReadFailure) -> OperationResult {
         changeCount = 0
@@ -387,6 +391,14 @@ final class ShardWriter {
                 key: key, modRevision: state.revision.next, subRevision: changeCount,
                 timestamp: timestamp, kind: kind),
             over: previous)
+        try reading { () throws(RecordStoreError) in
+            try updateDerivedIndex(
+                key,
+                new: new == nil
+                    ? nil
+                    : VersionPosition(revision: state.revision.next, subRevision: changeCount),
+                at: timestamp, over: previous)
+        }
         changeCount += 1
     }
 }

@@ -24,7 +24,7 @@ extension Table {
     package var groupSnapshotRole: GroupSnapshotRole {
         switch self {
         case .current, .history, .policy, .holds: .copied(.keyspace)
-        case .revisions, .index, .leases, .leaseKeys, .sessions: .copied(.segment)
+        case .revisions, .index, .leases, .leaseKeys, .sessions, .derived: .copied(.segment)
         case .applied: .copied(.group)
         case .removal, .installation: .replaced(.group)
         }

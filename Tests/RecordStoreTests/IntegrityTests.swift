@@ -52,6 +52,8 @@ import Testing
             let rows = try dump(shard.engine, without: Set(Table.allCases).subtracting([table]))
             // Written by whoever takes a group snapshot.
             guard table != .installation else { continue }
+            // Only keyspace fhir has one: see DerivedIndexTests.
+            guard table != .derived else { continue }
             let row = try #require(rows.last, "no rows of \(table)")
             var value = row[1]
             value[value.count / 2] ^= 4

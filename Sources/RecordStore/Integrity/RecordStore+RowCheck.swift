@@ -49,6 +49,9 @@ extension RecordStore {
                     if try tables.value(for: layout.lease(layout.id(ofLeaseKey: key))) == nil {
                         throw .inconsistent("a lease that has keys is missing from table leases")
                     }
+                case .derived:
+                    try layout.check(key, value)
+                    try checkDerived(key, value, tables)
                 default: try layout.check(key, value)
                 }
                 check.bytes += key.count + value.count
@@ -69,6 +72,17 @@ extension RecordStore {
         }
         try checkChange(version.modRevision, version.subRevision, tables, floor)
         return record
+    }
+
+    private func checkDerived(
+        _ row: Bytes, _ value: Bytes, _ tables: TableView
+    ) throws(RecordStoreError) {
+        guard row.starts(with: layout.derived(.entry)) else { return }
+        let position = try KeyLayout.position(in: row, from: KeyLayout.derivedPrefixBytes)
+        for term in try DerivedEntry(decoding: value, under: row).terms
+        where try tables.value(for: layout.derived(term: term, position)) == nil {
+            throw .inconsistent("a term of an entry is missing from table derived")
+        }
     }
 
     private func checkLease(of record: Record, _ tables: TableView) throws(RecordStoreError) {
@@ -103,7 +117,10 @@ extension KeyLayout {
         // The key says everything.
         case .index, .leaseKeys:
             guard value == StoredIndexEntry.value else { throw .corruptRow(table: "\(table)", nil) }
-        case .revisions, .leases, .sessions, .applied, .removal, .installation, .policy, .holds:
+        case .derived where !Self.isSealed(derived: row):
+            guard value == StoredIndexEntry.value else { throw .corruptRow(table: "\(table)", nil) }
+        case .revisions, .leases, .sessions, .applied, .removal, .installation, .policy, .holds,
+            .derived:
             do {
                 _ = try ByteReader(sealed: value, under: row)
             } catch {

@@ -151,6 +151,7 @@ struct RecordTruth {
         case .alarms(let alarms): if alarms.revision > self.alarms.revision { self.alarms = alarms }
         case .restoreBegin, .restoreRows, .restoreFinish, .restoreActivate, .restore:
             preconditionFailure("no workload restores")
+        case .derived: preconditionFailure("no workload uses the derived index")
         }
     }
 

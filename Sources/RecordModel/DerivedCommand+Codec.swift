@@ -1,0 +1,139 @@
+import Primitives
+
+/// docs/formats/derived-index.md, "Commands".
+extension DerivedCommand {
+    private enum Tag {
+        static let txn: UInt8 = 1
+        static let begin: UInt8 = 2
+        static let step: UInt8 = 3
+    }
+
+    func encode(into writer: inout ByteWriter) {
+        switch self {
+        case .txn(let txn, let generation, let terms, let guards):
+            writer.write(Tag.txn)
+            Operation.txn(txn).encode(into: &writer)
+            writer.write(generation)
+            writer.writeList(terms) { $1.encode(into: &$0) }
+            writer.writeList(guards) { $1.encode(into: &$0) }
+        case .begin(let generation, let definition, let pass):
+            writer.write(Tag.begin)
+            writer.write(generation)
+            writer.writeLengthPrefixed(definition)
+            writer.writeVarint(pass)
+        case .step(let pass, let entries, let advance):
+            writer.write(Tag.step)
+            writer.writeVarint(pass)
+            writer.writeList(entries) { writer, entry in
+                writer.writeZigzag(entry.revision.rawValue)
+                entry.terms.encode(into: &writer)
+            }
+            writer.writeOptional(advance?.from)
+            if let advance { writer.writeOptional(advance.to) }
+        }
+    }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        let at = reader.offset
+        switch try reader.read(UInt8.self, "derived") {
+        case Tag.txn:
+            guard case .txn(let txn) = try Operation(decoding: &reader, depth: 0) else {
+                throw .invalid(field: "derived.txn", offset: at + 1)
+            }
+            self = .txn(
+                txn, generation: try reader.read(UInt64.self, "generation"),
+                terms: try reader.readList("terms", DerivedTerms.init(decoding:)),
+                guards: try reader.readList("guards", DerivedGuard.init(decoding:)))
+        case Tag.begin:
+            self = .begin(
+                generation: try reader.read(UInt64.self, "generation"),
+                definition: Bytes(try reader.readLengthPrefixed("definition")),
+                replacing: try reader.readVarint("pass"))
+        case Tag.step:
+            let pass = try reader.readVarint("pass")
+            let entries = try reader.readList("entries") { reader throws(DecodingFailure) in
+                Entry(
+                    revision: Revision(try reader.readZigzag("revision")),
+                    terms: try DerivedTerms(decoding: &reader))
+            }
+            var advance: Advance?
+            if let from = try reader.readOptional("from") {
+                advance = Advance(from: from, to: try reader.readOptional("to"))
+            }
+            self = .step(pass: pass, entries: entries, advance: advance)
+        default: throw .invalid(field: "derived", offset: at)
+        }
+    }
+}
+
+extension DerivedTerms {
+    fileprivate func encode(into writer: inout ByteWriter) {
+        writer.writeLengthPrefixed(key)
+        writer.write(terms != nil)
+        if let terms { writer.writeList(terms) { $0.writeLengthPrefixed($1) } }
+    }
+
+    fileprivate init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        self.init(key: Bytes(try reader.readLengthPrefixed("key")), terms: nil)
+        guard try reader.readBool("hasTerms") else { return }
+        terms = try reader.readList("terms") { reader throws(DecodingFailure) in
+            Bytes(try reader.readLengthPrefixed("term"))
+        }
+    }
+}
+
+extension DerivedGuard {
+    fileprivate func encode(into writer: inout ByteWriter) {
+        writer.writeLengthPrefixed(keyPrefix)
+        writer.writeZigzag(since.rawValue)
+        writer.writeList(clauses) { writer, ranges in
+            writer.writeList(ranges) { writer, range in
+                writer.writeLengthPrefixed(range.lower)
+                writer.writeLengthPrefixed(range.upper)
+            }
+        }
+    }
+
+    fileprivate init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        keyPrefix = Bytes(try reader.readLengthPrefixed("keyPrefix"))
+        since = Revision(try reader.readZigzag("since"))
+        clauses = try reader.readList("clauses") { reader throws(DecodingFailure) in
+            try reader.readList("ranges") { reader throws(DecodingFailure) in
+                TermRange(
+                    lower: Bytes(try reader.readLengthPrefixed("lower")),
+                    upper: Bytes(try reader.readLengthPrefixed("upper")))
+            }
+        }
+    }
+}
+
+extension ByteWriter {
+    /// A varint count, then each element.
+    package mutating func writeList<Element>(
+        _ elements: [Element], _ write: (inout ByteWriter, Element) -> Void
+    ) {
+        writeVarint(UInt64(elements.count))
+        for element in elements { write(&self, element) }
+    }
+
+    /// A Boolean, then the bytes with their length if there are any.
+    package mutating func writeOptional(_ bytes: Bytes?) {
+        write(bytes != nil)
+        if let bytes { writeLengthPrefixed(bytes) }
+    }
+}
+
+extension ByteReader {
+    package mutating func readList<Element>(
+        _ field: StaticStringName, _ read: (inout ByteReader) throws(DecodingFailure) -> Element
+    ) throws(DecodingFailure) -> [Element] {
+        var elements: [Element] = []
+        for _ in 0..<(try readCount(field)) { elements.append(try read(&self)) }
+        return elements
+    }
+
+    package mutating func readOptional(_ field: StaticStringName) throws(DecodingFailure) -> Bytes?
+    {
+        try readBool(field) ? Bytes(try readLengthPrefixed(field)) : nil
+    }
+}

@@ -1,0 +1,113 @@
+import Primitives
+
+// The derived index holds terms that are computed from records' values outside the state machine. They are stored
+// apart from the versions, so they can be rebuilt without creating any (docs/formats/derived-index.md).
+
+/// A half-open range of derived terms in byte order.
+package struct TermRange: Hashable, Sendable {
+    package var lower: Bytes
+    package var upper: Bytes
+
+    package init(lower: Bytes, upper: Bytes) {
+        self.lower = lower
+        self.upper = upper
+    }
+
+    package static func exact(_ term: Bytes) -> TermRange {
+        TermRange(lower: term, upper: term + [0])
+    }
+
+    /// - Parameter prefix: has a byte other than 0xFF.
+    package static func prefix(_ prefix: Bytes) -> TermRange {
+        guard let upper = prefix.prefixSuccessor else {
+            preconditionFailure("no term follows the prefix \(prefix)")
+        }
+        return TermRange(lower: prefix, upper: upper)
+    }
+
+    package func contains(_ term: Bytes) -> Bool {
+        !term.lexicographicallyPrecedes(lower) && term.lexicographicallyPrecedes(upper)
+    }
+}
+
+/// The derived terms of one record.
+package struct DerivedTerms: Hashable, Sendable {
+    package var key: Bytes
+    /// nil if the record has too many to index: queries must then examine the record itself.
+    package var terms: [Bytes]?
+
+    package init(key: Bytes, terms: [Bytes]?) {
+        self.key = key
+        self.terms = terms
+    }
+}
+
+/// A condition of a transaction: no record under a prefix that may satisfy every clause has been written since a
+/// revision. A record without derived terms counts as satisfying them.
+package struct DerivedGuard: Hashable, Sendable {
+    /// Changes read plus ranges compared, for all guards of a transaction. Beyond it the condition does not hold.
+    package static let workMax = 100_000
+
+    package var keyPrefix: Bytes
+    /// A clause holds if any of its ranges contains any term of the record.
+    package var clauses: [[TermRange]]
+    package var since: Revision
+
+    package init(keyPrefix: Bytes, clauses: [[TermRange]], since: Revision) {
+        self.keyPrefix = keyPrefix
+        self.clauses = clauses
+        self.since = since
+    }
+}
+
+/// The progress of a keyspace's derived index.
+package struct DerivedIndexState: Hashable, Sendable {
+    /// Identifies the rules by which terms are computed. Terms of another generation are not stored.
+    package var generation: UInt64
+    /// The log index at which the current or last pass over all records began.
+    package var pass: UInt64
+    /// The key at which the pass continues; nil once it has finished.
+    package var cursor: Bytes?
+    /// Records that the pass has visited.
+    package var visited: UInt64
+
+    package init(generation: UInt64, pass: UInt64, cursor: Bytes?, visited: UInt64) {
+        self.generation = generation
+        self.pass = pass
+        self.cursor = cursor
+        self.visited = visited
+    }
+}
+
+/// Commands for the derived index. They need cluster level 2.
+package enum DerivedCommand: Hashable, Sendable {
+    /// A transaction with the terms of the records that it puts. If a guard fails, neither branch runs.
+    case txn(TxnRequest, generation: UInt64, terms: [DerivedTerms], guards: [DerivedGuard])
+    /// Starts a pass over all records. The store keeps the definition for its writer, and does not read it.
+    /// Ignored unless `replacing` is the current pass, or 0 if there is none.
+    case begin(generation: UInt64, definition: Bytes, replacing: UInt64)
+    /// Stores terms that were computed from stored records. Ignored unless `pass` is the current one.
+    case step(pass: UInt64, entries: [Entry], advance: Advance?)
+
+    /// Ignored if the version is no longer the record's newest.
+    package struct Entry: Hashable, Sendable {
+        package var revision: Revision
+        package var terms: DerivedTerms
+
+        package init(revision: Revision, terms: DerivedTerms) {
+            self.revision = revision
+            self.terms = terms
+        }
+    }
+
+    /// Moves the cursor if it is still at `from`. A `to` of nil finishes the pass.
+    package struct Advance: Hashable, Sendable {
+        package var from: Bytes
+        package var to: Bytes?
+
+        package init(from: Bytes, to: Bytes?) {
+            self.from = from
+            self.to = to
+        }
+    }
+}

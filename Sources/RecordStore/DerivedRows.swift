@@ -1,0 +1,111 @@
+import Primitives
+import RecordModel
+
+/// One row of the derived index: a term, and the live version that has it.
+package struct DerivedPosting: Sendable {
+    package var term: Bytes
+    package var position: VersionPosition
+}
+
+/// What the derived index knows about a live version without reading it.
+package struct DerivedEntry: Hashable, Sendable {
+    package var key: Bytes
+    /// The version's timestamp.
+    package var microseconds: UInt64
+    package var terms: [Bytes]
+}
+
+extension DerivedEntry {
+    func encode(under row: Bytes) -> Bytes {
+        DerivedValue.encode(under: row) { writer in
+            writer.writeLengthPrefixed(key)
+            writer.writeVarint(microseconds)
+            writer.writeList(terms) { $0.writeLengthPrefixed($1) }
+        }
+    }
+
+    init(decoding value: Bytes, under row: Bytes) throws(RecordStoreError) {
+        self = try DerivedValue.decode(value, under: row) { reader throws(DecodingFailure) in
+            DerivedEntry(
+                key: Bytes(try reader.readLengthPrefixed("key")),
+                microseconds: try reader.readVarint("timestamp"),
+                terms: try reader.readList("terms") { reader throws(DecodingFailure) in
+                    Bytes(try reader.readLengthPrefixed("term"))
+                })
+        }
+    }
+}
+
+extension DerivedIndexState {
+    func encode(under row: Bytes) -> Bytes {
+        DerivedValue.encode(under: row) { writer in
+            writer.write(generation)
+            writer.writeVarint(pass)
+            writer.writeOptional(cursor)
+            writer.writeVarint(visited)
+        }
+    }
+}
+
+/// The frame of the values in table `derived`: a format version, the fields and a row checksum.
+enum DerivedValue {
+    private static let formatVersion: UInt8 = 1
+
+    static func encode(under row: Bytes, _ fields: (inout ByteWriter) -> Void) -> Bytes {
+        var writer = ByteWriter(reserving: 256)
+        writer.write(formatVersion)
+        fields(&writer)
+        return writer.seal(under: row)
+    }
+
+    static func decode<Value>(
+        _ value: Bytes, under row: Bytes,
+        _ fields: (inout ByteReader) throws(DecodingFailure) -> Value
+    ) throws(RecordStoreError) -> Value {
+        do throws(DecodingFailure) {
+            var reader = try ByteReader(sealed: value, under: row)
+            let version = try reader.read(UInt8.self, "version")
+            guard version == formatVersion else { throw .unsupportedVersion(UInt64(version)) }
+            let decoded = try fields(&reader)
+            try reader.expectEnd()
+            return decoded
+        } catch {
+            throw .corruptRow(table: "derived", error)
+        }
+    }
+}
+
+extension ShardView {
+    /// nil if the keyspace has no derived index. Only `fhir` can have one, so writes elsewhere read nothing.
+    func derivedState() throws(RecordStoreError) -> DerivedIndexState? {
+        guard layout.keyspace == .fhir else { return nil }
+        let row = layout.derived(.state)
+        guard let value = try tables.value(for: row) else { return nil }
+        return try DerivedValue.decode(value, under: row) { reader throws(DecodingFailure) in
+            DerivedIndexState(
+                generation: try reader.read(UInt64.self, "generation"),
+                pass: try reader.readVarint("pass"), cursor: try reader.readOptional("cursor"),
+                visited: try reader.readVarint("visited"))
+        }
+    }
+
+    func derivedDefinition() throws(RecordStoreError) -> Bytes? {
+        let row = layout.derived(.definition)
+        guard let value = try tables.value(for: row) else { return nil }
+        return try DerivedValue.decode(value, under: row) { reader throws(DecodingFailure) in
+            Bytes(try reader.readLengthPrefixed("definition"))
+        }
+    }
+
+    func derivedEntry(at position: VersionPosition) throws(RecordStoreError) -> DerivedEntry? {
+        let row = layout.derived(entry: position)
+        guard let value = try tables.value(for: row) else { return nil }
+        return try DerivedEntry(decoding: value, under: row)
+    }
+}
+
+extension StoredRow {
+    var position: VersionPosition {
+        VersionPosition(revision: record.modRevision, subRevision: subRevision)
+    }
+}

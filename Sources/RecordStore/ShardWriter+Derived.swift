@@ -1,0 +1,153 @@
+import Primitives
+import RecordModel
+
+/// Maintains the derived index.
+///
+/// Invariant, once a pass has finished: every live record has exactly one of an entry, a `pending` row and an
+/// `oversized` row. During a pass, that holds for the keys before the cursor and those written since it began.
+extension ShardWriter {
+    func perform(
+        _ command: DerivedCommand, at timestamp: HybridTimestamp
+    ) throws(RecordReadFailure) -> CommandResult {
+        if let refusal = state.refusal { throw .refused(refusal) }
+        guard layout.keyspace == .fhir else {
+            throw .refused(.malformed("only keyspace fhir has a derived index"))
+        }
+        let index = try reading { () throws(RecordStoreError) in try shard.derivedState() }
+        switch command {
+        case .txn(let txn, let generation, let terms, let guards):
+            if let refusal = Operation.txn(txn).validate() { throw .refused(refusal) }
+            let isCurrent = index?.generation == generation
+            if !guards.isEmpty {
+                guard isCurrent,
+                    try reading({ () throws(RecordStoreError) in try shard.hold(guards) })
+                else { return .operation(.txn(TxnResult(succeeded: false, results: []))) }
+            }
+            if isCurrent { for record in terms { suppliedTerms[record.key] = record } }
+            defer { suppliedTerms = [:] }
+            return .operation(try perform(Operation.txn(txn), at: timestamp))
+        case .begin(let generation, let definition, let pass):
+            guard pass == index?.pass ?? 0 else { break }
+            let row = layout.derived(.definition)
+            putDerived(row, DerivedValue.encode(under: row) { $0.writeLengthPrefixed(definition) })
+            store(
+                DerivedIndexState(
+                    generation: generation, pass: state.appliedIndex.rawValue, cursor: [],
+                    visited: 0))
+        case .step(let pass, let entries, let advance):
+            guard let index, index.pass == pass else { break }
+            try reading { () throws(RecordStoreError) in try step(index, entries, advance) }
+        }
+        return .indexed
+    }
+
+    private func step(
+        _ index: DerivedIndexState, _ entries: [DerivedCommand.Entry],
+        _ advance: DerivedCommand.Advance?
+    ) throws(RecordStoreError) {
+        for entry in entries {
+            let key = entry.terms.key
+            guard let row = try shard.newest(key), row.record.modRevision == entry.revision else {
+                continue
+            }
+            try removeDerived(key, at: row.position)
+            addDerived(entry.terms, at: row.position, row.record.timestamp)
+        }
+        guard let advance, advance.from == index.cursor else { return }
+        var index = index
+        index.cursor = advance.to
+        index.visited += UInt64(entries.count)
+        store(index)
+    }
+
+    /// Called for every change of a record, whichever API made it.
+    ///
+    /// - Parameter new: the new version's position; nil for a deletion.
+    func updateDerivedIndex(
+        _ key: Bytes, new: VersionPosition?, at timestamp: HybridTimestamp,
+        over previous: StoredRow?
+    ) throws(RecordStoreError) {
+        guard layout.keyspace == .fhir, try tables.value(for: layout.derived(.state)) != nil else {
+            return
+        }
+        if let previous { try removeDerived(key, at: previous.position) }
+        guard let new else { return }
+        if let terms = suppliedTerms[key] {
+            addDerived(terms, at: new, timestamp)
+        } else {
+            putDerived(layout.derived(.pending, key: key), StoredIndexEntry.value)
+        }
+    }
+
+    private func addDerived(
+        _ record: DerivedTerms, at position: VersionPosition, _ timestamp: HybridTimestamp
+    ) {
+        guard let terms = record.terms else {
+            return putDerived(layout.derived(.oversized, key: record.key), StoredIndexEntry.value)
+        }
+        let row = layout.derived(entry: position)
+        let entry = DerivedEntry(
+            key: record.key, microseconds: timestamp.microseconds, terms: terms)
+        putDerived(row, entry.encode(under: row))
+        for term in terms {
+            pending.put(layout.derived(term: term, position), StoredIndexEntry.value)
+        }
+    }
+
+    private func removeDerived(_ key: Bytes, at position: VersionPosition) throws(RecordStoreError)
+    {
+        if let entry = try shard.derivedEntry(at: position) {
+            pending.delete(layout.derived(entry: position))
+            for term in entry.terms { pending.delete(layout.derived(term: term, position)) }
+            return
+        }
+        for kind in [KeyLayout.DerivedRow.pending, .oversized] {
+            let row = layout.derived(kind, key: key)
+            if try tables.value(for: row) != nil { pending.delete(row) }
+        }
+    }
+
+    private func store(_ index: DerivedIndexState) {
+        let row = layout.derived(.state)
+        putDerived(row, index.encode(under: row))
+    }
+
+    private func putDerived(_ row: Bytes, _ value: Bytes) {
+        pending.put(row, value)
+        state.digest.add(Effect.derivedRow)
+        state.digest.add(row)
+        state.digest.add(value)
+    }
+}
+
+extension ShardView {
+    fileprivate func hold(_ guards: [DerivedGuard]) throws(RecordStoreError) -> Bool {
+        guard let since = guards.map(\.since).min() else { return true }
+        // Changes below the floor may have been removed, and a restore loses those in its gap.
+        guard since >= historyFloor, since <= revision,
+            guards.allSatisfy({ skippedRevisions.resumption(after: $0.since) == nil })
+        else { return false }
+        let cursor = try tables.cursor(
+            RawRange(lower: layout.revisions(since.next, 0), upper: layout.revisionsRange.upper))
+        var work = 0
+        while let row = cursor.key {
+            let key = try StoredChange(decoding: cursor.value, under: row).key
+            try cursor.advance()
+            work += guards.count
+            let concerned = guards.filter { key.starts(with: $0.keyPrefix) }
+            if !concerned.isEmpty, let newest = try newest(key) {
+                let terms = try derivedEntry(at: newest.position)?.terms
+                for query in concerned where newest.record.modRevision > query.since {
+                    guard let terms else { return false }
+                    work += query.clauses.reduce(0) { $0 + $1.count }
+                    let matches = query.clauses.allSatisfy { ranges in
+                        ranges.contains { terms.contains(where: $0.contains) }
+                    }
+                    if matches { return false }
+                }
+            }
+            if work > DerivedGuard.workMax { return false }
+        }
+        return true
+    }
+}
