@@ -102,6 +102,24 @@ let package = Package(
         .target(
             name: "FHIRCore", dependencies: ["JSON"], exclude: ["Tables/generate.py"],
             swiftSettings: strict),
+        .target(
+            name: "FHIRSchema", dependencies: ["JSON"], exclude: ["Tables/generate.py"],
+            swiftSettings: strict),
+        pure("FHIRPath", ["FHIRCore", "FHIRSchema", "JSON"]),
+        pure("FHIRValidation", ["FHIRCore", "FHIRPath", "FHIRSchema", "JSON", "XMLReading"]),
+        pure("FHIRXML", ["FHIRSchema", "JSON", "XMLReading"]),
+        pure("FHIRPatch", ["FHIRPath", "FHIRSchema", "JSON"]),
+        .target(
+            name: "FHIRTerminology", dependencies: ["FHIRCore", "JSON"],
+            exclude: ["Tables/generate.py"], swiftSettings: strict),
+        pure(
+            "FHIRProfiles", ["FHIRPath", "FHIRSchema", "FHIRTerminology", "FHIRValidation", "JSON"]),
+        pure(
+            "FHIRSearch",
+            [
+                "FHIRCore", "FHIRPath", "FHIRSchema", "FHIRValidation", "JSON", "Primitives",
+                "RecordModel", "RecordStore",
+            ]),
 
         // Edge ring: one door each to C libraries and to the wire.
         .systemLibrary(
@@ -111,6 +129,8 @@ let package = Package(
             name: "CJemalloc", pkgConfig: "jemalloc", providers: [.apt(["libjemalloc-dev"])]),
         .systemLibrary(name: "CZstd", pkgConfig: "libzstd", providers: [.apt(["libzstd-dev"])]),
         .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
+        .systemLibrary(name: "CExpat", pkgConfig: "expat", providers: [.apt(["libexpat1-dev"])]),
+        .target(name: "XMLReading", dependencies: ["CExpat"], swiftSettings: strict),
         // Not a dependency of RPC, so that users of SpineClient need no zlib.
         .target(name: "Gzip", dependencies: ["CZlib", nioCore], swiftSettings: strict),
         .target(name: "ResourceLimits", dependencies: [nioCore, log], swiftSettings: strict),
@@ -176,7 +196,11 @@ let package = Package(
                 "TransportSecurity", "WireProtocol", log, nioCore, protobuf,
             ]),
         api(
-            "FHIRAPI", ["FHIRServer", "Primitives", "RecordModel", "RecordStore", "ResourceLimits"]),
+            "FHIRAPI",
+            [
+                "Consensus", "FHIRServer", "Primitives", "RecordModel", "RecordStore",
+                "ResourceLimits",
+            ]),
 
         // Shell ring: threads, clocks, files, sockets.
         .target(
@@ -198,9 +222,10 @@ let package = Package(
         .target(
             name: "FHIRServer",
             dependencies: [
-                "Primitives", "RecordModel", "JSON", "FHIRCore", "TransportSecurity",
-                "ResourceLimits",
-                hummingbird, lifecycle, nioCore, nioHTTP1, log,
+                "FHIRCore", "FHIRPatch", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
+                "FHIRTerminology", "FHIRValidation", "JSON", "Primitives", "RecordModel",
+                "RecordStore", "ResourceLimits", "Threading", "TransportSecurity", hummingbird,
+                lifecycle, nioCore, nioHTTP1, log,
             ],
             swiftSettings: strict),
 
@@ -301,11 +326,20 @@ let package = Package(
                 "Simulation", "Primitives", "Consensus", "ReplicatedLog", "MultiRaft",
                 "RecordModel", "StorageEngine", "RecordStore",
             ]),
+        test("FHIRSchemaTests", ["FHIRCore", "FHIRSchema", "JSON"]),
+        test("FHIRPathTests", ["FHIRPath", "FHIRSchema", "JSON"]),
+        test("FHIRValidationTests", ["FHIRPath", "FHIRSchema", "FHIRValidation", "JSON"]),
+        test("FHIRXMLTests", ["FHIRValidation", "FHIRXML", "JSON", "XMLReading"]),
+        test("FHIRPatchTests", ["FHIRPatch", "FHIRXML", "JSON"]),
+        test("FHIRTerminologyTests", ["FHIRSchema", "FHIRTerminology", "JSON"]),
+        test("FHIRProfilesTests", ["FHIRProfiles", "FHIRTerminology", "FHIRValidation", "JSON"]),
+        test("XMLReadingTests", ["XMLReading"]),
         test("FHIRCoreTests", ["FHIRCore", "JSON"]),
         test(
             "FHIRServerTests",
             [
-                "FHIRServer", "FHIRCore", "JSON", "RecordModel", "RecordStore", "StorageEngine",
+                "FHIRServer", "FHIRCore", "FHIRSearch", "FHIRSchema", "FHIRValidation", "JSON",
+                "RecordModel", "RecordStore", "StorageEngine",
                 "Primitives", hummingbirdTesting,
             ]),
         test("SnapshotArchiveTests", ["SnapshotArchive", "RecordModel", "Primitives"]),

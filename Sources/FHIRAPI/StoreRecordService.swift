@@ -1,3 +1,4 @@
+import Consensus
 import FHIRServer
 import StoreAPI
 import Primitives
@@ -16,10 +17,28 @@ package struct StoreRecordService: RecordService {
         return HTTPRequestOrigin(peer: caller?.peer, requestID: caller?.requestID)
     }
 
+    package var status: RecordServiceStatus {
+        let group = store.status(of: .fhir)
+        return RecordServiceStatus(
+            isLeader: group?.role == .leader, appliedIndex: group?.appliedIndex ?? .zero,
+            supportsDerivedIndex: store.clusterLevel >= .two)
+    }
+
     package func execute(_ txn: TxnRequest) async throws(RecordServiceError) -> AppliedTxn {
+        guard let applied = try await submit(Command.Body.operation(.txn(txn))) else {
+            preconditionFailure("a transaction has another command's result")
+        }
+        return applied
+    }
+
+    package func submit(_ command: DerivedCommand) async throws(RecordServiceError) -> AppliedTxn? {
+        try await submit(Command.Body.derived(command))
+    }
+
+    private func submit(_ body: Command.Body) async throws(RecordServiceError) -> AppliedTxn? {
         guard store.takesWrites else { throw RecordServiceError(.overloaded) }
         let outcome: CommandOutcome
-        switch await store.submit(.operation(.txn(txn)), RequestContext(origin, keyspace: .fhir)) {
+        switch await store.submit(body, RequestContext(origin, keyspace: .fhir)) {
         case .success(let applied): outcome = applied
         case .failure(let error): throw RecordServiceError(error)
         }
@@ -27,8 +46,7 @@ package struct StoreRecordService: RecordService {
         case .success(.operation(.txn(let result))):
             return AppliedTxn(
                 revision: outcome.revision, timestamp: outcome.timestamp, result: result)
-        case .success:
-            preconditionFailure("a transaction was answered as something else")
+        case .success: return nil
         case .failure(let refusal): throw .refused(refusal)
         }
     }
@@ -65,18 +83,30 @@ package struct StoreRecordService: RecordService {
         try await read { reader throws(RecordReadFailure) in try reader.range(request) }
     }
 
-    /// Reading is faster than parsing, so results can queue up for their tasks. They count towards the
-    /// memory budget from the reading thread until the task takes them.
     private func read<Value: ReadResult>(
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value
+    ) async throws(RecordServiceError) -> Value {
+        try await read(linearizable: true) { reader throws(RecordReadFailure) in
+            let value = try body(reader)
+            return (value, value.valueBytes)
+        }
+    }
+
+    /// Reading is faster than parsing, so results can queue up for their tasks. They count towards the
+    /// memory budget from the reading thread until the task takes them.
+    package func read<Value: Sendable>(
+        linearizable: Bool,
+        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
     ) async throws(RecordServiceError) -> Value {
         guard store.takesReads else { throw RecordServiceError(.overloaded) }
         let memory = store.limits.memory
         let reservation = MemoryReservation(.processing, in: memory)
-        let result = await store.scan(.fhir, for: origin) {
+        let result = await store.scan(
+            .fhir, mode: ReadMode(linearizable: linearizable), for: origin
+        ) {
             reader throws(RecordReadFailure) -> Value? in
-            let value = try body(reader)
-            return reservation.resize(to: value.valueBytes) ? .some(value) : .none
+            let (value, bytes) = try body(reader)
+            return reservation.resize(to: bytes) ? .some(value) : .none
         }
         reservation.forceResize(to: 0)
         switch result {

@@ -48,9 +48,9 @@ extension SearchClause {
 }
 
 /// The texts of search values with their escapes (FHIR R4 "Search", "Escaping Search Parameters").
-enum SearchValue {
+package enum SearchValue {
     /// Splits at a character that no backslash stands before. The parts keep their escapes.
-    static func split(_ text: String, at separator: Unicode.Scalar) -> [String] {
+    package static func split(_ text: String, at separator: Unicode.Scalar) -> [String] {
         var parts: [String] = []
         var part = String.UnicodeScalarView()
         var escaped = false
@@ -67,7 +67,7 @@ enum SearchValue {
     }
 
     /// A backslash before `,` `|` `$` or `\` is taken away; any other stays.
-    static func unescape(_ text: String) -> String {
+    package static func unescape(_ text: String) -> String {
         guard text.unicodeScalars.contains("\\") else { return text }
         var result = String.UnicodeScalarView()
         var pending = false

@@ -1,6 +1,6 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
+import JSON
 
 /// One occurrence of an element. JSON splits a primitive between `name` and `_name`.
 struct ElementItem: Sendable {

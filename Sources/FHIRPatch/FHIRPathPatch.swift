@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRPath
+import JSON
 
 /// A FHIRPath Patch (R4 fhirpatch.html). The caller validates the result, and checks that its id
 /// is unchanged.

@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 /// Changes a JSON document at the locations that pointers name (RFC 6902, sections 4.1 to 4.3).
 struct JSONEditor {

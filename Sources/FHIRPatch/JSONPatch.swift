@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 /// A JSON Patch (RFC 6902). It knows nothing of FHIR: the caller validates the result, and checks
 /// that its type and id are unchanged.

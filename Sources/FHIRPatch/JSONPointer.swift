@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 /// A JSON Pointer (RFC 6901).
 struct JSONPointer: Sendable {

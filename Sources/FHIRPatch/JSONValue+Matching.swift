@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 extension JSONValue {
     /// The equality of RFC 6902, section 4.6: numbers by value, and members in any order.

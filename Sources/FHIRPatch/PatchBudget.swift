@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 /// The work and growth that one application of a patch has used.
 struct PatchBudget {

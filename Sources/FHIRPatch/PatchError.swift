@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 /// Why a patch was rejected. The message never quotes a value of the resource.
 package struct PatchError: Error, Equatable, Sendable, CustomStringConvertible {

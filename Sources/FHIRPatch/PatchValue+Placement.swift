@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 /// In both methods, `depth` is the number of JSON objects and arrays around the new element's name.
 extension PatchValue {

@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 /// The content of a parameter: a `value[x]`, a resource, or parts that name child elements.
 enum PatchValue: Sendable {

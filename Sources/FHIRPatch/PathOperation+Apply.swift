@@ -1,6 +1,6 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
+import JSON
 
 extension PathOperation {
     func applied(to resource: JSONValue, stepLimit: Int) throws(PatchError) -> JSONValue {

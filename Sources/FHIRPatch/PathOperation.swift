@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRPath
+import JSON
 
 /// One `operation` parameter of a FHIRPath Patch.
 struct PathOperation: Sendable {

@@ -1,8 +1,8 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
 import FHIRTerminology
 import FHIRValidation
+import JSON
 
 /// Bindings (R4 "Using Codes in Resources", "Binding Strengths").
 extension Checker {

@@ -1,7 +1,7 @@
-import FHIRCore
 import FHIRPath
 import FHIRTerminology
 import FHIRValidation
+import JSON
 
 extension Checker {
     /// The stack of one FHIRPath evaluation, in levels of `ProfileLimits.checkDepthMax`.

@@ -1,7 +1,7 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
 import FHIRTerminology
+import JSON
 
 /// Decides membership of a slice (R4 "Profiling FHIR", "Discriminator"). A discriminator's path is
 /// followed twice: in the slice for the rules, and in the item for the values.

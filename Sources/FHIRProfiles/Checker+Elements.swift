@@ -1,7 +1,7 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
 import FHIRValidation
+import JSON
 
 extension Checker {
     /// Checks one value and everything below it that the element constrains.

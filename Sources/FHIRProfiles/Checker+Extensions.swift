@@ -1,7 +1,7 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
 import FHIRValidation
+import JSON
 
 /// Extensions by their definitions (R4 "Defining Extensions").
 extension Checker {

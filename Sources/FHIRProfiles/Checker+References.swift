@@ -1,7 +1,7 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
 import FHIRValidation
+import JSON
 
 extension Checker {
     /// Checks the type of a reference's target. The target itself is not validated.

@@ -1,7 +1,7 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
 import FHIRValidation
+import JSON
 
 extension Checker {
     /// Assigns the items of an element to its slices, and checks each slice.

@@ -1,7 +1,7 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
 import FHIRValidation
+import JSON
 
 /// Fixed values, patterns, lengths and ranges.
 extension Checker {

@@ -1,8 +1,8 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
 import FHIRTerminology
 import FHIRValidation
+import JSON
 
 /// The result of a test that missing definitions can leave open.
 enum Verdict {

@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 /// The position of a differential's element in the tree: one part for each name after the type.
 struct ElementAddress {

@@ -1,6 +1,6 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
+import JSON
 
 extension FHIRNode {
     func nodes(_ name: String) -> [FHIRNode] { children(named: name).compactMap { $0.node } }

@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 extension Profile {
     /// `StructureDefinition.snapshot.element`. R4's descriptive texts and mappings are not built

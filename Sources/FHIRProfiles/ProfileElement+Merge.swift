@@ -1,6 +1,6 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
+import JSON
 
 /// Applies one element of a differential. A profile can only restrict its base, so a wider
 /// cardinality, a greater length or a binding that is no longer required has no effect.

@@ -1,7 +1,7 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
 import FHIRTerminology
+import JSON
 
 /// An element of a snapshot, with its children and slices. Rules that R4 itself states stay in
 /// the schema; apart from cardinality and types, the fields hold what profiles have added.

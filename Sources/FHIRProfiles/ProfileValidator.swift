@@ -1,8 +1,8 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
 import FHIRTerminology
 import FHIRValidation
+import JSON
 
 /// Checks resources against profiles and extension definitions. It does not repeat the checks of
 /// `ResourceValidator`, and skips JSON that does not fit the schema.

@@ -1,6 +1,6 @@
-import FHIRCore
 import FHIRSchema
 import FHIRTerminology
+import JSON
 
 /// A StructureDefinition with its generated snapshot.
 package final class Profile: Sendable {

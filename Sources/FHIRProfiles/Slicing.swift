@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 /// `ElementDefinition.slicing` (R4 "Profiling FHIR", "Slicing").
 struct Slicing: Sendable {

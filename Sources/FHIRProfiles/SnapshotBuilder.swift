@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 /// Applies a differential to the element tree of its base.
 struct SnapshotBuilder {

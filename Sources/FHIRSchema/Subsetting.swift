@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 /// The part of a resource that a client asks for (R4 "Search", sections "Summary" and "Elements").
 package enum Subset: Equatable, Sendable {

@@ -29,6 +29,13 @@ struct BundleEntry: Sendable {
         request.ifMatch = fields["ifMatch"]?.string
         request.ifNoneMatch = fields["ifNoneMatch"]?.string
         request.ifNoneExist = fields["ifNoneExist"]?.string
+        if let since = fields["ifModifiedSince"]?.string {
+            guard let time = DateInterval(since) else {
+                throw FHIRFailure(400, .value, "request.ifModifiedSince is not an instant").at(
+                    entry: index)
+            }
+            request.ifModifiedSince = time.lower
+        }
         request.prefer = prefer
         if let resource = entry["resource"] { request.body = .json(resource) }
         if request.method == .get { request.body = .none }
@@ -44,7 +51,7 @@ struct BundleEntry: Sendable {
         let route = try FHIRRoute(target.path)
         let name = methodName == "HEAD" ? "GET" : methodName
         guard let method = FHIRRequest.Method(rawValue: name),
-            route.allowedMethods.contains(method), route != .base
+            route.allowedMethods.contains(method), route != .base || method == .get
         else { throw route.methodFailure(methodName) }
         return FHIRRequest(method: method, route: route, query: target.query, base: base)
     }
@@ -58,7 +65,11 @@ struct BundleEntry: Sendable {
             response["lastModified"] = .string(
                 Moment.instant(microseconds: lastModified.microseconds))
         }
-        if let warning = answer.warning {
+        if !answer.findings.isEmpty {
+            response["outcome"] = [
+                "resourceType": "OperationOutcome", "issue": .array(answer.findings.asWarnings),
+            ]
+        } else if let warning = answer.warning {
             response["outcome"] = outcome(warning: warning, .notSupported)
         }
         var entry = JSONObject()

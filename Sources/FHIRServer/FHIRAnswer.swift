@@ -13,6 +13,8 @@ struct FHIRAnswer: Sendable {
     var body: JSONValue?
     /// `IgnoredParameters.warning`.
     var warning: String?
+    /// For `Bundle.entry.response.outcome`.
+    var findings: Findings = []
     /// Stored bytes that were read for it, for `batchReadBytesMax`.
     var bytesRead = 0
 
@@ -29,6 +31,7 @@ enum StatusLine {
             switch status {
             case 200: "OK"
             case 201: "Created"
+            case 202: "Accepted"
             case 204: "No Content"
             case 304: "Not Modified"
             case 400: "Bad Request"

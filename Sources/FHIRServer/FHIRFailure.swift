@@ -1,9 +1,13 @@
 import FHIRCore
+import FHIRPatch
+import FHIRSearch
+import FHIRTerminology
+import FHIRValidation
 import JSON
 import RecordModel
 
 /// Why a request is not answered as asked: an HTTP status and what its OperationOutcome says.
-/// Diagnostics name ids, parameters and places, never contents of a resource.
+/// Diagnostics name ids, parameters and places. Those of validation also quote the resource, so they are never logged.
 package struct FHIRFailure: Error, Sendable {
     /// `http://hl7.org/fhir/issue-type`, those that are used here.
     package enum IssueCode: String, Sendable {
@@ -28,6 +32,8 @@ package struct FHIRFailure: Error, Sendable {
     /// Methods that a 405 names.
     package var allow: [String] = []
     package var retryAfterSeconds: Int?
+    /// The validator's errors, which the OperationOutcome lists in place of `diagnostics`.
+    var issues: [ValidationIssue] = []
 
     package init(
         _ status: Int, _ code: IssueCode, _ diagnostics: String, expression: String? = nil,
@@ -63,6 +69,13 @@ package struct FHIRFailure: Error, Sendable {
             self.init(
                 503, .transient, "Not done: too much was written while the search went on",
                 retryAfterSeconds: 1)
+        case .refused(.compacted), .refused(.futureRevision):
+            self.init(
+                410, .notFound,
+                "The revision that the request reads is no longer available: start again from the first page"
+            )
+        case .refused(.changeTooLarge(let limit)):
+            self.init(413, .tooLong, "Not done: the changes take more than \(limit) bytes")
         case .refused(.noSpace):
             self.init(
                 507, .noStore,
@@ -82,15 +95,48 @@ package struct FHIRFailure: Error, Sendable {
         }
     }
 
+    /// An error from a search, a terminology or a patch.
+    init(wrapping error: any Error) {
+        switch error {
+        case let failure as FHIRFailure: self = failure
+        case let error as SearchParameterError: self.init(error)
+        case let error as SearchError:
+            switch error.kind {
+            case .invalid: self.init(400, .value, error.message)
+            case .unsupported: self.init(400, .notSupported, error.message)
+            case .tooCostly: self.init(400, .tooCostly, error.message)
+            case .indexing: self.init(503, .transient, error.message, retryAfterSeconds: 5)
+            case .expired: self.init(410, .tooCostly, error.message)
+            case .damaged: self.init(500, .exception, error.message)
+            }
+        case let error as TerminologyError:
+            let status = error.kind == .notFound ? 404 : error.kind == .tooCostly ? 422 : 400
+            self.init(status, IssueCode(rawValue: error.kind.rawValue) ?? .invalid, error.message)
+        case let error as PatchError:
+            switch error.kind {
+            case .malformed: self.init(400, .structure, error.message)
+            case .notApplicable: self.init(422, .processing, error.message)
+            case .testFailed: self.init(409, .conflict, error.message)
+            case .tooCostly: self.init(422, .tooCostly, error.message)
+            }
+        default: self.init(422, .processing, "\(error)")
+        }
+    }
+
     /// The same, told of one entry of a bundle.
     func at(entry index: Int) -> FHIRFailure {
         var failure = self
         failure.diagnostics = "Entry \(index): \(diagnostics)"
         failure.expression = "Bundle.entry[\(index)]"
+        for number in issues.indices {
+            let path = issues[number].location.drop { $0 != "." }
+            failure.issues[number].location = "Bundle.entry[\(index)].resource\(path)"
+        }
         return failure
     }
 
     package var operationOutcome: JSONValue {
+        guard issues.isEmpty else { return ValidationResult(issues).operationOutcome }
         var issue = JSONObject([
             "severity": "error", "code": .string(code.rawValue),
             "diagnostics": .string(diagnostics),

@@ -9,11 +9,14 @@ struct FHIRRequest: Sendable {
         case post = "POST"
         case put = "PUT"
         case delete = "DELETE"
+        case patch = "PATCH"
     }
 
     enum Body: Sendable {
         case none
         case json(JSONValue)
+        /// An RFC 6902 document.
+        case jsonPatch(JSONValue)
         /// Of `_search`.
         case form([QueryItem])
     }
@@ -24,6 +27,8 @@ struct FHIRRequest: Sendable {
     var ifMatch: String?
     var ifNoneMatch: String?
     var ifNoneExist: String?
+    /// Microseconds since 1970.
+    var ifModifiedSince: Int64?
     var prefer = Preferences()
     var body: Body = .none
     /// What full URLs start with, without a slash at the end.
@@ -44,10 +49,12 @@ struct Preferences: Sendable {
     var returning: Returning?
     /// `handling=strict`: unknown search parameters are refused instead of ignored.
     var isStrict = false
+    var isAsync = false
 
     init() {}
 
-    init(header: String) {
+    init(header: String, isStrictByDefault: Bool = false) {
+        isStrict = isStrictByDefault
         for part in header.split(whereSeparator: { $0 == "," || $0 == ";" }) {
             switch part.filter({ $0 != " " && $0 != "\"" }) {
             case "return=minimal": returning = .minimal
@@ -55,6 +62,7 @@ struct Preferences: Sendable {
             case "return=OperationOutcome": returning = .operationOutcome
             case "handling=strict": isStrict = true
             case "handling=lenient": isStrict = false
+            case "respond-async": isAsync = true
             default: break
             }
         }

@@ -67,11 +67,14 @@ struct FHIRResponder: HTTPResponder {
         request.ifMatch = head.fields[.ifMatch]
         request.ifNoneMatch = head.fields[.ifNoneMatch]
         request.ifNoneExist = head.fields[.ifNoneExist]
-        request.prefer = Preferences(header: head.fields[.prefer] ?? "")
-        var isForm = false
-        if case .typeSearch = route { isForm = true }
+        request.prefer = Preferences(
+            header: head.fields[.prefer] ?? "",
+            isStrictByDefault: service.settings.isStrictByDefault)
+        let isForm = route.isSearchByPost
         var body: ByteBuffer?
-        if method == .post || method == .put {
+        if method == .put || method == .patch
+            || method == .post && (head.hasBody || !route.allowsEmptyBody)
+        {
             try head.checkContentType(isForm: isForm)
             // Before admission, so that a client that sends slowly keeps no other request waiting.
             body = try await upload.receive(limits: limits, memory: memory)
@@ -86,6 +89,9 @@ struct FHIRResponder: HTTPResponder {
         _ = await gate.withAdmission(weight: max(limits.requestBytesMin, bodyBytes)) {
             do throws(FHIRFailure) {
                 if let body { request.body = try content(body.readableBytesView, isForm: isForm) }
+                if head.isJSONPatch, case .json(let patch) = request.body {
+                    request.body = .jsonPatch(patch)
+                }
                 response = head.response(
                     try await service.perform(request, from: channel), isPretty: target.isPretty)
             } catch {

@@ -1,49 +1,91 @@
 import FHIRCore
+import FHIRSchema
 
 /// What a path below the base names.
 enum FHIRRoute: Hashable, Sendable {
     case base
     case metadata
     case type(String)
-    case typeSearch(String)
+    /// `POST [base]/_search`, `POST Type/_search` or that of a compartment.
+    case search(SearchScope)
+    /// `Patient/1/Observation`, or `Patient/1/*`.
+    case compartment(SearchScope)
+    /// Of the system, a type or an instance.
+    case history(String?, id: String?)
     case instance(String, id: String)
-    case instanceHistory(String, id: String)
     case version(String, id: String, version: String)
+    /// The name is without its `$`.
+    case operation(String, type: String?, id: String?, version: String?)
 
     /// - Parameter path: the segments below the base, decoded.
     init(_ path: [String]) throws(FHIRFailure) {
-        var path = path
+        var path = path[...]
         if path.last == "" { path.removeLast() }
-        guard let first = path.first else {
-            self = .base
-            return
-        }
-        if first == "metadata" && path.count == 1 {
+        if path == ["metadata"] {
             self = .metadata
             return
         }
-        if first.hasPrefix("_") || first.hasPrefix("$") { throw Self.unsupported(first) }
-        guard ResourceType.exists(first) else {
-            throw FHIRFailure(404, .notSupported, "Not a resource type of FHIR R4: '\(first)'")
+        let suffix = path.last.flatMap {
+            $0.hasPrefix("$") || $0 == "_search" || $0 == "_history" ? $0 : nil
         }
-        switch path.count {
-        case 1: self = .type(first)
-        case 2 where path[1] == "_search": self = .typeSearch(first)
-        case 2:
-            if path[1].hasPrefix("_") || path[1].hasPrefix("$") { throw Self.unsupported(path[1]) }
-            self = .instance(first, id: try Self.id(path[1]))
-        case 3 where path[2] == "_history":
-            self = .instanceHistory(first, id: try Self.id(path[1]))
-        case 4 where path[2] == "_history":
-            self = .version(first, id: try Self.id(path[1]), version: path[3])
-        default:
-            if path[2].hasPrefix("_") || path[2].hasPrefix("$") { throw Self.unsupported(path[2]) }
-            throw FHIRFailure(404, .notFound, "No FHIR interaction has this path")
+        if suffix != nil { path.removeLast() }
+        let type = try path.popFirst().map { name throws(FHIRFailure) in try Self.resourceType(name)
+        }
+        let id = try path.popFirst().map { text throws(FHIRFailure) in try Self.id(text) }
+        let version = path.count == 2 && path.first == "_history" ? path.last : nil
+        let unknown = FHIRFailure(404, .notFound, "No FHIR interaction has this path")
+
+        if let suffix, suffix.hasPrefix("$") {
+            guard path.isEmpty || version != nil else { throw unknown }
+            self = .operation(String(suffix.dropFirst()), type: type, id: id, version: version)
+            guard operation != nil else { throw Self.unsupported(suffix) }
+        } else if suffix == "_history" {
+            guard path.isEmpty else { throw unknown }
+            self = .history(type, id: id)
+        } else if let type, let id, let version, suffix == nil {
+            self = .version(type, id: id, version: version)
+        } else if let type, let id, !path.isEmpty || suffix != nil {
+            guard path.count <= 1, let members = Schema.r4.compartment(code: type)?.parameters
+            else { throw unknown }
+            let inner = try path.first.flatMap { name throws(FHIRFailure) in
+                name == "*" ? nil : try Self.resourceType(name)
+            }
+            if let inner, inner != type, members[inner] == nil {
+                throw FHIRFailure(404, .notFound, "A \(type) compartment cannot hold a \(inner)")
+            }
+            let scope = SearchScope(
+                type: inner, compartment: SearchScope.Compartment(type: type, id: id))
+            self = suffix == nil ? .compartment(scope) : .search(scope)
+        } else if suffix != nil {
+            self = .search(SearchScope(type: type))
+        } else if let type {
+            self = id.map { .instance(type, id: $0) } ?? .type(type)
+        } else {
+            self = .base
         }
     }
 
+    private static func resourceType(_ name: String) throws(FHIRFailure) -> String {
+        if ResourceType.exists(name) { return name }
+        if name.hasPrefix("_") || name.hasPrefix("$") { throw unsupported(name) }
+        throw FHIRFailure(404, .notSupported, "Not a resource type of FHIR R4: '\(name)'")
+    }
+
+    var operation: FHIROperation? {
+        guard case .operation(let name, let type, let id, let version) = self else { return nil }
+        return FHIROperation.all.first {
+            $0.name == name && $0.applies(type: type, id: id, version: version)
+        }
+    }
+
+    var isSearchByPost: Bool { if case .search = self { true } else { false } }
+
+    /// Whether a POST may have all its parameters in the URL.
+    var allowsEmptyBody: Bool { isSearchByPost || operation != nil }
+
     private static func id(_ text: String) throws(FHIRFailure) -> String {
         if ResourceID.isValid(text) { return text }
+        if text.hasPrefix("_") || text.hasPrefix("$") { throw unsupported(text) }
         throw FHIRFailure(
             400, .value,
             "Not a FHIR id: 1 to \(ResourceID.charactersMax) of A-Z a-z 0-9 - . are allowed, "
@@ -56,11 +98,12 @@ enum FHIRRoute: Hashable, Sendable {
 
     var allowedMethods: [FHIRRequest.Method] {
         switch self {
-        case .base: [.post]
-        case .metadata, .instanceHistory, .version: [.get]
-        case .type: [.get, .post, .put, .delete]
-        case .typeSearch: [.post]
-        case .instance: [.get, .put, .delete]
+        case .base: [.get, .post]
+        case .metadata, .history, .version, .compartment: [.get]
+        case .type: [.get, .post, .put, .delete, .patch]
+        case .search: [.post]
+        case .instance: [.get, .put, .delete, .patch]
+        case .operation: operation?.methods ?? []
         }
     }
 
@@ -76,9 +119,26 @@ enum FHIRRoute: Hashable, Sendable {
     var typeName: String {
         switch self {
         case .base, .metadata: "-"
-        case .type(let type), .typeSearch(let type), .instance(let type, _),
-            .instanceHistory(let type, _), .version(let type, _, _):
-            type
+        case .type(let type), .instance(let type, _), .version(let type, _, _): type
+        case .history(let type, _), .operation(_, let type, _, _): type ?? "-"
+        case .search(let scope), .compartment(let scope): scope.type ?? "-"
         }
+    }
+}
+
+/// The resources that a search is over.
+struct SearchScope: Hashable, Sendable {
+    struct Compartment: Hashable, Sendable {
+        var type: String
+        var id: String
+    }
+
+    /// nil for all types.
+    var type: String?
+    var compartment: Compartment?
+
+    /// Below the base, for links.
+    var path: String {
+        compartment.map { "/\($0.type)/\($0.id)/\(type ?? "*")" } ?? type.map { "/" + $0 } ?? ""
     }
 }

@@ -1,3 +1,4 @@
+import FHIRSearch
 import ResourceLimits
 import TransportSecurity
 
@@ -18,6 +19,13 @@ package struct FHIRServerSettings: Sendable {
     package var memory = MemoryBudget()
     /// Nil: a limiter for `limits.connectionsMax`.
     package var limiter: ConnectionLimiter?
+    package var validation = ValidationMode.strict
+    /// Reject dangling local references, and the deletion of a resource that is referred to.
+    package var checksReferences = false
+    /// Reject unknown parameters unless the client asks for `handling=lenient`.
+    package var isStrictByDefault = false
+    /// Shared by the listeners and the background work of a process.
+    package var caches = FHIRCaches()
 
     package init(
         host: String = "127.0.0.1", port: Int = 0, baseURL: String? = nil,
@@ -31,6 +39,14 @@ package struct FHIRServerSettings: Sendable {
         self.limits = limits
         self.softwareVersion = softwareVersion
     }
+}
+
+/// `--fhir-validation`.
+package enum ValidationMode: String, CaseIterable, Sendable {
+    case strict
+    /// Store invalid resources, and tell the client.
+    case warn
+    case off
 }
 
 /// What bounds the work and memory of a request, and of all of them together. docs/fhir.md tells
@@ -55,6 +71,9 @@ package struct FHIRLimits: Sendable {
     package var searchSecondsMax = 10
     /// Search parameters of one search; more are 400.
     package var searchClausesMax = 20
+    package var search = SearchLimits()
+    /// Changes that one page of a type's or the system's history looks through.
+    package var historyChangesMax = 1_000_000
     /// Conditional references of one transaction, each a search; more are 413.
     package var conditionalReferencesMax = 1_000
     /// How often a write starts over because a record that it depends on was changed meanwhile;

@@ -86,7 +86,7 @@ extension FHIRService {
         do throws(FHIRFailure) {
             let answer = try await perform(entry.request)
             let withBody =
-                entry.request.method == .get || entry.isSearch
+                entry.isRead || entry.request.route.operation != nil
                 || entry.request.prefer.returning == .representation
             return (
                 entry.index,

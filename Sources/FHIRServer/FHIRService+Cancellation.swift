@@ -25,8 +25,9 @@ extension FHIRRequest {
     /// A search, a history, or a bundle of GET requests.
     fileprivate var isLongRead: Bool {
         switch route {
-        case .typeSearch, .instanceHistory: return true
-        case .type: return method == .get
+        case .search, .compartment, .history: return true
+        case .type, .operation: return method == .get
+        case .base where method == .get: return true
         case .base:
             guard case .json(let bundle) = body, let entries = bundle["entry"]?.array else {
                 return false

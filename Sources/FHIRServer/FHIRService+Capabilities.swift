@@ -1,72 +1,108 @@
 import FHIRCore
+import FHIRSchema
+import FHIRSearch
 import JSON
 
 extension FHIRService {
     /// When this statement's contents last changed.
-    private static let statementDate = "2026-11-22"
+    private static let statementDate = "2026-12-26"
 
-    /// FHIR R4 "RESTful API", capabilities: what is there, and in words what is not yet.
-    func capabilities(_ request: FHIRRequest) -> FHIRAnswer {
-        let software: JSONValue = [
-            "name": "spine-record-store", "version": .string(settings.softwareVersion),
-        ]
+    /// FHIR R4 "RESTful API", capabilities. It is generated from the parameters and operations that the server uses.
+    func capabilities(_ request: FHIRRequest) async throws(FHIRFailure) -> FHIRAnswer {
+        // Clients ask for it before anything else, so it is served without a quorum, and even without the store.
+        let custom = (try? await withView(linearizable: false) { try $0.customParameters() }) ?? []
+        let general = Parameter.general.map { code, kind -> JSONValue in
+            ["name": .string(code), "type": .string(kind.rawValue)]
+        }
         let rest: JSONValue = [
-            "mode": "server", "documentation": .string(Self.documentation),
-            "resource": .array(ResourceType.all.map(Self.resource)),
-            "interaction": [["code": "transaction"], ["code": "batch"]],
+            "mode": "server",
+            "documentation": .string(
+                "Reads and searches are linearizable, and conditional interactions are atomic. Validation: \(settings.validation)."
+            ),
+            "resource": .array(
+                ResourceType.all.map { type in
+                    resource(type, general, custom.filter { $0.type == type })
+                }),
+            "interaction": Self.codes(["transaction", "batch", "search-system", "history-system"]),
+            "searchParam": .array(general + [["name": "_type", "type": "token"]]),
+            "operation": Self.operations { $0.levels.contains(.system) },
+            "compartment": .array(Schema.r4.compartments.map { .string($0.url) }),
+        ]
+        let statement: JSONValue = [
+            "resourceType": "CapabilityStatement", "status": "active",
+            "date": .string(Self.statementDate), "kind": "instance",
+            "software": [
+                "name": "spine-record-store", "version": .string(settings.softwareVersion),
+            ],
+            "implementation": [
+                "description": "FHIR R4 over a replicated record store",
+                "url": .string(request.base),
+            ],
+            "fhirVersion": "4.0.1", "format": ["application/fhir+json", "json"],
+            "patchFormat": ["application/json-patch+json", "application/fhir+json"], "rest": [rest],
         ]
         return FHIRAnswer(
             status: 200,
-            body: [
-                "resourceType": "CapabilityStatement", "status": "active",
-                "date": .string(Self.statementDate), "kind": "instance", "software": software,
-                "implementation": [
-                    "description": "FHIR R4 over a replicated record store",
-                    "url": .string(request.base),
-                ],
-                "fhirVersion": "4.0.1", "format": ["application/fhir+json", "json"],
-                "rest": [rest],
-            ])
+            body: try ResultShape(request.query, types: ["CapabilityStatement"]).apply(
+                to: statement))
     }
 
-    private static let documentation = """
-        Every resource is kept exactly as sent, decimals to the last digit. Not there yet: \
-        validation (a resource is checked to be JSON of the right type with a valid id, not against \
-        the R4 definitions), XML and RDF, patch, history of a type or of the system, search over \
-        types, chained search, _include, _revinclude, _sort, _summary, _elements, operations, \
-        and every search parameter that is not listed. Two conditional creates with the same \
-        criteria at the same moment may both create.
-        """
+    private static func codes(_ codes: [String]) -> JSONValue {
+        .array(codes.map { ["code": .string($0)] })
+    }
 
-    private static func resource(_ type: String) -> JSONValue {
-        let codes = [
-            "read", "vread", "update", "delete", "history-instance", "create", "search-type",
-        ]
-        var parameters: [JSONValue] = [
-            ["name": "_id", "type": "token", "documentation": "Without modifiers"]
-        ]
-        for parameter in SearchParameter.all(of: type) {
-            parameters.append([
-                "name": .string(parameter.code), "type": .string(parameter.searchType),
-                "documentation": .string(documentation(parameter)),
-            ])
+    private static func operations(where isListed: (FHIROperation) -> Bool) -> JSONValue {
+        .array(
+            FHIROperation.all.filter(isListed).map {
+                ["name": .string($0.name), "definition": .string($0.definition)]
+            })
+    }
+
+    private static let reverseIncludes: [String: [JSONValue]] = {
+        var byTarget: [String: [JSONValue]] = [:]
+        for parameter in ResourceType.all.flatMap(Parameter.standard(of:))
+        where parameter.kind == .reference {
+            // Parameters that can refer to anything would be repeated for every type.
+            guard parameter.targets.count < ResourceType.all.count / 2 else { continue }
+            for target in parameter.targets {
+                byTarget[target, default: []].append(.string("\(parameter.type):\(parameter.code)"))
+            }
+        }
+        return byTarget
+    }()
+
+    private func resource(_ type: String, _ general: [JSONValue], _ custom: [Parameter])
+        -> JSONValue
+    {
+        let parameters = Parameter.standard(of: type) + custom
+        let listed = parameters.map { parameter -> JSONValue in
+            var entry = JSONObject(["name": .string(parameter.code)])
+            if !parameter.url.isEmpty { entry["definition"] = .string(parameter.url) }
+            entry["type"] = .string(parameter.kind.rawValue)
+            return .object(entry)
         }
         return [
             "type": .string(type),
-            "interaction": .array(codes.map { ["code": .string($0)] }),
+            "interaction": Self.codes([
+                "read", "vread", "update", "patch", "delete", "history-instance", "history-type",
+                "create", "search-type",
+            ]),
             "versioning": "versioned-update", "readHistory": true, "updateCreate": true,
-            "conditionalCreate": true, "conditionalRead": "not-match",
-            "conditionalUpdate": true, "conditionalDelete": "single",
-            "searchParam": .array(parameters),
+            "conditionalCreate": true,
+            "conditionalRead": "full-support", "conditionalUpdate": true,
+            "conditionalDelete": "single",
+            "referencePolicy": settings.checksReferences
+                ? ["literal", "logical", "enforced"] : ["literal", "logical"],
+            "searchInclude": .array(
+                ["*"]
+                    + parameters.filter { $0.kind == .reference }.map {
+                        .string("\(type):\($0.code)")
+                    }),
+            "searchRevInclude": .array(["*"] + (Self.reverseIncludes[type] ?? [])),
+            "searchParam": .array(general + listed),
+            "operation": Self.operations {
+                $0.levels != [.system] && $0.types?.contains(type) != false
+            },
         ]
-    }
-
-    private static func documentation(_ parameter: SearchParameter) -> String {
-        switch parameter.kind {
-        case .identifier, .code:
-            "value, system|value, |value and system|; case matters; without modifiers"
-        case .string: "Start of the text without regard to case and accents; modifier exact"
-        case .date: "Prefixes eq, ne, gt, lt, ge, le, sa and eb; partial dates"
-        }
     }
 }

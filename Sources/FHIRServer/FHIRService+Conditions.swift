@@ -1,4 +1,6 @@
 import FHIRCore
+import FHIRSearch
+import JSON
 import RecordModel
 
 extension FHIRService {
@@ -14,13 +16,70 @@ extension FHIRService {
 
     /// What the criteria of a conditional interaction match. Everything in them must be understood:
     /// a condition ignored would be another condition.
-    func matches(
-        _ type: String, criteria: [QueryItem]
-    ) async throws(FHIRFailure) -> Matches {
+    func matches(_ type: String, criteria: [QueryItem], _ request: FHIRRequest?)
+        async throws(FHIRFailure) -> Matches
+    {
+        let criteria = criteria.filter { !QueryItem.formatNames.contains($0.name) }
         if criteria.isEmpty {
             throw FHIRFailure(400, .required, "A conditional interaction needs search criteria")
         }
-        let clauses = try clauses(type, criteria)
+        let identity = Set(criteria + [QueryItem(name: "_type", value: type)])
+        var sent: JSONValue?
+        if case .json(let resource) = request?.body, request?.method != .patch { sent = resource }
+        let items = Self.restoringPlusSigns(criteria, for: sent)
+        if !settings.caches.isIndexReady, let clauses = try? clauses(type, items) {
+            return try await matchesByRecordTerms(type, clauses, identity)
+        }
+        return try await withView(base: request?.base ?? "") { view in
+            var search = Search(view, types: [type])
+            for item in items where try !search.addFilter(item.name, item.value) {
+                throw SearchParameterError.unknown(parameter: item.name)
+            }
+            let page = try search.page(from: nil, count: 2, bytesMax: .max)
+            if page.matches.count > 1 { throw Self.multipleMatches(type) }
+            guard page.next == nil else {
+                throw FHIRFailure(
+                    400, .tooCostly,
+                    "The criteria need too many resources to be examined. Add a parameter that few match"
+                )
+            }
+            var stillAll = WriteGuard(since: view.revision, criteria: identity)
+            // A guard on an identifier or id is checked by hash, so a bundle can have thousands.
+            let exact = items.compactMap {
+                try? SearchClause.parse(type: type, name: $0.name, value: $0.value)
+            }
+            .filter { $0.selectivity <= .token }
+            if exact.isEmpty, view.isIndexed {
+                stillAll.derived = search.guards
+            } else {
+                stillAll.query = QueryGuard(
+                    RecordQuery(exact.isEmpty ? [.all(of: type)] : exact, limit: 1).clauses,
+                    since: view.revision)
+            }
+            return Matches(record: page.matches.first?.record, stillAll: stillAll)
+        }
+    }
+
+    /// An unescaped `+` in criteria decodes to a space, and would never match the resource that it was taken from, so
+    /// every repetition would create another. It is restored where the resource has the value in that form only.
+    private static func restoringPlusSigns(_ criteria: [QueryItem], for resource: JSONValue?)
+        -> [QueryItem]
+    {
+        guard criteria.contains(where: { $0.value.contains(" ") }),
+            let text = resource?.serialized()
+        else { return criteria }
+        return criteria.map { item in
+            let tail = item.value.split(separator: "|").last ?? ""
+            guard !text.contains(Array(tail.utf8)),
+                text.contains(Array(tail.replacing(" ", with: "+").utf8))
+            else { return item }
+            return QueryItem(name: item.name, value: item.value.replacing(" ", with: "+"))
+        }
+    }
+
+    private func matchesByRecordTerms(
+        _ type: String, _ clauses: [SearchClause], _ identity: Set<QueryItem>
+    ) async throws(FHIRFailure) -> Matches {
         var query = RecordQuery(clauses, limit: 2)
         var records: [Record] = []
         var since: Revision?
@@ -45,7 +104,10 @@ extension FHIRService {
             )
         }
         return Matches(
-            record: records.first, stillAll: QueryGuard(query.clauses, since: since ?? .none))
+            record: records.first,
+            stillAll: WriteGuard(
+                since: since ?? .none, criteria: identity,
+                query: QueryGuard(query.clauses, since: since ?? .none)))
     }
 
     private static func isMatch(_ record: Record, _ type: String, _ query: RecordQuery) -> Bool {
@@ -62,12 +124,27 @@ extension FHIRService {
     }
 }
 
+extension FHIRRequest {
+    /// The criteria of a conditional create: `If-None-Exist`, or search parameters in the URL as some clients send.
+    func createCriteria() throws(FHIRFailure) -> [QueryItem]? {
+        let inURL = query.filter(\.isCreateCriterion)
+        guard let ifNoneExist else { return inURL.isEmpty ? nil : inURL }
+        return try FHIRService.criteria(ifNoneExist) + inURL
+    }
+}
+
+extension QueryItem {
+    var isCreateCriterion: Bool {
+        !Self.formatNames.contains(name) && SearchParameter.isDefinedInR4(name)
+    }
+}
+
 /// What criteria found: one record, or none.
 struct Matches: Sendable {
     var record: Record?
     /// A condition for the write that follows: two requests with the same criteria at the same moment
     /// would otherwise both find nothing, and both create.
-    var stillAll: QueryGuard
+    var stillAll: WriteGuard
 }
 
 extension RecordQuery {

@@ -8,9 +8,9 @@ extension FHIRService {
     func create(_ type: String, _ request: FHIRRequest) async throws(FHIRFailure) -> FHIRAnswer {
         let sent = try request.resource()
         for _ in 0...limits.conflictRetriesMax {
-            var guards: [QueryGuard] = []
-            if let criteria = request.ifNoneExist {
-                let matches = try await matches(type, criteria: try Self.criteria(criteria))
+            var guards: [WriteGuard] = []
+            if let criteria = try request.createCriteria() {
+                let matches = try await matches(type, criteria: criteria, request)
                 if let existing = matches.record {
                     // Nothing is written, so what the resource holds is not looked at further.
                     _ = try KeptResource.checked(sent, type: type)
@@ -25,14 +25,14 @@ extension FHIRService {
 
     /// nil when the new id was taken, by a client that chose it, or a guard did not hold.
     func create(
-        _ sent: JSONValue, _ type: String, _ request: FHIRRequest, _ guards: [QueryGuard]
+        _ sent: JSONValue, _ type: String, _ request: FHIRRequest, _ guards: [WriteGuard]
     ) async throws(FHIRFailure) -> FHIRAnswer? {
-        let resource = try KeptResource(sent, type: type, id: newID())
-        let applied = try await execute(
-            TxnRequest(
-                compares: Precondition.absent.compares(resource.key),
-                success: [.put(resource.put)], guards: guards))
-        return applied.result.succeeded ? written(201, resource, applied, request) : nil
+        let resource = try KeptResource(sent, type: type, id: newID(), method: request.method)
+        let committed = try await commit(
+            WriteSet(
+                compares: Precondition.absent.compares(resource.key), resources: [resource],
+                guards: guards), request)
+        return committed.succeeded ? written(201, resource, committed, request) : nil
     }
 
     /// An answer about a resource that is there already.

@@ -8,10 +8,11 @@ extension FHIRService {
     ) async throws(FHIRFailure) -> FHIRAnswer {
         let precondition = try Precondition(request)
         let key = KeptResource.key(type, id)
-        let applied = try await execute(
-            TxnRequest(
+        let applied = try await commit(
+            WriteSet(
                 compares: precondition.compares(key),
-                success: [.deleteRange(DeleteRangeRequest(range: .key(key)))]))
+                deletions: [key]), request
+        ).applied
         guard applied.result.succeeded else { throw precondition.failure(type, id) }
         return Self.deleted(applied.result.results.first, applied)
     }
@@ -35,15 +36,16 @@ extension FHIRService {
     ) async throws(FHIRFailure) -> FHIRAnswer {
         let precondition = try Precondition(request)
         for _ in 0...limits.conflictRetriesMax {
-            let matches = try await matches(type, criteria: request.query)
+            let matches = try await matches(type, criteria: request.query, request)
             guard let match = matches.record else { return FHIRAnswer(status: 204) }
             let id = try Self.identity(match, type: type, agreesWith: nil)
             guard precondition.isMet(by: match) else { throw precondition.failure(type, id) }
-            let applied = try await execute(
-                TxnRequest(
+            let applied = try await commit(
+                WriteSet(
                     compares: Precondition.version(match.modRevision).compares(match.key),
-                    success: [.deleteRange(DeleteRangeRequest(range: .key(match.key)))],
-                    guards: [matches.stillAll]))
+                    deletions: [match.key],
+                    guards: [matches.stillAll]), request
+            ).applied
             if applied.result.succeeded {
                 return Self.deleted(applied.result.results.first, applied)
             }

@@ -1,64 +1,179 @@
 import FHIRCore
+import FHIRSearch
 import JSON
 import Primitives
 import RecordModel
+import RecordStore
+
+/// `_since` and `_at`.
+struct HistoryFilter: Sendable {
+    static let names = Paging.names.union(ResultShape.names).union(["_since", "_at"])
+
+    /// Versions must be written within it, in microseconds since 1970.
+    private(set) var written = Int64.min ..< .max
+    /// Versions must have been current at this time or later.
+    private(set) var currentFrom: Int64?
+
+    init(_ items: [QueryItem]) throws(FHIRFailure) {
+        var (lower, upper) = (Int64.min, Int64.max)
+        for item in items where item.name == "_since" || item.name == "_at" {
+            let prefix =
+                item.name == "_at" && item.value.first?.isLetter == true ? item.value.prefix(2) : ""
+            guard
+                let time = DateInterval(
+                    item.value.dropFirst(prefix.count).replacing(" ", with: "+"), form: .search),
+                ["", "eq", "ge", "gt", "le", "lt"].contains(prefix)
+            else {
+                throw FHIRFailure(
+                    400, .value, "\(item.name) is a date or an instant such as 2024-03-01T09:30:00Z"
+                )
+            }
+            if item.name == "_since" {
+                lower = max(lower, time.lower)
+                continue
+            }
+            if !prefix.hasPrefix("g") {
+                upper = min(upper, prefix == "lt" ? time.lower : time.upper)
+            }
+            if !prefix.hasPrefix("l") {
+                currentFrom = max(currentFrom ?? .min, prefix == "gt" ? time.upper : time.lower)
+            }
+        }
+        written = lower..<max(lower, upper)
+    }
+}
 
 extension FHIRService {
-    /// FHIR R4 "RESTful API", history of an instance: newest first, over all its lives.
-    func history(
-        _ type: String, _ id: String, _ request: FHIRRequest
-    ) async throws(FHIRFailure) -> FHIRAnswer {
+    /// FHIR R4 "RESTful API", history of an instance, a type or the system: newest first, deletions included.
+    func history(_ type: String?, _ id: String?, _ request: FHIRRequest) async throws(FHIRFailure)
+        -> FHIRAnswer
+    {
         let paging = try Paging(request.query, limits)
-        let key = KeptResource.key(type, id)
-        let fingerprint = CRC32C.checksum(key)
-        var before: Revision?
-        if let token = paging.token {
-            guard case .history(let end) = try PageToken(token, fingerprint: fingerprint).position
-            else { throw FHIRFailure(400, .value, "_page is not from a next link of this request") }
-            before = end
+        let filter = try HistoryFilter(request.query)
+        let shape = try ResultShape(request.query, types: type.map { [$0] } ?? [])
+        let path = [type, id].compactMap(\.self).joined(separator: "/")
+        let fingerprint = CRC32C.checksum(Bytes(path.utf8))
+        var before: VersionPosition?
+        switch try paging.token.map({ token throws(FHIRFailure) in
+            try PageToken(token, fingerprint: fingerprint).position
+        }) {
+        case nil: break
+        case .history(let revision) where id != nil && revision > .none:
+            before = .first(of: revision)
+        case .snapshot(let position):
+            guard case .after(let last) = position.cursor else { throw PageToken.failure }
+            before = last
+        default: throw PageToken.failure
         }
+        let isCountOnly = shape.isCountOnly || paging.count == 0
 
-        // One version more than the page holds tells whether there is a next one.
-        var versions: [RecordVersion] = []
-        var bytes = 0
-        var hasMore = true
-        while hasMore && versions.count <= paging.count && bytes < limits.pageBytesMax {
-            let limit = min(50, paging.count + 1 - versions.count)
-            let piece = try await history(key, limit: limit, before: before)
-            versions += piece
-            bytes += piece.reduce(0) { $0 + $1.valueBytes }
-            before = piece.last?.modRevision
-            hasMore = piece.count == limit
+        return try await withView { [before] view in
+            var answer = FHIRAnswer(status: 200)
+            var entries: [JSONValue] = []
+            var count = 0
+            var last: VersionPosition?
+            var isCut = false
+            let stoppedAt = try forEachVersion(type, id, filter, before: before, in: view) {
+                version, key in
+                isCut =
+                    !isCountOnly
+                    && (count == paging.count || answer.bytesRead >= limits.pageBytesMax)
+                guard !isCut else { return false }
+                count += 1
+                last = version.position
+                guard !isCountOnly else { return true }
+                answer.bytesRead += version.valueBytes
+                entries.append(try entry(version, key.type, key.id, request.base, shape))
+                return true
+            }
+            if isCountOnly, stoppedAt != nil {
+                throw FHIRFailure(
+                    400, .tooCostly, "There are too many versions to count. Add _since")
+            }
+            let token = (isCut ? last : stoppedAt).map { last in
+                let position: PageToken.Position =
+                    id == nil
+                    ? .snapshot(.init(revision: view.revision, cursor: .after(last)))
+                    : .history(before: last.revision)
+                return PageToken(fingerprint: fingerprint, position: position).text
+            }
+            var bundle = JSONObject(["resourceType": "Bundle", "type": "history"])
+            if before == nil, token == nil { bundle["total"] = .number(String(count)) }
+            let used = request.query.filter {
+                HistoryFilter.names.contains($0.name) && $0.name != "_count" && $0.name != "_page"
+            }
+            bundle["link"] = paging.links(
+                [request.base, path, "_history"].filter { $0 != "" }.joined(separator: "/"), used,
+                next: token)
+            if !entries.isEmpty { bundle["entry"] = .array(entries) }
+            answer.body = .object(bundle)
+            return answer
         }
-        if versions.isEmpty && paging.token == nil {
-            throw FHIRFailure(404, .notFound, "\(type)/\(id) is not known")
-        }
-        if versions.count > paging.count {
-            versions.removeLast(versions.count - paging.count)
-            hasMore = true
-        }
-        let next = hasMore ? versions.last : nil
-        let token = next.map {
-            PageToken(fingerprint: fingerprint, position: .history(before: $0.modRevision)).text
-        }
-
-        var entries: [JSONValue] = []
-        for version in versions { entries.append(try entry(version, type, id, request.base)) }
-        var bundle = JSONObject(["resourceType": "Bundle", "type": "history"])
-        let isWhole = paging.token == nil && token == nil
-        if isWhole { bundle["total"] = .number(String(versions.count)) }
-        bundle["link"] = paging.links(
-            "\(request.base)/\(type)/\(id)/_history", [], next: token)
-        if !entries.isEmpty { bundle["entry"] = .array(entries) }
-        var answer = FHIRAnswer(status: 200, body: .object(bundle))
-        answer.bytesRead = bytes
-        return answer
     }
 
-    /// Which of POST and PUT wrote a version is not kept: PUT is what would write it again under
-    /// the same id.
+    /// Calls `body` with each version that passes the filter, newest first, until it returns false.
+    ///
+    /// - Returns: the last position examined, if `historyChangesMax` was reached.
+    private func forEachVersion(
+        _ type: String?, _ id: String?, _ filter: HistoryFilter, before: VersionPosition?,
+        in view: SearchView,
+        _ body: (RecordVersion, ResourceKey) throws -> Bool
+    ) throws -> VersionPosition? {
+        let reader = view.reader
+        func firstRevision(_ time: Int64) throws -> Revision {
+            try reader.firstRevision(notBefore: UInt64(max(0, time)))
+        }
+        let boundary = try filter.currentFrom.map(firstRevision)
+        func passes(_ version: RecordVersion) throws -> Bool {
+            guard filter.written.contains(Int64(version.timestamp.microseconds)) else {
+                return false
+            }
+            guard let boundary, version.modRevision < boundary else { return true }
+            return try reader.history(of: version.key, limit: 1, before: boundary).first?
+                .modRevision == version.modRevision
+        }
+        var examined = 0
+
+        if let type, let id, let key = ResourceKey(KeptResource.key(type, id)) {
+            var below = before?.revision
+            while let version = try reader.history(
+                of: KeptResource.key(type, id), limit: 1, before: below
+            ).first {
+                below = version.modRevision
+                examined += SearchLimits.resourceWork
+                if try passes(version), try !body(version, key) { return nil }
+                if Int64(version.timestamp.microseconds) < filter.written.lowerBound { return nil }
+                if examined >= limits.historyChangesMax { return version.position }
+            }
+            if below == nil { throw FHIRFailure(404, .notFound, "\(type)/\(id) is not known") }
+            return nil
+        }
+
+        var upper = before ?? .first(of: view.revision.next)
+        if filter.written.upperBound < .max {
+            upper = min(upper, .first(of: try firstRevision(filter.written.upperBound)))
+        }
+        var lower = VersionPosition.first(of: .none)
+        if filter.written.lowerBound > 0 {
+            lower = .first(of: Revision(try firstRevision(filter.written.lowerBound).rawValue - 1))
+        }
+        let log = try reader.changeLog(in: min(lower, upper)..<upper, descending: true)
+        let prefix = type.map { Bytes("\($0)/".utf8) } ?? []
+        while let change = try log.next(), reader.isAwaited?() != false {
+            examined += 1
+            if change.key.starts(with: prefix), let key = ResourceKey(change.key),
+                let version = try reader.version(of: change)
+            {
+                examined += SearchLimits.entryWork
+                if try passes(version), try !body(version, key) { return nil }
+            }
+            if examined >= limits.historyChangesMax { return change.position }
+        }
+        return nil
+    }
+
     private func entry(
-        _ version: RecordVersion, _ type: String, _ id: String, _ base: String
+        _ version: RecordVersion, _ type: String, _ id: String, _ base: String, _ shape: ResultShape
     ) throws(FHIRFailure) -> JSONValue {
         var entry = JSONObject(["fullUrl": .string("\(base)/\(type)/\(id)")])
         var stored: StoredResource?
@@ -72,8 +187,13 @@ extension FHIRService {
         }
         let status: Int
         if let stored {
-            entry["resource"] = stored.rendered
-            entry["request"] = ["method": "PUT", "url": .string("\(type)/\(id)")]
+            entry["resource"] = shape.apply(to: stored.rendered)
+            let term = stored.record.terms.first { $0.name == KeptResource.methodTerm }
+            let method = term.map { String(decoding: $0.value, as: UTF8.self) } ?? "PUT"
+            entry["request"] = [
+                "method": .string(method),
+                "url": .string(method == "POST" ? type : "\(type)/\(id)"),
+            ]
             status = stored.record.version == 1 ? 201 : 200
         } else {
             entry["request"] = ["method": "DELETE", "url": .string("\(type)/\(id)")]

@@ -1,4 +1,5 @@
 import FHIRCore
+import Primitives
 import RecordModel
 
 extension FHIRService {
@@ -57,8 +58,16 @@ extension FHIRService {
         answer.bytesRead = record.value.count
         if let tags = request.ifNoneMatch, Self.lists(record.modRevision, in: tags) {
             answer.status = 304
+        } else if request.ifNoneMatch == nil, let since = request.ifModifiedSince,
+            Int64(record.timestamp.microseconds / 1_000_000) * 1_000_000 <= since
+        {
+            answer.status = 304
         } else {
-            answer.body = try KeptResource.rendered(record)
+            let shape = try ResultShape(request.query, types: [request.route.typeName])
+            guard !shape.isCountOnly else {
+                throw FHIRFailure(400, .value, "_summary=count applies only to a search")
+            }
+            answer.body = shape.apply(to: try KeptResource.rendered(record))
         }
         return answer
     }

@@ -1,128 +1,170 @@
 import FHIRCore
+import FHIRSchema
+import FHIRSearch
 import JSON
+import Primitives
 import RecordModel
 
 extension FHIRService {
-    /// Records asked of the store in one query: a page is put together from such pieces, so that
-    /// its bytes and its time can be counted between them.
-    private static let piece = 50
-
-    /// FHIR R4 "Search" on one type, by GET or by POST `_search`.
-    func search(_ type: String, _ request: FHIRRequest) async throws(FHIRFailure) -> FHIRAnswer {
+    /// FHIR R4 "Search" on a type, a compartment or the system. All pages read the revision of the first.
+    func search(_ scope: SearchScope, _ request: FHIRRequest) async throws(FHIRFailure)
+        -> FHIRAnswer
+    {
         let items = request.parameters
         let paging = try Paging(items, limits)
-        // `perform` has rejected the others, or warns about them.
-        let used = items.filter { SearchClause.implements($0.name, of: type) }
-        var query = RecordQuery(
-            used.isEmpty ? [.all(of: type)] : try clauses(type, used), limit: 1)
-        let fingerprint = PageToken.fingerprint(of: query)
-        if let token = paging.token {
-            let page = try PageToken(token, fingerprint: fingerprint)
-            guard case .search(let position) = page.position else {
-                throw FHIRFailure(400, .value, "_page is not from a next link of this request")
-            }
-            query.after = position
+        // While the index is being built, the records' own terms answer the searches that they can.
+        let others = items.filter { !Paging.names.contains($0.name) }
+        var fallback: (type: String, ignored: IgnoredParameters)?
+        if let type = scope.type, scope.compartment == nil, paging.count > 0,
+            (try? clauses(type, others.filter { SearchClause.implements($0.name, of: type) }))
+                != nil,
+            let ignored = try? IgnoredParameters(
+                others.filter { !SearchClause.implements($0.name, of: type) }, request.prefer)
+        {
+            fallback = (type, ignored)
         }
-
-        var found: [StoredResource] = []
-        var bytes = 0
-        let end = searchEnd
-        repeat {
-            query.limit = min(Self.piece, paging.count - found.count)
-            let result = try await self.query(query)
-            for record in result.records {
-                guard let stored = try StoredResource(record), stored.satisfies(query) else {
-                    continue
+        let isTermPage = paging.token.map(PageToken.isOfTermSearch)
+        if !(isTermPage ?? (!settings.caches.isIndexReady && fallback?.ignored.warning == nil))
+            || fallback == nil
+        {
+            do {
+                return try await searchset(path: scope.path, items, request) { view, items in
+                    try Self.parse(&items, scope, view)
                 }
-                found.append(stored)
-                bytes += record.value.count
-            }
-            query.after = result.next
-            // The pieces of a page are one answer.
-            query.revision = result.revision
-        } while query.after != nil && found.count < paging.count && bytes < limits.pageBytesMax
-            && ContinuousClock.now < end && !Task.isCancelled
-
-        let next = query.after.map {
-            PageToken(fingerprint: fingerprint, position: .search($0)).text
+            } catch
+                where error.status == 503 && fallback != nil && paging.token == nil
+                && !settings.caches.isIndexReady
+            {}
         }
-        var answer = FHIRAnswer(status: 200)
-        answer.bytesRead = bytes
-        answer.body = searchset(type, found, used, paging, next, request)
+        guard let fallback else { preconditionFailure("a search was neither run nor refused") }
+        var answer = try await termSearch(fallback.type, request)
+        answer.warning = fallback.ignored.warning
         return answer
     }
 
-    private func searchset(
-        _ type: String, _ found: [StoredResource], _ used: [QueryItem], _ paging: Paging,
-        _ next: String?, _ request: FHIRRequest
-    ) -> JSONValue {
-        var entries: [JSONValue] = []
-        for stored in found {
-            entries.append([
-                "fullUrl": .string("\(request.base)/\(type)/\(stored.key.id)"),
-                "resource": stored.rendered, "search": ["mode": "match"],
-            ])
+    /// - Parameter items: the parameters to apply; afterwards, the unknown ones.
+    private static func parse(_ items: inout [QueryItem], _ scope: SearchScope, _ view: SearchView)
+        throws -> Search
+    {
+        var types = scope.type.map { [$0] } ?? ResourceType.all
+        if scope.type == nil { types = try takeTypes(from: &items) ?? types }
+        var search = Search(view, types: types)
+        if let owner = scope.compartment {
+            try search.restrict { try view.compartment(owner.type, ids: [owner.id], of: $0) }
         }
-        var bundle = JSONObject(["resourceType": "Bundle", "type": "searchset"])
-        // Known without counting only when one page holds all.
-        if paging.token == nil && next == nil { bundle["total"] = .number(String(found.count)) }
-        bundle["link"] = paging.links("\(request.base)/\(type)", used, next: next)
-        if !entries.isEmpty { bundle["entry"] = .array(entries) }
-        return .object(bundle)
-    }
-
-    /// One clause for each parameter. A name, modifier, prefix or value that is not supported is 400.
-    func clauses(_ type: String, _ items: [QueryItem]) throws(FHIRFailure) -> [SearchClause] {
-        var clauses: [SearchClause] = []
-        for item in items {
-            do {
-                clauses.append(
-                    try SearchClause.parse(type: type, name: item.name, value: item.value))
-            } catch {
-                throw FHIRFailure(error)
+        items = try items.filter { item in
+            // These values are the defaults.
+            if item == QueryItem(name: "_contained", value: "false")
+                || item == QueryItem(name: "_containedType", value: "container")
+            {
+                return false
             }
+            return try !search.add(item.name, item.value)
         }
-        if clauses.count > limits.searchClausesMax {
-            throw FHIRFailure(
-                400, .tooCostly,
-                "\(clauses.count) search parameters, the limit is \(limits.searchClausesMax)")
-        }
-        return clauses
+        return search
     }
-}
 
-/// The parameters of an answer's form, those that search and history share.
-struct Paging: Sendable {
-    static let names: Set<String> = ["_count", "_page", "_format", "_pretty"]
+    /// Removes `_type` from the parameters; nil if there is none.
+    static func takeTypes(from items: inout [QueryItem]) throws(FHIRFailure) -> [String]? {
+        let values = items.filter { $0.name == "_type" }.flatMap {
+            $0.value.split(separator: ",", omittingEmptySubsequences: false)
+        }
+        items.removeAll { $0.name == "_type" }
+        if let unknown = values.first(where: { !ResourceType.exists($0) }) {
+            throw FHIRFailure(400, .value, "_type: '\(unknown)' is not a resource type of FHIR R4")
+        }
+        return values.isEmpty ? nil : Set(values.map(String.init)).sorted()
+    }
 
-    var count: Int
-    var token: String?
+    /// One page of a search as a Bundle.
+    ///
+    /// - Parameters:
+    ///   - path: below the base, for the links.
+    ///   - keeps: whether an included resource is shown.
+    ///   - parse: takes the parameters that select resources, and leaves those that it does not know.
+    func searchset(
+        path: String, _ items: [QueryItem], _ request: FHIRRequest,
+        keeps: @escaping @Sendable (Resource) -> Bool = { _ in true },
+        parse: @escaping @Sendable (SearchView, inout [QueryItem]) throws -> Search
+    ) async throws(FHIRFailure) -> FHIRAnswer {
+        let paging = try Paging(items, limits)
+        let total = items.last { $0.name == "_total" }?.value
+        guard [nil, "none", "estimate", "accurate"].contains(total) else {
+            throw FHIRFailure(400, .value, "_total is none, estimate or accurate")
+        }
+        let formNames = Paging.names.union(ResultShape.names).union(["_total"])
+        let selecting = items.filter { !formNames.contains($0.name) }
+        let fingerprint = CRC32C.checksum(Bytes(path.utf8))
+        var start: PageToken.SnapshotPosition?
+        if let token = paging.token {
+            guard
+                case .snapshot(let position) = try PageToken(token, fingerprint: fingerprint)
+                    .position
+            else { throw PageToken.failure }
+            start = position
+        }
+        return try await withView(base: request.base, at: start?.revision) { [start] view in
+            view.now = start?.now ?? view.now
+            var unknown = selecting
+            let search = try parse(view, &unknown)
+            let warning = try IgnoredParameters(unknown, request.prefer).warning
+            let shape = try ResultShape(items, types: search.types)
+            let query = CRC32C.checksum(
+                Bytes(PercentCoding.encode(selecting.filter { !unknown.contains($0) }).utf8))
+            guard start == nil || start?.query == query else { throw PageToken.failure }
 
-    init(_ items: [QueryItem], _ limits: FHIRLimits) throws(FHIRFailure) {
-        count = limits.pageEntriesDefault
-        if let text = items.last(where: { $0.name == "_count" })?.value {
-            guard let wanted = Int(text), wanted > 0 else {
-                throw FHIRFailure(400, .value, "_count is a number above 0")
+            let isCountOnly = shape.isCountOnly || paging.count == 0
+            let page =
+                isCountOnly
+                ? nil
+                : try search.page(
+                    from: start?.cursor, count: paging.count, bytesMax: limits.pageBytesMax)
+            var count = start?.total
+            if let page, start == nil, page.next == nil {
+                count = total == "none" ? nil : page.matches.count
+            } else if count == nil, isCountOnly || total == "accurate" || total == "estimate" {
+                count = try search.count()
             }
-            count = min(wanted, limits.pageEntriesMax)
-        }
-        token = items.last { $0.name == "_page" }?.value
-    }
+            let next = page?.next.map { cursor in
+                let position = PageToken.SnapshotPosition(
+                    revision: view.revision, now: view.now, query: query, total: count,
+                    cursor: cursor)
+                return PageToken(fingerprint: fingerprint, position: .snapshot(position)).text
+            }
 
-    /// `Bundle.link`: what was answered, and where it goes on.
-    func links(_ url: String, _ used: [QueryItem], next: String?) -> JSONValue {
-        let items = used + [QueryItem(name: "_count", value: String(count))]
-        let ownPage = token.map { [QueryItem(name: "_page", value: $0)] } ?? []
-        var links: [JSONValue] = [
-            [
-                "relation": "self",
-                "url": .string("\(url)?\(PercentCoding.encode(items + ownPage))"),
-            ]
-        ]
-        if let next {
-            let query = PercentCoding.encode(items + [QueryItem(name: "_page", value: next)])
-            links.append(["relation": "next", "url": .string("\(url)?\(query)")])
+            var answer = FHIRAnswer(status: 200)
+            var entries: [JSONValue] = []
+            for (resources, mode) in [
+                (page?.matches ?? [], "match"), (page?.included.filter(keeps) ?? [], "include"),
+            ] {
+                for resource in resources {
+                    answer.bytesRead += resource.record.value.count
+                    entries.append([
+                        "fullUrl": .string(
+                            "\(request.base)/\(resource.key.type)/\(resource.key.id)"),
+                        "resource": shape.apply(
+                            to: resource.rendered, isIncluded: mode == "include"),
+                        "search": ["mode": .string(mode)],
+                    ])
+                }
+            }
+            if let warning {
+                entries.append([
+                    "fullUrl": .string("urn:uuid:" + randomResourceID()),
+                    "resource": BundleEntry.outcome(warning: warning, .notSupported),
+                    "search": ["mode": "outcome"],
+                ])
+            }
+            var bundle = JSONObject(["resourceType": "Bundle", "type": "searchset"])
+            if let count { bundle["total"] = .number(String(count)) }
+            let used = items.filter {
+                $0.name != "_count" && $0.name != "_page" && !unknown.contains($0)
+            }
+            bundle["link"] = paging.links(request.base + path, used, next: next)
+            if !entries.isEmpty { bundle["entry"] = .array(entries) }
+            answer.body = .object(bundle)
+            answer.warning = warning
+            return answer
         }
-        return .array(links)
     }
 }

@@ -21,7 +21,7 @@ extension FHIRService {
         try await write(entries, ids, request, &answers)
 
         var bytesRead = 0
-        for entry in entries where entry.request.method == .get || entry.isSearch {
+        for entry in entries where entry.isRead {
             if bytesRead > limits.batchReadBytesMax {
                 answers[entry.index] = BundleEntry.response(
                     FHIRFailure(
@@ -44,14 +44,10 @@ extension FHIRService {
     ) async throws(FHIRFailure) {
         for _ in 0...limits.conflictRetriesMax {
             let plan = try await plan(entries, ids)
-            let (txn, order) = try plan.request()
-            var applied: AppliedTxn?
-            if !txn.success.isEmpty {
-                let outcome = try await execute(txn)
-                // What the plan was made from has changed: it is made anew.
-                if !outcome.result.succeeded { continue }
-                applied = outcome
-            }
+            let (writes, order) = try plan.writes()
+            let committed = order.isEmpty ? nil : try await commit(writes, request)
+            // What the plan was made from has changed: it is made anew.
+            if committed?.succeeded == false { continue }
             for step in plan.steps {
                 if case .keep(let record) = step.action {
                     var answer = try found(record, status: 200, request)
@@ -64,37 +60,27 @@ extension FHIRService {
                         FHIRAnswer(status: 204), base: request.base, withBody: false)
                 }
             }
-            guard let applied else { return }
+            guard let committed else { return }
+            var terse = request
+            terse.prefer.returning =
+                request.prefer.returning == .representation ? .representation : .minimal
             for (at, step) in order.enumerated() {
-                answers[step.entry] = answer(
-                    step, txn.success[at], applied.result.results[at], applied, request)
+                let (result, number) = (
+                    committed.applied.result.results[at], at - writes.deletions.count
+                )
+                var answer =
+                    number < 0
+                    ? Self.deleted(result, committed.applied)
+                    : written(
+                        Self.isCreation(result) ? 201 : 200, writes.resources[number], committed,
+                        terse, number: number)
+                answer.warning = step.warning
+                answers[step.entry] = BundleEntry.response(
+                    answer, base: request.base, withBody: true)
             }
             return
         }
         throw conflict()
-    }
-
-    private func answer(
-        _ step: TransactionPlan.Step, _ operation: Operation, _ result: OperationResult,
-        _ applied: AppliedTxn, _ request: FHIRRequest
-    ) -> JSONValue {
-        guard case .put(let put) = operation else {
-            var answer = Self.deleted(result, applied)
-            answer.warning = step.warning
-            return BundleEntry.response(answer, base: request.base, withBody: false)
-        }
-        var answer = FHIRAnswer(status: Self.isCreation(result) ? 201 : 200)
-        answer.warning = step.warning
-        answer.version = applied.revision
-        answer.lastModified = applied.timestamp
-        answer.location = "\(step.identity)/_history/\(applied.revision)"
-        if request.prefer.returning == .representation,
-            case .object(let tree)? = try? JSONParser.parse(put.value)
-        {
-            answer.body = KeptResource.rendered(
-                tree, version: applied.revision, timestamp: applied.timestamp)
-        }
-        return BundleEntry.response(answer, base: request.base, withBody: true)
     }
 
     /// Finds out what every writing entry writes, and what its references stand for.
@@ -102,7 +88,7 @@ extension FHIRService {
         _ entries: [BundleEntry], _ ids: [String]
     ) async throws(FHIRFailure) -> TransactionPlan {
         var plan = TransactionPlan()
-        for entry in entries where entry.request.method != .get && !entry.isSearch {
+        for entry in entries where !entry.isRead {
             do {
                 plan.steps.append(try await step(entry, newID: ids[entry.index]))
             } catch {
@@ -112,7 +98,12 @@ extension FHIRService {
         try plan.checkDistinct()
         for step in plan.steps {
             guard let fullURL = step.fullURL else { continue }
-            plan.resolver.add(fullURL: fullURL, identity: step.identity)
+            var target = ReferenceResolver.Target(identity: step.identity)
+            if case .json(let sent) = entries[step.entry].request.body {
+                target.sentVersion = sent["meta"]?["versionId"]?.string
+            }
+            if case .keep(let record) = step.action { target.version = "\(record.modRevision)" }
+            plan.resolver.add(fullURL: fullURL, target)
         }
         try await resolveConditionalReferences(&plan)
         return plan
@@ -124,15 +115,16 @@ extension FHIRService {
         let request = entry.request
         var step = TransactionPlan.Step(
             entry: entry.index, fullURL: entry.fullURL, type: request.route.typeName, id: newID,
-            action: .nothing, warning: try request.ignoredParameters().warning)
+            method: request.method, action: .nothing,
+            warning: try request.ignoredParameters().warning)
         switch (request.route, request.method) {
         case (.type(let type), .post):
             let sent = try request.resource()
             _ = try KeptResource.checked(sent, type: type)
             step.action = .put(sent)
             step.compares = Precondition.absent.compares(KeptResource.key(type, newID))
-            guard let criteria = request.ifNoneExist else { return step }
-            let matches = try await matches(type, criteria: try Self.criteria(criteria))
+            guard let criteria = try request.createCriteria() else { return step }
+            let matches = try await matches(type, criteria: criteria, request)
             step.guards = [matches.stillAll]
             guard let match = matches.record else { return step }
             step.id = try Self.identity(match, type: type, agreesWith: nil)
@@ -151,12 +143,23 @@ extension FHIRService {
         case (.type(let type), .put):
             try await conditionalUpdate(type, request, &step)
         case (.type(let type), .delete):
-            let matches = try await matches(type, criteria: request.query)
+            let matches = try await matches(type, criteria: request.query, request)
             step.guards = [matches.stillAll]
             guard let match = matches.record else { return step }
             step.id = try Self.identity(match, type: type, agreesWith: nil)
             step.action = .delete
             step.compares = Precondition.version(match.modRevision).compares(match.key)
+        case (.type(let type), .patch), (.instance(let type, _), .patch):
+            let patch = try ResourcePatch(request)
+            let (record, guards) = try await patchTarget(type, request)
+            step.id = try Self.identity(record, type: type, agreesWith: nil)
+            step.action = .put(try patch.applied(to: record))
+            (step.compares, step.guards) = (
+                Precondition.version(record.modRevision).compares(record.key), guards
+            )
+        case (.operation(let name, _, _, _), _):
+            throw FHIRFailure(
+                400, .notSupported, "$\(name) cannot be part of a transaction; use a batch")
         default: throw request.route.methodFailure(request.method.rawValue)
         }
         return step
@@ -169,7 +172,7 @@ extension FHIRService {
         let named = try KeptResource.checked(sent, type: type)["id"]?.string
         if let named { _ = try FHIRRoute([type, named]) }
         let precondition = try Precondition(request)
-        let matches = try await matches(type, criteria: request.query)
+        let matches = try await matches(type, criteria: request.query, request)
         step.guards = [matches.stillAll]
         step.action = .put(sent)
         if let match = matches.record {
@@ -241,7 +244,7 @@ extension FHIRService {
         guard case .type(let type) = try FHIRRoute(target.path) else {
             throw FHIRFailure(400, .value, "A conditional reference is Type?criteria")
         }
-        guard let match = try await matches(type, criteria: target.query).record else {
+        guard let match = try await matches(type, criteria: target.query, nil).record else {
             throw FHIRFailure(
                 412, .notFound, "A conditional reference to a \(type) matches none")
         }
@@ -250,9 +253,9 @@ extension FHIRService {
 }
 
 extension BundleEntry {
-    /// POST `Type/_search`: a read, by its meaning.
-    var isSearch: Bool {
-        if case .typeSearch = request.route { return true }
-        return false
+    /// Whether the entry only reads, whatever its method.
+    var isRead: Bool {
+        request.method == .get || request.route.isSearchByPost
+            || request.route.operation?.changesState == false
     }
 }

@@ -9,12 +9,12 @@ extension FHIRService {
     ) async throws(FHIRFailure) -> FHIRAnswer {
         let resource = try Self.resource(try request.resource(), type: type, id: id)
         let precondition = try Precondition(request)
-        let applied = try await execute(
-            TxnRequest(
-                compares: precondition.compares(resource.key), success: [.put(resource.put)]))
-        guard applied.result.succeeded else { throw precondition.failure(type, id) }
-        let isCreation = Self.isCreation(applied.result.results.first)
-        return written(isCreation ? 201 : 200, resource, applied, request)
+        let committed = try await commit(
+            WriteSet(
+                compares: precondition.compares(resource.key), resources: [resource]), request)
+        guard committed.succeeded else { throw precondition.failure(type, id) }
+        let isCreation = Self.isCreation(committed.applied.result.results.first)
+        return written(isCreation ? 201 : 200, resource, committed, request)
     }
 
     static func isCreation(_ result: OperationResult?) -> Bool {
@@ -36,7 +36,7 @@ extension FHIRService {
             throw FHIRFailure(
                 400, .value, "The resource's id is not the URL's", expression: "id")
         }
-        return try KeptResource(sent, type: type, id: id)
+        return try KeptResource(sent, type: type, id: id, method: .put)
     }
 
     /// FHIR R4 "RESTful API", conditional update.
@@ -48,7 +48,7 @@ extension FHIRService {
         if let named { _ = try FHIRRoute([type, named]) }
         let precondition = try Precondition(request)
         for _ in 0...limits.conflictRetriesMax {
-            let matches = try await matches(type, criteria: request.query)
+            let matches = try await matches(type, criteria: request.query, request)
             guard let match = matches.record else {
                 if precondition != .none, precondition != .absent {
                     throw FHIRFailure(412, .conflict, "No \(type) matches")
@@ -59,26 +59,26 @@ extension FHIRService {
                     if let answer { return answer }
                     continue
                 }
-                let resource = try KeptResource(sent, type: type, id: named)
+                let resource = try KeptResource(sent, type: type, id: named, method: .put)
                 if try await record(resource.key, at: matches.stillAll.since) != nil {
                     throw FHIRFailure(
                         409, .conflict, "\(type)/\(named) exists, and does not match the criteria")
                 }
-                let applied = try await execute(
-                    TxnRequest(
+                let committed = try await commit(
+                    WriteSet(
                         compares: Precondition.absent.compares(resource.key),
-                        success: [.put(resource.put)], guards: [matches.stillAll]))
-                if applied.result.succeeded { return written(201, resource, applied, request) }
+                        resources: [resource], guards: [matches.stillAll]), request)
+                if committed.succeeded { return written(201, resource, committed, request) }
                 continue
             }
             let id = try Self.identity(match, type: type, agreesWith: named)
             guard precondition.isMet(by: match) else { throw precondition.failure(type, id) }
-            let resource = try KeptResource(sent, type: type, id: id)
-            let applied = try await execute(
-                TxnRequest(
+            let resource = try KeptResource(sent, type: type, id: id, method: .put)
+            let committed = try await commit(
+                WriteSet(
                     compares: Precondition.version(match.modRevision).compares(resource.key),
-                    success: [.put(resource.put)], guards: [matches.stillAll]))
-            if applied.result.succeeded { return written(200, resource, applied, request) }
+                    resources: [resource], guards: [matches.stillAll]), request)
+            if committed.succeeded { return written(200, resource, committed, request) }
         }
         throw conflict()
     }

@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRValidation
 import JSON
 import Primitives
 import RecordModel
@@ -19,26 +20,30 @@ struct FHIRService: Sendable {
     func perform(_ request: FHIRRequest) async throws(FHIRFailure) -> FHIRAnswer {
         let ignored = try request.ignoredParameters()
         var answer = try await dispatch(request)
-        answer.warning = ignored.warning
+        answer.warning = answer.warning ?? ignored.warning
         return answer
     }
 
     private func dispatch(_ request: FHIRRequest) async throws(FHIRFailure) -> FHIRAnswer {
         switch (request.route, request.method) {
-        case (.metadata, .get): return capabilities(request)
+        case (.metadata, .get): return try await capabilities(request)
         case (.base, .post): return try await bundle(request)
-        case (.type(let type), .get): return try await search(type, request)
-        case (.typeSearch(let type), .post): return try await search(type, request)
+        case (.base, .get): return try await search(SearchScope(), request)
+        case (.type(let type), .get): return try await search(SearchScope(type: type), request)
+        case (.search(let scope), .post), (.compartment(let scope), .get):
+            return try await search(scope, request)
         case (.type(let type), .post): return try await create(type, request)
         case (.type(let type), .put): return try await conditionalUpdate(type, request)
         case (.type(let type), .delete): return try await conditionalDelete(type, request)
+        case (.type(let type), .patch), (.instance(let type, _), .patch):
+            return try await patch(type, request)
         case (.instance(let type, let id), .get): return try await read(type, id, request)
         case (.instance(let type, let id), .put): return try await update(type, id, request)
         case (.instance(let type, let id), .delete): return try await delete(type, id, request)
-        case (.instanceHistory(let type, let id), .get):
-            return try await history(type, id, request)
+        case (.history(let type, let id), .get): return try await history(type, id, request)
         case (.version(let type, let id, let version), .get):
             return try await versionRead(type, id, version, request)
+        case (.operation, _): return try await operation(request)
         default: throw request.route.methodFailure(request.method.rawValue)
         }
     }
@@ -69,29 +74,39 @@ struct FHIRService: Sendable {
         do { return try await records.query(query) } catch { throw FHIRFailure(error) }
     }
 
-    /// The answer to a write, with the body that the client prefers.
+    /// The response to a write of one resource, with the body that the client prefers.
     func written(
-        _ status: Int, _ resource: KeptResource, _ applied: AppliedTxn, _ request: FHIRRequest
+        _ status: Int, _ resource: KeptResource, _ committed: Committed, _ request: FHIRRequest,
+        number: Int = 0
     ) -> FHIRAnswer {
+        let applied = committed.applied
         var answer = FHIRAnswer(status: status)
         answer.version = applied.revision
         answer.lastModified = applied.timestamp
         answer.location = "\(resource.type)/\(resource.id)/_history/\(applied.revision)"
+        answer.findings = committed.findings[number]
+        let errors = answer.findings.count { $0.severity == .error }
+        if errors > 0 {
+            answer.warning = "Stored with \(errors) validation errors; $validate lists them"
+        }
         switch request.prefer.returning {
         case .minimal: break
         case .operationOutcome:
+            let stored: JSONValue = [
+                "severity": "information", "code": "informational",
+                "diagnostics": .string("Stored as version \(applied.revision)"),
+            ]
             answer.body = [
                 "resourceType": "OperationOutcome",
-                "issue": [
-                    [
-                        "severity": "information", "code": "informational",
-                        "diagnostics": .string("Stored as version \(applied.revision)"),
-                    ]
-                ],
+                "issue": .array([stored] + answer.findings.asWarnings),
             ]
         case .representation, nil:
+            var tree = resource.tree
+            if resource.entry != nil {
+                ReferenceResolver.fillOwnVersion(&tree, "\(applied.revision)")
+            }
             answer.body = KeptResource.rendered(
-                resource.tree, version: applied.revision, timestamp: applied.timestamp)
+                tree, version: applied.revision, timestamp: applied.timestamp)
         }
         return answer
     }

@@ -42,25 +42,27 @@ extension FHIRRequest {
         return query
     }
 
-    /// Checks the parameters before anything is read or written. Conditional interactions are left
-    /// to `FHIRService.matches`, which rejects every parameter that it does not use.
+    /// Checks the parameters before anything is read or written. Searches, operations and conditional interactions
+    /// check their own.
     func ignoredParameters() throws(FHIRFailure) -> IgnoredParameters {
+        if case .json = body, route.isSearchByPost {
+            throw FHIRFailure(
+                400, .notSupported,
+                "A search entry takes its parameters in request.url, not in a resource")
+        }
         let unused: [QueryItem]
         switch (route, method) {
-        case (.type(let type), .get), (.typeSearch(let type), _):
-            if case .json = body {
-                throw FHIRFailure(
-                    400, .notSupported,
-                    "A search entry takes its parameters in request.url, not in a resource")
-            }
-            unused = parameters.filter {
-                !Paging.names.contains($0.name) && !SearchClause.implements($0.name, of: type)
-            }
-        case (.instanceHistory, _): unused = query.filter { !Paging.names.contains($0.name) }
+        case (.type, .post): unused = query.filter { !$0.isCreateCriterion }
         // The statement is the same for all parameters, and `mode` is not the search parameter.
-        case (.metadata, _), (.type, .put), (.type, .delete): unused = []
-        default: unused = query.filter { $0.name != "_format" && $0.name != "_pretty" }
+        case (.metadata, _), (.type, _), (.base, .get), (.search, _), (.compartment, _),
+            (.operation, _):
+            unused = []
+        case (.history, _): unused = query.filter { !HistoryFilter.names.contains($0.name) }
+        case (.instance, .get), (.version, _):
+            unused = query.filter { !ResultShape.names.contains($0.name) }
+        default: unused = query
         }
-        return try IgnoredParameters(unused, prefer)
+        return try IgnoredParameters(
+            unused.filter { !QueryItem.formatNames.contains($0.name) }, prefer)
     }
 }

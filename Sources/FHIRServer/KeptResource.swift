@@ -10,6 +10,13 @@ struct KeptResource: Sendable {
     var id: String
     var tree: JSONObject
     var terms: [IndexTerm]
+    /// The number of the bundle entry that writes it.
+    var entry: Int?
+
+    /// The term that records a POST or a PATCH for the history. A version without it was written by PUT.
+    static let methodTerm = Bytes("_method".utf8)
+
+    func located(_ failure: FHIRFailure) -> FHIRFailure { entry.map(failure.at(entry:)) ?? failure }
 
     static func key(_ type: String, _ id: String) -> Bytes { Array("\(type)/\(id)".utf8) }
 
@@ -26,7 +33,9 @@ struct KeptResource: Sendable {
     /// Takes a resource that a client sent.
     ///
     /// - Parameter id: the one it gets, whatever its own was.
-    init(_ resource: JSONValue, type: String, id: String) throws(FHIRFailure) {
+    init(_ resource: JSONValue, type: String, id: String, method: FHIRRequest.Method)
+        throws(FHIRFailure)
+    {
         self.type = type
         self.id = id
         tree = try Self.checked(resource, type: type)
@@ -47,6 +56,9 @@ struct KeptResource: Sendable {
             }
         } catch {
             throw Self.failure(error)
+        }
+        if method != .put {
+            terms.append(IndexTerm(name: Self.methodTerm, value: Bytes(method.rawValue.utf8)))
         }
         terms = terms.sortedWithoutDuplicates()
     }

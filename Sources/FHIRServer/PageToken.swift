@@ -1,3 +1,4 @@
+import FHIRSearch
 import struct Foundation.Data
 import FHIRCore
 import Primitives
@@ -12,6 +13,19 @@ struct PageToken: Hashable, Sendable {
     enum Position: Hashable, Sendable {
         case search(QueryPosition)
         case history(before: Revision)
+        case snapshot(SnapshotPosition)
+    }
+
+    /// A place in a result that is read at one revision.
+    struct SnapshotPosition: Hashable, Sendable {
+        var revision: Revision
+        /// The time of the first page, for the prefix `ap`.
+        var now: Int64 = 0
+        /// CRC-32C of the parameters that select the resources.
+        var query: UInt32 = 0
+        /// If the first page counted the matches.
+        var total: Int?
+        var cursor: Search.Cursor
     }
 
     var fingerprint: UInt32
@@ -19,6 +33,12 @@ struct PageToken: Hashable, Sendable {
 
     private static let searchVersion: UInt8 = 1
     private static let historyVersion: UInt8 = 2
+    private static let afterVersion: UInt8 = 3
+    private static let offsetVersion: UInt8 = 4
+
+    static func isOfTermSearch(_ text: String) -> Bool {
+        Base64URL.decode(text)?.first == searchVersion
+    }
 
     var text: String {
         var writer = ByteWriter()
@@ -33,6 +53,23 @@ struct PageToken: Hashable, Sendable {
             writer.write(Self.historyVersion)
             writer.write(fingerprint)
             writer.write(before.rawValue)
+        case .snapshot(let position):
+            if case .after = position.cursor {
+                writer.write(Self.afterVersion)
+            } else {
+                writer.write(Self.offsetVersion)
+            }
+            writer.write(fingerprint)
+            writer.write(position.revision.rawValue)
+            writer.write(position.now)
+            writer.write(position.query)
+            writer.write(Int64(position.total ?? -1))
+            switch position.cursor {
+            case .after(let last):
+                writer.write(last.revision.rawValue)
+                writer.write(last.subRevision)
+            case .offset(let offset): writer.write(UInt32(clamping: offset))
+            }
         }
         writer.write(CRC32C.checksum(writer.bytes))
         return Base64URL.encode(writer.bytes)
@@ -57,6 +94,25 @@ struct PageToken: Hashable, Sendable {
                         key: Bytes(try reader.readLengthPrefixed("key"))))
             case Self.historyVersion:
                 position = .history(before: Revision(try reader.read(Int64.self, "before")))
+            case Self.afterVersion, Self.offsetVersion:
+                let revision = Revision(try reader.read(Int64.self, "revision"))
+                let (now, query) = (
+                    try reader.read(Int64.self, "now"), try reader.read(UInt32.self, "query")
+                )
+                let total = Int(try reader.read(Int64.self, "total"))
+                let last =
+                    version == Self.afterVersion
+                    ? Revision(try reader.read(Int64.self, "last")) : nil
+                let number = try reader.read(UInt32.self, "number")
+                guard revision > .none, (0..<1 << 60).contains(now),
+                    (Revision.none...revision).contains(last ?? revision)
+                else { throw Self.failure }
+                position = .snapshot(
+                    SnapshotPosition(
+                        revision: revision, now: now, query: query, total: total < 0 ? nil : total,
+                        cursor: last.map {
+                            .after(VersionPosition(revision: $0, subRevision: number))
+                        } ?? .offset(Int(number))))
             default: throw Self.failure
             }
             try reader.expectEnd()
@@ -71,7 +127,7 @@ struct PageToken: Hashable, Sendable {
         self.position = position
     }
 
-    private static let failure = FHIRFailure(
+    static let failure = FHIRFailure(
         400, .value, "_page is not from a next link of this request")
 
     /// Of what a search looks for: the same parameters give the same order of results.

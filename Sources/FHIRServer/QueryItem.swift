@@ -2,6 +2,9 @@
 struct QueryItem: Hashable, Sendable {
     var name: String
     var value: String
+
+    /// The parameters that every interaction takes.
+    static let formatNames: Set = ["_format", "_pretty"]
 }
 
 /// A path and query as they stand in a request target or in a bundle entry's `request.url`.

@@ -1,5 +1,6 @@
 import Primitives
 import RecordModel
+import RecordStore
 
 /// What the FHIR layer needs of a record store: the keyspace `fhir` as an in-process node or a
 /// remote client serves it. Every read is linearizable. Calls may run concurrently; none may block
@@ -34,6 +35,38 @@ package protocol RecordService: Sendable {
 
     /// Records by their keys.
     func range(_ request: RangeRequest) async throws(RecordServiceError) -> RangeResult
+
+    /// Proposes a command for the derived index. Only allowed if `status.supportsDerivedIndex`.
+    ///
+    /// - Returns: the result, if the command is a transaction.
+    func submit(_ command: DerivedCommand) async throws(RecordServiceError) -> AppliedTxn?
+
+    /// Runs `body` on one state of the keyspace, on a thread that may block. If it takes long it is stopped and run
+    /// again, so it must have no effects.
+    ///
+    /// - Parameter body: returns its value, and the bytes that the value holds in memory.
+    func read<Value: Sendable>(
+        linearizable: Bool,
+        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
+    ) async throws(RecordServiceError) -> Value
+
+    var status: RecordServiceStatus { get }
+}
+
+/// What this node knows about the keyspace without asking another.
+package struct RecordServiceStatus: Equatable, Sendable {
+    /// Background work runs on the leader.
+    package var isLeader: Bool
+    /// Changes whenever this node applies an entry.
+    package var appliedIndex: LogIndex
+    /// Every member runs a release that has the derived index.
+    package var supportsDerivedIndex: Bool
+
+    package init(isLeader: Bool, appliedIndex: LogIndex, supportsDerivedIndex: Bool) {
+        self.isLeader = isLeader
+        self.appliedIndex = appliedIndex
+        self.supportsDerivedIndex = supportsDerivedIndex
+    }
 }
 
 /// What an applied transaction gave.

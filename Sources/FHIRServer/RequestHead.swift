@@ -79,13 +79,21 @@ struct RequestHead: Sendable {
         text.prefix { $0 != ";" }.filter { $0 != " " }.lowercased()
     }
 
+    var hasBody: Bool {
+        fields[.transferEncoding] != nil || fields[.contentLength].map { Int($0) != 0 } ?? false
+    }
+
+    var isJSONPatch: Bool {
+        method == .patch && mediaType(fields[.contentType] ?? "") == "application/json-patch+json"
+    }
+
     func checkContentType(isForm: Bool) throws(FHIRFailure) {
         let given = fields[.contentType] ?? ""
         let taken = isForm ? ["application/x-www-form-urlencoded"] : Self.json
         let charset = given.lowercased().split(separator: ";").dropFirst()
             .map { $0.filter { $0 != " " && $0 != "\"" } }
             .first { $0.hasPrefix("charset=") }
-        if !taken.contains(mediaType(given)) {
+        if !taken.contains(mediaType(given)), !isJSONPatch {
             let wanted =
                 isForm
                 ? "application/x-www-form-urlencoded"

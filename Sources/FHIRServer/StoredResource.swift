@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRSearch
 import JSON
 import Primitives
 import RecordModel
@@ -22,11 +23,9 @@ struct StoredResource: Sendable {
                 500, .exception,
                 "Revision \(record.modRevision) of this record is not what was written")
         }
-        guard case .object(var tree)? = try? JSONParser.parse(record.value),
-            tree["resourceType"]?.string == key.type
-        else { return nil }
-        if tree["id"] == nil { tree.set("id", to: .string(key.id), after: "resourceType") }
-        guard tree["id"]?.string == key.id else { return nil }
+        guard let tree = Resource.parse(record.value, as: key, revision: record.modRevision) else {
+            return nil
+        }
         self.record = record
         self.key = key
         self.tree = tree

@@ -20,11 +20,12 @@ struct TransactionPlan: Sendable {
         var fullURL: String?
         var type: String
         var id: String
+        var method: FHIRRequest.Method
         var action: Action
         /// `IgnoredParameters.warning`.
         var warning: String?
         var compares: [Compare] = []
-        var guards: [QueryGuard] = []
+        var guards: [WriteGuard] = []
 
         var identity: String { "\(type)/\(id)" }
         var writes: Bool {
@@ -46,12 +47,12 @@ struct TransactionPlan: Sendable {
     /// Conditions were looked up in what was there before the transaction. So two that found nothing by
     /// the same criteria would both write, and a resource that one found may be deleted by another.
     func checkDistinct() throws(FHIRFailure) {
-        var criteria: Set<Set<RecordQuery.Clause>> = []
+        var criteria: Set<Set<QueryItem>> = []
         var deleted: Set<String> = []
         for step in steps {
             if case .delete = step.action { deleted.insert(step.identity) }
             for query in step.guards where step.writes {
-                guard criteria.insert(Set(query.clauses)).inserted else {
+                guard criteria.insert(query.criteria).inserted else {
                     throw FHIRFailure(
                         400, .duplicate, "another entry writes by the same criteria"
                     ).at(entry: step.entry)
@@ -79,30 +80,35 @@ struct TransactionPlan: Sendable {
         }
     }
 
-    /// The plan as one transaction of the store, deletions first, with the step that each
-    /// operation belongs to.
-    func request() throws(FHIRFailure) -> (txn: TxnRequest, steps: [Step]) {
-        var txn = TxnRequest(compares: referenceCompares)
+    /// The plan's writes, with the step that each result belongs to.
+    func writes() throws(FHIRFailure) -> (writes: WriteSet, steps: [Step]) {
+        var writes = WriteSet(compares: referenceCompares)
         var order: [Step] = []
         for step in steps {
-            txn.compares += step.compares
-            txn.guards += step.guards
+            writes.compares += step.compares
+            writes.guards += step.guards
             guard case .delete = step.action else { continue }
-            let range = KeyRange.key(KeptResource.key(step.type, step.id))
-            txn.success.append(.deleteRange(DeleteRangeRequest(range: range)))
+            writes.deletions.append(KeptResource.key(step.type, step.id))
             order.append(step)
         }
         for step in steps {
             guard case .put(var resource) = step.action else { continue }
-            resolver.resolve(&resource, fullURL: step.fullURL)
-            do {
-                let kept = try KeptResource(resource, type: step.type, id: step.id)
-                txn.success.append(.put(kept.put))
+            do throws(FHIRFailure) {
+                if let reference = resolver.resolve(&resource, fullURL: step.fullURL).first {
+                    throw FHIRFailure(
+                        400, .notFound,
+                        "No entry has the fullUrl and version of the reference \(reference.prefix(200))"
+                    )
+                }
+                var kept = try KeptResource(
+                    resource, type: step.type, id: step.id, method: step.method)
+                kept.entry = step.entry
+                writes.resources.append(kept)
             } catch {
                 throw error.at(entry: step.entry)
             }
             order.append(step)
         }
-        return (txn, order)
+        return (writes, order)
     }
 }

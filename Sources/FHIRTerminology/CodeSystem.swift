@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 /// A CodeSystem resource, indexed by code.
 package struct CodeSystem: Sendable {

@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 /// A `compose.include.filter` (R4 value set `filter-operator`).
 struct ConceptFilter: Sendable {

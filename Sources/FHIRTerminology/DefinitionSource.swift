@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 /// Finds stored definitions by canonical URL.
 package protocol DefinitionSource {

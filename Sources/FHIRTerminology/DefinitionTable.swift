@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 /// Reads a generated table whose lines are a URL, a tab and JSON. Creating it only finds the
 /// lines; a resource is parsed when it is requested.

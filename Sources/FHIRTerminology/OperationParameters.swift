@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 /// The inputs of an operation, as names with JSON values. Values from a query are all strings.
 package struct OperationParameters: Sendable {

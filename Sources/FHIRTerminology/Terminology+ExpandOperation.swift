@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 extension Terminology {
     /// `ValueSet/$expand`. Returns the ValueSet with a flat expansion.

@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 extension Terminology {
     /// `CodeSystem/$lookup`. Returns a Parameters resource. Without a `property` parameter it has

@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 /// `$validate-code` returns a Parameters resource with `result`, `message` and `display`. If a
 /// missing definition leaves the result open, it throws instead of reporting `false`.

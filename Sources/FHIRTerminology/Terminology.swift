@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 /// Code systems and value sets: the stored ones first, then those built in from R4.
 ///

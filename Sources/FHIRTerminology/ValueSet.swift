@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 /// A code of a value set.
 package struct ValueSetMember: Equatable, Sendable {

@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 /// An element of type Reference within a resource.
 package struct ResourceReference: Equatable, Sendable {

@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 /// Validates resources against the base definitions of FHIR R4 4.0.1.
 ///

@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 /// One finding of the validator.
 package struct ValidationIssue: Equatable, Sendable, CustomStringConvertible {

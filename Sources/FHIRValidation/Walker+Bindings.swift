@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 /// Required bindings (R4 "Using Codes in Resources", "Binding Strengths").
 extension Walker {

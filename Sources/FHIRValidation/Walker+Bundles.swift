@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 /// A Bundle's entries by URL, and the entry that is being checked.
 struct BundleScope {

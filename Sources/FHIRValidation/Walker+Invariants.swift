@@ -1,6 +1,6 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
+import JSON
 
 struct CompiledInvariant: Sendable {
     let definition: Invariant

@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 extension Walker {
     mutating func checkPrimitive(_ value: JSONValue, as type: PrimitiveType, _ property: Property) {

@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 /// Elements of type Reference (R4 "References").
 extension Walker {

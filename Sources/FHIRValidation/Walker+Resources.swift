@@ -1,6 +1,6 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
+import JSON
 
 /// A resource together with the resources that it contains: the range of `#id` references.
 struct ResourceScope {

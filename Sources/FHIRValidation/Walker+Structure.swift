@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 /// The elements that an object has: one bit for each `ElementDefinition.position`.
 typealias ElementSet = UInt64

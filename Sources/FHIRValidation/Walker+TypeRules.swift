@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 /// Rules that R4 states in prose, each for one type.
 enum TypeRule: Sendable {

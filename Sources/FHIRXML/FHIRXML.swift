@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 import XMLReading
 
 /// Converts resources between the XML and JSON formats of FHIR R4 (xml.html, json.html).

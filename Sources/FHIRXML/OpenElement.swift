@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 /// An element whose end tag has not been read yet, with the JSON built so far.
 struct OpenElement {

@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 extension PrimitiveType {
     /// The JSON for a `value` attribute; nil if it is not a boolean or number as the type requires.

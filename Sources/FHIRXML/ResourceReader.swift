@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 import XMLReading
 
 /// Builds the JSON of a resource from XML events. It keeps its own stack and does not recurse.

@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 /// Writes the JSON of a resource as XML, with the elements in the order of their definitions.
 /// It keeps its own stack and does not recurse.

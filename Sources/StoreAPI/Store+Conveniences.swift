@@ -29,15 +29,15 @@ extension Store {
         read(mode, context) { scan($0, context, body, completion: completion) }
     }
 
-    /// A linearizable scan. Cancelling the task cancels the request, which stops the scan.
+    /// A scan. Cancelling the task cancels the request, which stops the scan.
     package func scan<Value: Sendable>(
-        _ keyspace: KeyspaceID, for origin: HTTPRequestOrigin,
+        _ keyspace: KeyspaceID, mode: ReadMode = .linearizable, for origin: HTTPRequestOrigin,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value
     ) async -> Result<Value, NodeError> {
         await withTaskCancellationHandler {
             await withCheckedContinuation { continuation in
                 scan(
-                    mode: .linearizable, RequestContext(origin, keyspace: keyspace), body,
+                    mode: mode, RequestContext(origin, keyspace: keyspace), body,
                     completion: { continuation.resume(returning: $0) })
             }
         } onCancel: {

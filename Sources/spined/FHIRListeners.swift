@@ -9,14 +9,19 @@ import TransportSecurity
 /// The FHIR port, on the node in this process.
 struct FHIRListeners {
     private let servers: [FHIRHTTPServer]
+    /// Runs even without a listener, because any member may lead the keyspace.
+    private let indexer: Task<Void, Never>
 
     static func start(
-        node: Node, store: any Store, urls: [HostPort], security: ServerSecurity?, logger: Logger
+        node: Node, store: any Store, urls: [HostPort], settings common: FHIRServerSettings,
+        security: ServerSecurity?, logger: Logger
     ) async throws -> FHIRListeners {
         var servers: [FHIRHTTPServer] = []
         for url in urls {
-            var settings = FHIRServerSettings(
-                host: url.host, port: url.port, security: url.isSecure ? security : nil)
+            var settings = common
+            (settings.host, settings.port, settings.security) = (
+                url.host, url.port, url.isSecure ? security : nil
+            )
             settings.memory = node.configuration.processLimits.memory
             settings.limiter = node.configuration.processLimits.makeLimiter(.fhir, logger: logger)
             let server = FHIRHTTPServer(
@@ -30,10 +35,13 @@ struct FHIRListeners {
             }
             servers.append(server)
         }
-        return FHIRListeners(servers: servers)
+        let indexer = FHIRIndexer(
+            records: StoreRecordService(store: store), settings: common, logger: logger)
+        return FHIRListeners(servers: servers, indexer: Task { await indexer.run() })
     }
 
     func stop() async {
+        indexer.cancel()
         for server in servers { await server.stop() }
     }
 }

@@ -92,6 +92,7 @@ struct Spined: AsyncParsableCommand {
     )
     var listenFhirUrls: String?
     @OptionGroup var limits: LimitOptions
+    @OptionGroup var fhirOptions: FHIROptions
     @OptionGroup var clientSecurity: ClientSecurityOptions
     @OptionGroup var peerSecurity: PeerSecurityOptions
 
@@ -245,7 +246,8 @@ struct Spined: AsyncParsableCommand {
             node: node, store: store, urls: configuration.listenClientURLs, security: clientPort,
             eventLoops: eventLoops, logger: logger)
         let fhir = try await FHIRListeners.start(
-            node: node, store: store, urls: fhirURLs, security: fhirPort, logger: logger)
+            node: node, store: store, urls: fhirURLs, settings: fhirOptions.settings,
+            security: fhirPort, logger: logger)
         status.clientsAreServed()
         logger.info(
             "serving",

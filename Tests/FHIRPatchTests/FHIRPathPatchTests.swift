@@ -1,6 +1,6 @@
-import FHIRCore
 import FHIRPatch
 import Foundation
+import JSON
 import Testing
 
 /// One operation, in the notation of `json`.

@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRPatch
+import JSON
 
 /// The fuzz entry point, for a JSON array of a patch and a resource. A patch of either kind fails
 /// or gives JSON that can be stored and read again.

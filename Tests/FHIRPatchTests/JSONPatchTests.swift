@@ -1,6 +1,6 @@
-import FHIRCore
 import FHIRPatch
 import Foundation
+import JSON
 import Testing
 
 @Suite struct JSONPatchTests {

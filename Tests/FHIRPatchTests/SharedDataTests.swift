@@ -1,7 +1,7 @@
-import FHIRCore
 import FHIRPatch
 import FHIRXML
 import Foundation
+import JSON
 import Testing
 
 @Suite(.enabled(if: SharedData.isPresent, "needs ../shared beside the checkout"))

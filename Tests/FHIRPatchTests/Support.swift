@@ -1,5 +1,5 @@
-import FHIRCore
 import Foundation
+import JSON
 
 /// Parses JSON in which `'` stands for `"` and a backtick for `'`.
 func json(_ text: String) throws -> JSONValue {

@@ -1,6 +1,6 @@
-import FHIRCore
 import FHIRPath
 import Foundation
+import JSON
 import Synchronization
 import Testing
 

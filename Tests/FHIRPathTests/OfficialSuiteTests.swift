@@ -1,8 +1,8 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
 import Foundation
 import FoundationXML
+import JSON
 import Testing
 
 /// HL7's test suite, `tests-fhir-r4.xml`.

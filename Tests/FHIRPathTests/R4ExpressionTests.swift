@@ -1,7 +1,7 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
 import Foundation
+import JSON
 import Testing
 
 /// The invariants and search parameters that R4 publishes.

@@ -1,8 +1,8 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
 import Foundation
 import FoundationXML
+import JSON
 import Testing
 
 func resource(_ json: String) throws -> FHIRNode {

@@ -1,7 +1,7 @@
-import FHIRCore
 import FHIRProfiles
 import FHIRTerminology
 import FHIRValidation
+import JSON
 import Testing
 
 @Suite struct ElementRuleTests {

@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 import Testing
 
 @Suite struct SlicingTests {

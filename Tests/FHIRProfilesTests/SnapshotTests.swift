@@ -1,7 +1,7 @@
-import FHIRCore
 import FHIRTerminology
 import FHIRValidation
 import Foundation
+import JSON
 import Testing
 
 @testable import FHIRProfiles

@@ -1,8 +1,8 @@
-import FHIRCore
 import FHIRProfiles
 import FHIRTerminology
 import FHIRValidation
 import Foundation
+import JSON
 import Testing
 
 let core = "http://hl7.org/fhir/StructureDefinition/"

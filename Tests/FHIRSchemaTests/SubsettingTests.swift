@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 import Testing
 
 @Suite struct SubsettingTests {

@@ -4,6 +4,7 @@ import NIOCore
 import NIOPosix
 import Primitives
 import RecordModel
+import RecordStore
 import Synchronization
 import Testing
 
@@ -56,6 +57,19 @@ import Testing
             try await records.range(request)
         }
 
+        func submit(_ command: DerivedCommand) async throws(RecordServiceError) -> AppliedTxn? {
+            try await records.submit(command)
+        }
+        func read<Value: Sendable>(
+            linearizable: Bool,
+            _ body:
+                @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
+        ) async throws(RecordServiceError) -> Value {
+            try await wait()
+            return try await records.read(linearizable: linearizable, body)
+        }
+
+        var status: RecordServiceStatus { records.status }
         var executed: Int { records.executed }
     }
 
@@ -70,7 +84,8 @@ import Testing
     private static let longReads = [
         request("GET /fhir/Patient?family=x"),
         request("POST /fhir/Patient/_search", "application/x-www-form-urlencoded", "family=x"),
-        request("GET /fhir/Patient/p/_history"),
+        request("GET /fhir/Patient/p/_history"), request("GET /fhir/Observation?patient=p"),
+        request("GET /fhir/Patient/p/$everything"), request("GET /fhir?_id=p"),
         request(
             "POST /fhir", "application/json",
             #"{"resourceType":"Bundle","type":"batch","entry":"#

@@ -43,6 +43,14 @@ struct FHIRClient: Sendable {
 
     var client: any TestClientProtocol
     var service: TestRecordService
+    var settings = FHIRServerSettings()
+
+    /// Runs the indexer for some steps, or until it has nothing to do.
+    func index(steps: Int = .max, recordsMax: Int = 500) async throws {
+        let indexer = FHIRIndexer(
+            records: service, settings: settings, logger: Logger(label: "test"))
+        for _ in 0..<steps { guard try await indexer.step(recordsMax: recordsMax) else { return } }
+    }
 
     func send(
         _ method: HTTPRequest.Method, _ path: String, _ headers: [String: String] = [:],
@@ -85,19 +93,72 @@ struct FHIRClient: Sendable {
     }
 }
 
-/// Runs a test against a fresh store. Ids of the server are `new-1`, `new-2`, ….
+/// Runs a test against a fresh store without validation or a search index. Ids of the server are `new-1`, `new-2`, ….
 func withFHIR(
     _ change: (inout FHIRLimits) -> Void = { _ in },
     _ test: @Sendable (FHIRClient) async throws -> Void
 ) async throws {
     var settings = FHIRServerSettings()
+    settings.validation = .off
     change(&settings.limits)
+    try await withFHIR(settings, test)
+}
+
+/// The same with a complete search index.
+func withIndexedFHIR(
+    _ change: (inout FHIRServerSettings) -> Void = { _ in },
+    _ test: @Sendable (FHIRClient) async throws -> Void
+) async throws {
+    var settings = FHIRServerSettings()
+    change(&settings)
+    try await withFHIR(settings) { fhir in
+        try await fhir.index()
+        try await test(fhir)
+    }
+}
+
+func json(_ text: String) throws -> JSONValue { try JSONParser.parse(Array(text.utf8)) }
+
+extension FHIRClient {
+    /// PUTs one resource for each line of `Type/id members`, where the members are JSON with ' for ".
+    func store(_ lines: String) async throws {
+        for line in lines.split(separator: "\n") {
+            let path = line.prefix { $0 != " " }
+            let (type, id) = (path.split(separator: "/")[0], path.split(separator: "/")[1])
+            let members = line.dropFirst(path.count)
+            let text =
+                "{'resourceType':'\(type)','id':'\(id)'\(members.isEmpty ? "" : ",")\(members)}"
+            let reply = try await put(String(path), json(text.replacing("'", with: "\"")))
+            try #require(reply.status / 100 == 2, "\(path): \(reply.issue)")
+        }
+    }
+
+    /// The ids on all pages, with `+` before included ones; or the status of a failure.
+    func ids(_ query: String) async throws -> String {
+        var ids: [String] = []
+        var next: String? = query.replacing("|", with: "%7C").replacing(" ", with: "%20")
+        while let url = next {
+            let reply = try await get(url)
+            guard reply.status == 200 else { return "\(reply.status)" }
+            ids += reply.entries.map {
+                ($0["search"]?["mode"] == "include" ? "+" : "")
+                    + ($0["resource"]?["id"]?.string ?? "outcome")
+            }
+            next = reply.link("next")
+        }
+        return ids.joined(separator: " ")
+    }
+}
+
+func withFHIR(_ settings: FHIRServerSettings, _ test: @Sendable (FHIRClient) async throws -> Void)
+    async throws
+{
     let service = try TestRecordService()
     let ids = IDCounter()
     let application = try makeFHIRApplication(
         service: service, settings: settings, logger: Logger(label: "test"), newID: ids.next)
     try await application.test(.router) { client in
-        try await test(FHIRClient(client: client, service: service))
+        try await test(FHIRClient(client: client, service: service, settings: settings))
     }
 }
 

@@ -66,18 +66,49 @@ final class TestRecordService: RecordService {
     /// Applies without faults.
     @discardableResult
     func apply(_ txn: TxnRequest) throws(RecordServiceError) -> AppliedTxn {
+        guard let applied = try apply(.operation(.txn(txn)), txn) else {
+            throw .unavailable(reason: "another result than a transaction's")
+        }
+        return applied
+    }
+
+    func reader() throws -> RecordReader { try store.makeReader() }
+
+    var status: RecordServiceStatus {
+        RecordServiceStatus(
+            isLeader: true, appliedIndex: store.appliedIndex, supportsDerivedIndex: true)
+    }
+
+    func submit(_ command: DerivedCommand) async throws(RecordServiceError) -> AppliedTxn? {
+        guard case .txn(let txn, _, _, _) = command else {
+            return try apply(.derived(command), nil)
+        }
+        try checkFailure()
+        state.withLock { $0.interference.isEmpty ? nil : $0.interference.removeFirst() }?(self)
+        return try apply(.derived(command), txn)
+    }
+
+    func read<Value: Sendable>(
+        linearizable: Bool,
+        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
+    ) async throws(RecordServiceError) -> Value {
+        try read(body).0
+    }
+
+    @discardableResult
+    func apply(_ body: Command.Body, _ txn: TxnRequest?) throws(RecordServiceError) -> AppliedTxn? {
         let outcome: CommandOutcome? = state.withLock { state in
             state.index = state.index.next
             state.executed += 1
             state.lastTxn = txn
             let id = ProposalID(
                 node: NodeID(1), incarnation: 1, sequence: state.index.rawValue)
-            let command = Command(id: id, body: .operation(.txn(txn)))
+            let command = Command(id: id, body: body)
             let entry = LogEntry(
                 term: Term(1), index: state.index,
                 timestamp: HybridTimestamp(
                     microseconds: (Self.firstSecond + state.index.rawValue) * 1_000_000),
-                payload: .command(command.encode()))
+                semantics: ClusterLevel.latest.semantics, payload: .command(command.encode()))
             guard let applied = try? store.apply([entry]) else { return nil }
             return applied.first?.outcome
         }
@@ -86,7 +117,7 @@ final class TestRecordService: RecordService {
         case .success(.operation(.txn(let result))):
             return AppliedTxn(
                 revision: outcome.revision, timestamp: outcome.timestamp, result: result)
-        case .success: throw .unavailable(reason: "another result than a transaction's")
+        case .success: return nil
         case .failure(let refusal): throw .refused(refusal)
         }
     }

@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRTerminology
+import JSON
 import Testing
 
 private let nameUse = "url=http://hl7.org/fhir/ValueSet/name-use"

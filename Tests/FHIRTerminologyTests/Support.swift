@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRTerminology
+import JSON
 import Testing
 
 /// Parses JSON that is written with single quotes.

@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRValidation
+import JSON
 
 /// The fuzz entry point. For any input the issues are bounded, skipping the warnings leaves the
 /// errors unchanged, the OperationOutcome is valid, and listing the references ends.

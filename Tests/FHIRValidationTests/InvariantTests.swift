@@ -1,6 +1,6 @@
-import FHIRCore
 import FHIRPath
 import FHIRSchema
+import JSON
 import Testing
 
 @testable import FHIRValidation

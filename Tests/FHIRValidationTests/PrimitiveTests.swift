@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRValidation
+import JSON
 import Testing
 
 @Suite struct PrimitiveTests {

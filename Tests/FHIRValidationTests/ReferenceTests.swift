@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRValidation
+import JSON
 import Testing
 
 private let urn = "urn:uuid:c757873d-ec9a-4326-a141-556f43239520"

@@ -1,6 +1,6 @@
-import FHIRCore
 import FHIRValidation
 import Foundation
+import JSON
 import Testing
 
 @Suite(.enabled(if: SharedData.isPresent, "needs ../shared beside the checkout"))

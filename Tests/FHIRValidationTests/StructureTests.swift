@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRValidation
+import JSON
 import Testing
 
 private let extended = "{'extension':[{'url':'urn:x','valueString':'a'}]}"

@@ -1,6 +1,6 @@
-import FHIRCore
 import FHIRValidation
 import Foundation
+import JSON
 import Testing
 
 let validator = ResourceValidator()

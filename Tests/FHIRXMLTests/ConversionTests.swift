@@ -1,6 +1,6 @@
-import FHIRCore
 import FHIRXML
 import Foundation
+import JSON
 import Testing
 
 func patient(xml content: String) -> [UInt8] {

@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRXML
+import JSON
 import XMLReading
 
 /// The fuzz entry point. XML that is accepted gives JSON that can be stored and that survives a

@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRXML
+import JSON
 import Testing
 
 private let xhtml = "http://www.w3.org/1999/xhtml"

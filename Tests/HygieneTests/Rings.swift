@@ -17,6 +17,17 @@ enum Rings {
         ],
         "JSON": [],
         "FHIRCore": ["Primitives", "JSON"],
+        "FHIRSchema": ["JSON"],
+        "FHIRPath": ["FHIRCore", "FHIRSchema", "JSON"],
+        "FHIRValidation": ["FHIRCore", "FHIRPath", "FHIRSchema", "JSON", "XMLReading"],
+        "FHIRXML": ["FHIRSchema", "JSON", "XMLReading"],
+        "FHIRPatch": ["FHIRPath", "FHIRSchema", "JSON"],
+        "FHIRTerminology": ["FHIRCore", "JSON"],
+        "FHIRProfiles": ["FHIRPath", "FHIRSchema", "FHIRTerminology", "FHIRValidation", "JSON"],
+        "FHIRSearch": [
+            "FHIRCore", "FHIRPath", "FHIRSchema", "FHIRValidation", "JSON", "Primitives",
+            "RecordModel", "RecordStore",
+        ],
     ]
 
     static let pureLibraries: Set = ["Synchronization", "DequeModule", "HeapModule"]
@@ -29,6 +40,7 @@ enum Rings {
         "COpenSSL": "SnapshotArchive",
         "CZstd": "SnapshotArchive",
         "CZlib": "Gzip",
+        "CExpat": "XMLReading",
         "CJemalloc": "spined",
         "NIOSSL": "TransportSecurity",
     ]
@@ -38,7 +50,7 @@ enum Rings {
     ]
     /// What the edge itself stands on.
     static let beneathEdge: Set<String> = [
-        "TransportSecurity", "ResourceLimits", "Gzip", "Threading",
+        "TransportSecurity", "ResourceLimits", "Gzip", "Threading", "XMLReading",
     ]
     /// The store protocol: above the edge, below the node and the APIs.
     static let store: Set<String> = ["StoreAPI"]
@@ -63,7 +75,7 @@ enum Rings {
             "Consensus", "MultiRaft", "PeerProtocol", "StoreAPI", "ReplicatedLog", "RecordStore",
             "StorageEngine",
         ],
-        "FHIRServer": ["Consensus", "ReplicatedLog", "RecordStore", "StorageEngine"],
+        "FHIRServer": ["Consensus", "ReplicatedLog", "StorageEngine"],
         // Whoever tests a service need not install what a server needs.
         "SpineTesting": ["NodeRuntime", "FHIRServer", "RocksDBEngine", "SnapshotArchive"],
     ]

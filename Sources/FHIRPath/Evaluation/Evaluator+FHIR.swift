@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 /// The functions that R4 adds to FHIRPath.
 extension Evaluator {

@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 extension Evaluator {
     /// The target of a Reference or URL: a contained resource, an entry of the enclosing Bundle

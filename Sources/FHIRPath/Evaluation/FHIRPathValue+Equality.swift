@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 extension Quantity {
     /// The steps charged for parsing and converting units.

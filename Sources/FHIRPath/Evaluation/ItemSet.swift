@@ -1,4 +1,4 @@
-import FHIRCore
+import JSON
 
 /// Items without duplicates under `=`, in the order of their insertion.
 struct ItemSet {

@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 /// Parses tokens into steps by precedence climbing, and binds function and type names.
 struct Parser {

@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 enum SystemType: String, CaseIterable, Sendable {
     case boolean, string, integer, decimal, date, dateTime, time, quantity

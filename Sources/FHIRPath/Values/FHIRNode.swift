@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 /// A resource or element: its JSON, its FHIR type and its location.
 ///

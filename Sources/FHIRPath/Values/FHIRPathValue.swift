@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRSchema
+import JSON
 
 /// An item of a collection: part of a resource, or a value of a System type.
 package enum FHIRPathValue: Sendable {

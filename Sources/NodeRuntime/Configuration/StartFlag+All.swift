@@ -5,7 +5,9 @@ extension StartFlag {
     ].flatMap(\.self)
 
     /// Flags that etcd does not have, and that are written as etcd's are.
-    private static let own: [StartFlag] = [StartFlag("direct-reads", isBoolean: true, .served)]
+    private static let own: [StartFlag] = ["direct-reads", "fhir-referential-integrity"].map {
+        StartFlag($0, isBoolean: true, .served)
+    }
 
     static let all = Dictionary(uniqueKeysWithValues: (etcds + own).map { ($0.name, $0) })
 

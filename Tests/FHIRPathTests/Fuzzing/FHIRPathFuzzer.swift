@@ -1,5 +1,5 @@
-import FHIRCore
 import FHIRPath
+import JSON
 
 /// Fuzz targets for the expression, pattern, unit, number and date parsers and for the evaluator.
 /// No input may trap, and the properties below must hold.

@@ -1,0 +1,231 @@
+import FHIRCore
+import FHIRPath
+import FHIRSchema
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// Criteria that follow references: chains, `_has` and hierarchies.
+extension SearchView {
+    /// `parameter:Type.rest=value`. Without a type, every target type that has the inner parameter counts.
+    func chain(_ parameter: Parameter, _ type: String?, _ rest: String, _ value: String, depth: Int)
+        throws -> Criterion
+    {
+        var targets = parameter.targets.isEmpty ? ResourceType.all : parameter.targets
+        if let type {
+            guard targets.contains(type) else {
+                throw SearchError.invalid(parameter.code, "it cannot refer to '\(type)'")
+            }
+            targets = [type]
+        }
+        var inner: [String: Criterion] = [:]
+        var failure: SearchError?
+        for target in targets {
+            try charge(SearchLimits.resourceWork)
+            do {
+                inner[target] = try criterion(rest, value, of: target, depth: depth + 1)
+            } catch let error as SearchError
+                where error.kind == .invalid || error.kind == .unsupported
+            {
+                // One code can be a string for one target and a token for another.
+                failure = failure ?? error
+            }
+        }
+        guard !inner.isEmpty else {
+            throw failure
+                ?? SearchError.invalid(
+                    parameter.code, "no type that it refers to has the parameter '\(rest)'")
+        }
+
+        var filters: [TermFilter]? = [.exact(Term.make(parameter.id, .embedded), isExact: false)]
+        for (target, criterion) in inner.sorted(by: { $0.key < $1.key }) where filters != nil {
+            guard isIndexed(parameter), let hits = try findFew(target, criterion),
+                (filters?.count ?? 0) + hits.count <= 3 * limits.innerMatchesMax
+            else {
+                filters = nil
+                break
+            }
+            for hit in hits {
+                filters? +=
+                    try referenceTest(parameter, to: hit.resource(in: self)).inexact.filters ?? []
+            }
+        }
+        var verdicts: [VersionPosition: Bool] = [:]
+        return Criterion(
+            matches: { [self] subject in
+                try parameter.values(in: subject.node).contains { value in
+                    if case .embedded(let node) = value {
+                        return try inner[node.type.name]?.matches(Subject(contained: node)) ?? false
+                    }
+                    return try resolve(value, among: Array(inner.keys), versioned: false).contains {
+                        target in
+                        let verdict =
+                            try verdicts[target.position]
+                            ?? inner[target.key.type]?.matches(Subject(target))
+                        verdicts[target.position] = verdict
+                        return verdict ?? false
+                    }
+                }
+            }, filters: filters)
+    }
+
+    /// `_has:Type:reference:rest=value`.
+    func reverseChain(_ name: String, _ value: String, of type: String, depth: Int) throws
+        -> Criterion
+    {
+        let parts = name.split(separator: ":", maxSplits: 3, omittingEmptySubsequences: false).map(
+            String.init)
+        guard parts.count == 4, ResourceType.exists(parts[1]) else {
+            throw SearchError.invalid(name, "the form is _has:Type:reference:parameter")
+        }
+        let source = parts[1]
+        guard let link = try parameter(parts[2], of: source), link.kind == .reference else {
+            throw SearchError.invalid(name, "\(source) has no reference parameter '\(parts[2])'")
+        }
+        guard let inner = try criterion(parts[3], value, of: source, depth: depth + 1) else {
+            throw SearchError.invalid(name, "\(source) has no parameter '\(parts[3])'")
+        }
+        if let hits = try findFew(source, inner) {
+            var keys: Set<Bytes> = []
+            for hit in hits {
+                for value in link.values(in: try hit.resource(in: self).node) {
+                    keys.formUnion(
+                        try resolve(value, among: [type], versioned: false).map(\.record.key))
+                }
+            }
+            return .keys(keys)
+        }
+        return Criterion(matches: { [self] subject in
+            guard let target = try subject.key.flatMap({ try resource($0) }) else { return false }
+            let found = try find(
+                source, [criterion(link, referenceTest(link, to: target)), inner], limit: 1,
+                workMax: .max)
+            return !found.hits.isEmpty
+        })
+    }
+
+    /// Matches every form of a reference to the resource: relative, absolute and canonical.
+    func referenceTest(_ parameter: Parameter, to target: Resource) -> ValueTest {
+        let parser = parser(parameter)
+        var tests = [parser.local(LocalReference(type: target.key.type, id: target.key.id))]
+        if Self.isCanonical(target.key.type), let url = target.tree["url"]?.string {
+            var test = parser.url(url, version: nil).inexact
+            test.matches = {
+                guard case .url(let found, let version) = $0 else { return false }
+                return found == url && (version == nil || version == target.tree["version"]?.string)
+            }
+            tests.append(test)
+        }
+        return .any(of: tests)
+    }
+
+    private static let canonicalTypes = Set(
+        Schema.r4.resourceTypes.filter {
+            $0.element(named: "url") != nil && $0.element(named: "publisher") != nil
+        }
+        .map(\.name))
+
+    private static func isCanonical(_ type: String) -> Bool { canonicalTypes.contains(type) }
+
+    /// The stored resources of some types that a reference or canonical names.
+    ///
+    /// - Parameter versioned: follow `/_history/version` to that version instead of the current one.
+    func resolve(_ value: ElementValue, among types: [String], versioned: Bool) throws -> [Resource]
+    {
+        if let target = localReference(value) {
+            guard types.isEmpty || types.contains(target.type) else { return [] }
+            guard versioned, let version = target.version else {
+                return try resource(target.key).map { [$0] } ?? []
+            }
+            guard let past = Int64(version).map({ Revision($0) }), past > .none, past <= revision
+            else { return [] }
+            let found = try resource(target.key, at: max(past, reader.historyFloor))
+            return found.map { $0.record.modRevision == past ? [$0] : [] } ?? []
+        }
+        guard case .url(let url, let version) = value else { return [] }
+        return try (types.isEmpty ? ResourceType.all : types).filter(Self.isCanonical).flatMap {
+            try canonical($0, url: url, version: version)
+        }
+    }
+
+    /// The resources with a canonical URL, the most recently written last.
+    package func canonical(_ type: String, url: String, version: String?) throws -> [Resource] {
+        try findAll(type, [criterion(equal: url, "url", of: type)]).map {
+            try $0.resource(in: self)
+        }
+        .filter { version == nil || version == $0.tree["version"]?.string }
+    }
+
+    /// `:below` and `:above` of a reference (R4 "Search", "Searching Hierarchies"), or of a canonical's version.
+    func hierarchy(_ parameter: Parameter, _ value: String, isBelow: Bool) throws -> ValueTest {
+        let parser = parser(parameter)
+        let parts = parser.parts(value)
+        if parts.count == 2 {
+            var test = parser.url(parts[0], version: nil).inexact
+            test.matches = {
+                guard case .url(parts[0], let version?) = $0 else { return false }
+                let (longer, shorter) = isBelow ? (version, parts[1]) : (parts[1], version)
+                return longer == shorter || longer.hasPrefix(shorter + ".")
+            }
+            return test
+        }
+        let onlyType =
+            parameter.targets.count == 1 && ResourceID.isValid(parts[0])
+            ? parameter.targets[0] : nil
+        guard
+            let start = onlyType.map({ LocalReference(type: $0, id: parts[0]) })
+                ?? localReference(parts[0])
+        else {
+            throw parser.invalid("a hierarchy starts at Type/id")
+        }
+        let isOwn = parameter.type == start.type && parameter.targets.contains(start.type)
+        guard
+            let link = isOwn
+                ? parameter
+                : ["partof", "part-of", "parent"].compactMap({
+                    Parameter.standard($0, of: start.type)
+                }).first
+        else { throw parser.invalid("\(start.type) has no hierarchy") }
+        var (members, next) = ([start.id], 0)
+        while next < members.count {
+            guard members.count <= limits.innerMatchesMax else {
+                throw SearchError.tooCostly("the hierarchy is too large")
+            }
+            let member = LocalReference(type: start.type, id: members[next])
+            next += 1
+            let related =
+                isBelow
+                ? try findAll(start.type, [criterion(link, self.parser(link).local(member))])
+                    .compactMap { ResourceKey($0.key)?.id }
+                : try resource(member.key).map { link.values(in: $0.node) }?.compactMap(
+                    localReference
+                )
+                .filter { $0.type == start.type }.map(\.id) ?? []
+            members += related.filter { !members.contains($0) }
+        }
+        return .any(of: members.map { parser.local(LocalReference(type: start.type, id: $0)) })
+    }
+
+    /// Holds while nothing has been written that refers to one of the keys.
+    package func referrerGuard(_ keys: [Bytes]) -> DerivedGuard {
+        DerivedGuard(
+            keyPrefix: [], clauses: [keys.map { .exact(Term.referring(to: $0)) }], since: revision)
+    }
+
+    /// Up to `limit` resources of any type that have a relative reference to a key.
+    package func referrers(of key: Bytes, limit: Int) throws -> [Resource] {
+        var found = try unindexed(prefix: []).filter {
+            IndexDefinition.referencedKeys(in: $0.node.json).contains(key)
+        }
+        guard isIndexed else { return Array(found.prefix(limit)) }
+        let cursor = try reader.postings(
+            of: Term.referring(to: key), in: positions, descending: false)
+        while found.count < limit, let posting = try cursor.next() {
+            if let referrer = try resource(reader.derivedEntry(at: posting.position).key) {
+                found.append(referrer)
+            }
+        }
+        return Array(found.prefix(limit))
+    }
+}

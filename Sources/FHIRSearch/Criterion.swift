@@ -1,0 +1,193 @@
+import FHIRCore
+import FHIRSchema
+import Primitives
+import RecordModel
+import RecordStore
+
+/// One condition of a search on one type. `matches` defines it; the other fields only say where to look.
+package struct Criterion {
+    var matches: (Subject) throws -> Bool
+    /// An indexed resource that matches has a term in one of these.
+    var filters: [TermFilter]?
+    /// A resource that matches has one of these keys.
+    var keys: Set<Bytes>?
+    /// Decides by a version's timestamp alone.
+    var time: ((UInt64) -> Bool)?
+    /// A version that matches has a position in this range.
+    var positions: Range<VersionPosition>?
+
+    /// Whether a resource matches, as far as its index entry tells; nil if it has to be read.
+    func matches(_ entry: DerivedEntry) -> Bool? {
+        if let time { return time(entry.microseconds) }
+        guard let filters else { return nil }
+        var verdict: Bool? = false
+        for filter in filters where entry.terms.contains(where: filter.matches) {
+            if filter.isExact { return true }
+            verdict = nil
+        }
+        return verdict
+    }
+
+    static func any(of criteria: [Criterion]) -> Criterion {
+        Criterion(
+            matches: { subject in try criteria.contains { try $0.matches(subject) } },
+            filters: criteria.contains { $0.filters == nil }
+                ? nil : criteria.flatMap { $0.filters ?? [] })
+    }
+
+    static func keys(_ keys: Set<Bytes>) -> Criterion {
+        Criterion(matches: { $0.key.map(keys.contains) ?? false }, keys: keys)
+    }
+
+    var negated: Criterion { Criterion(matches: { [matches] in try !matches($0) }) }
+}
+
+extension SearchView {
+    func parser(_ parameter: Parameter, name: String? = nil) -> ValueParser {
+        ValueParser(
+            name: name ?? parameter.code, id: parameter.id, base: base, now: now,
+            targets: parameter.targets)
+    }
+
+    func criterion(_ parameter: Parameter, _ test: ValueTest) -> Criterion {
+        Criterion(
+            matches: { parameter.values(in: $0.node).contains(where: test.matches) },
+            filters: isIndexed(parameter) ? test.filters : nil)
+    }
+
+    /// For a standard token or uri parameter.
+    func criterion(equal value: String, _ code: String, of type: String) throws -> Criterion {
+        guard let parameter = Parameter.standard(code, of: type) else {
+            throw SearchError.invalid(code, "\(type) lacks it")
+        }
+        let parser = parser(parameter)
+        return criterion(
+            parameter,
+            parameter.kind == .uri
+                ? parser.url(value, version: nil) : parser.token(system: nil, code: value))
+    }
+
+    /// Parses one parameter of a query.
+    ///
+    /// - Returns: nil if the type has no such parameter.
+    package func criterion(_ name: String, _ value: String, of type: String, depth: Int = 0) throws
+        -> Criterion?
+    {
+        guard depth <= limits.depthMax else {
+            throw SearchError(
+                .tooCostly, "A chain or _has may have at most \(limits.depthMax) links")
+        }
+        if name.hasPrefix("_has:") { return try reverseChain(name, value, of: type, depth: depth) }
+        let head = name.prefix { $0 != "." }
+        let code = String(head.prefix { $0 != ":" })
+        let modifier = code.count < head.count ? String(head.dropFirst(code.count + 1)) : nil
+        let parameter = try parameter(code, of: type)
+        guard parameter != nil || Parameter.general.contains(where: { $0.code == code }) else {
+            return nil
+        }
+        if head.count < name.count {
+            guard let parameter, parameter.kind == .reference else {
+                throw SearchError.invalid(name, "only a reference parameter can be chained")
+            }
+            return try chain(
+                parameter, modifier, String(name.dropFirst(head.count + 1)), value, depth: depth)
+        }
+        let values = SearchValue.split(value, at: ",")
+        guard values.count <= limits.valuesMax else {
+            throw SearchError(
+                .tooCostly, "Search parameter '\(code)' has more than \(limits.valuesMax) values")
+        }
+        guard !values.contains("") else { throw SearchError.invalid(code, "a value is empty") }
+        if modifier == "missing" {
+            guard value == "true" || value == "false" else {
+                throw SearchError.invalid(name, "it takes true or false")
+            }
+            guard parameter != nil || code == "_id" || code == "_lastUpdated" else {
+                throw SearchError.unsupported("missing", of: code)
+            }
+            return Criterion(matches: {
+                (parameter?.values(in: $0.node).isEmpty ?? false) == (value == "true")
+            })
+        }
+        guard let parameter else { return try general(code, modifier, values, of: type) }
+        let isNegated = parameter.kind == .token && (modifier == "not" || modifier == "not-in")
+        let positive = isNegated ? (modifier == "not" ? nil : "in") : modifier
+        let criterion = criterion(
+            parameter, .any(of: try values.map { try test(parameter, positive, $0) }))
+        return isNegated ? criterion.negated : criterion
+    }
+
+    private func test(_ parameter: Parameter, _ modifier: String?, _ value: String) throws
+        -> ValueTest
+    {
+        let parser = parser(parameter)
+        switch (parameter.kind, modifier) {
+        case (.token, "in"): return try codeTest(.valueSet(SearchValue.unescape(value)), parser)
+        case (.token, "below"), (.token, "above"):
+            let parts = parser.parts(value)
+            if parts.count == 2, !parts.contains("") {
+                let (system, code) = (parts[0], parts[1])
+                return try codeTest(
+                    modifier == "below"
+                        ? .below(system: system, code: code) : .above(system: system, code: code),
+                    parser)
+            }
+            guard modifier == "below", parts.count == 1 else {
+                throw parser.invalid("it takes system|code")
+            }
+            // A MIME type, with any parameters; or all subtypes of a type.
+            let prefix = parts[0] + (parts[0].contains("/") ? ";" : "/")
+            let extended = ValueTest(
+                matches: {
+                    if case .token(_, let code) = $0 {
+                        code.utf8.starts(with: prefix.utf8)
+                    } else {
+                        false
+                    }
+                },
+                filters: [.prefix(Term.make(parameter.id, .token, prefix.utf8))])
+            return .any(of: [parser.token(system: nil, code: parts[0]), extended])
+        case (.reference, "below"), (.reference, "above"):
+            return try hierarchy(parameter, value, isBelow: modifier == "below")
+        case (.string, _) where parameter.isPhonetic:
+            if let modifier { throw SearchError.unsupported(modifier, of: parameter.code) }
+            let codes = Soundex.codes(of: SearchValue.unescape(value))
+            guard codes.count == 1 else {
+                throw parser.invalid("give one word, and repeat the parameter for more")
+            }
+            return parser.token(system: "", code: codes[0])
+        case (.composite, nil):
+            let parts = SearchValue.split(value, at: "$")
+            guard parts.count == parameter.components.count else {
+                throw parser.invalid("it takes \(parameter.components.count) values joined by $")
+            }
+            let tests = try zip(parts, parameter.components).map {
+                try parser.parse($0, as: $1.kind, nil)
+            }
+            return ValueTest(
+                matches: {
+                    guard case .composite(let values) = $0 else { return false }
+                    return zip(values, tests).allSatisfy { $0.contains(where: $1.matches) }
+                }, filters: tests[0].inexact.filters)
+        default: return try parser.parse(value, as: parameter.kind, modifier)
+        }
+    }
+
+    private func codeTest(_ set: CodeSet, _ parser: ValueParser) throws -> ValueTest {
+        let members = Set(
+            try codes(set).map { Term.make(parser.id, .token, $0.code.utf8, $0.system) })
+        let filters: [TermFilter] =
+            members.count <= limits.valuesMax
+            ? members.map { .exact($0) }
+            : [
+                TermFilter(
+                    range: .prefix(Term.make(parser.id, .token)), accepts: members.contains,
+                    isExact: true)
+            ]
+        return ValueTest(
+            matches: {
+                guard case .token(let system, let code) = $0 else { return false }
+                return members.contains(Term.make(parser.id, .token, code.utf8, system))
+            }, filters: filters)
+    }
+}

@@ -1,0 +1,57 @@
+import FHIRPath
+
+/// A value that a search parameter finds in a resource.
+enum ElementValue {
+    case string(String)
+    /// The system is empty if there is none.
+    case token(system: String, code: String)
+    /// A display or text beside a code or a reference, for `:text`.
+    case text(String)
+    /// An identifier with one coding of its type, for `:of-type`.
+    case typedIdentifier(system: String, code: String, value: String)
+    case reference(LocalReference)
+    /// An absolute reference, a canonical or a URI.
+    case url(String, version: String?)
+    /// `Reference.identifier`.
+    case identifier(system: String, value: String)
+    /// A contained resource that a reference names, or the first entry of a Bundle.
+    case embedded(FHIRNode)
+    case date(TimeSpan)
+    case number(NumberSpan)
+    case quantity(NumberSpan, QuantityUnit)
+    case position(latitude: Double, longitude: Double)
+    /// The values of each component within one element.
+    case composite([[ElementValue]])
+}
+
+struct LocalReference: Hashable {
+    var type: String
+    var id: String
+    var version: String?
+
+    var key: [UInt8] { Array("\(type)/\(id)".utf8) }
+}
+
+/// Half-open, in microseconds since 1970. An open end is `.min` or `.max`.
+struct TimeSpan: Hashable {
+    var lower: Int64
+    var upper: Int64
+}
+
+/// Closed; nil is an open end. A single number has equal ends.
+struct NumberSpan {
+    var low: ExactDecimal?
+    var high: ExactDecimal?
+
+    var point: ExactDecimal? { low == high ? low : nil }
+}
+
+struct QuantityUnit {
+    static let ucumSystem = "http://unitsofmeasure.org"
+
+    var system: String?
+    var code: String?
+    var text: String?
+
+    var ucum: UCUMUnit? { system == Self.ucumSystem ? code.flatMap(UCUMUnit.init) : nil }
+}

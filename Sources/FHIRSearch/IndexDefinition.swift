@@ -1,0 +1,103 @@
+import FHIRPath
+import FHIRSchema
+import FHIRValidation
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// The rules by which a generation of the index computes its terms. It is stored with the index, so every node uses
+/// the same ones.
+package struct IndexDefinition: Sendable {
+    /// Raise it, at a new cluster level, when any resource would get other terms. That starts a reindex.
+    static let extractorVersion = 1
+    /// A resource whose terms take more is not indexed; every search of its type examines it.
+    static let termBytesMax = 4 << 20
+
+    private var version = Self.extractorVersion
+    private(set) var specs: [ParameterSpec] = []
+    private var custom: [String: [Parameter]] = [:]
+    /// The digests of the custom parameters that were completely indexed when the pass began; nil if not even the
+    /// standard parameters were.
+    private(set) var inherited: Set<UInt64>?
+    package private(set) var generation: UInt64 = 0
+
+    init(_ specs: [ParameterSpec], inherited: Set<UInt64>?, version: Int = Self.extractorVersion) {
+        self.specs = specs
+        self.version = version
+        self.inherited = inherited?.intersection(specs.map(\.digest))
+        generation = fingerprint(
+            Term.bytes(UInt64(version)) + specs.flatMap { Term.bytes($0.digest) })
+        for spec in specs {
+            if let parameter = try? Parameter(custom: spec) {
+                custom[spec.type, default: []].append(parameter)
+            }
+        }
+    }
+
+    /// nil for a definition of another extractor version, whose terms this program cannot use.
+    package init?(decoding bytes: Bytes) {
+        guard let json = try? JSONParser.parse(bytes),
+            json["version"] == .number("\(Self.extractorVersion)"),
+            let listed = json["parameters"]?.array
+        else { return nil }
+        let inherited = json["inherited"]?.array?.compactMap { $0.string.flatMap { UInt64($0) } }
+        self.init(listed.compactMap(ParameterSpec.init), inherited: inherited.map(Set.init))
+    }
+
+    var encoded: Bytes {
+        let json: JSONValue = [
+            "version": .number("\(version)"), "parameters": .array(specs.map(\.json)),
+            "inherited": inherited.map { .array($0.sorted().map { .string("\($0)") }) } ?? .null,
+        ]
+        return json.serialized()
+    }
+
+    /// As `inherited`, for the index as it is now.
+    func complete(in state: DerivedIndexState) -> Set<UInt64>? {
+        state.cursor == nil ? Set(specs.map(\.digest)) : inherited
+    }
+
+    /// The terms of a resource; none for a value that is not one.
+    package func terms(of resource: JSONObject?, key: Bytes) -> DerivedTerms {
+        guard let resource, let node = FHIRNode(resource: .object(resource)) else {
+            return DerivedTerms(key: key, terms: [])
+        }
+        let type = node.type.name
+        var terms = [Term.all(of: type)]
+        for parameter in Parameter.standard(of: type) + (custom[type] ?? []) {
+            for value in parameter.values(in: node) {
+                Term.add(value, id: parameter.id, to: &terms)
+            }
+        }
+        terms += Self.referencedKeys(in: node.json).map(Term.referring)
+        guard terms.reduce(0, { $0 + $1.count }) <= Self.termBytesMax else {
+            return DerivedTerms(key: key, terms: nil)
+        }
+        terms.sort { $0.lexicographicallyPrecedes($1) }
+        var distinct: [Bytes] = []
+        distinct.reserveCapacity(terms.count)
+        for term in terms where term != distinct.last { distinct.append(term) }
+        return DerivedTerms(key: key, terms: distinct)
+    }
+
+    /// The targets of all relative references, except those of resources within a Bundle or Parameters.
+    package static func referencedKeys(in resource: JSONValue) -> [Bytes] {
+        var keys: [Bytes] = []
+        func visit(_ json: JSONValue, _ name: String) {
+            switch json {
+            case .array(let values): for value in values { visit(value, name) }
+            case .object(let object):
+                if name == "resource", object["resourceType"] != nil { return }
+                for member in object.members { visit(member.value, member.name) }
+            case .string(let text) where name == "reference":
+                if case .relative(let type, let id, _) = ReferenceTarget(text) {
+                    keys.append(Bytes("\(type)/\(id)".utf8))
+                }
+            default: break
+            }
+        }
+        visit(resource, "")
+        return keys
+    }
+}

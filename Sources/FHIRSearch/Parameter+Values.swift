@@ -1,0 +1,240 @@
+import FHIRCore
+import FHIRPath
+import FHIRSchema
+import FHIRValidation
+import JSON
+
+/// Extracts a parameter's values (R4 "Search", "Summary of search parameter types and data types"). An element that is
+/// malformed for its type has none.
+extension Parameter {
+    func values(in resource: FHIRNode) -> [ElementValue] {
+        var values: [ElementValue] = []
+        for item in Self.items(paths, in: resource) {
+            if kind == .composite {
+                let parts = components.map { component in
+                    var values: [ElementValue] = []
+                    for part in Self.items(component.paths, in: item.node) {
+                        Self.add(part, as: component.kind, to: &values)
+                    }
+                    return values
+                }
+                if !parts.contains(where: \.isEmpty) { values.append(.composite(parts)) }
+            } else {
+                Self.add(item, as: kind, to: &values)
+            }
+        }
+        guard isPhonetic else { return values }
+        return values.flatMap { value -> [ElementValue] in
+            guard case .string(let text) = value else { return [] }
+            return Soundex.codes(of: text).map { .token(system: "", code: $0) }
+        }
+    }
+
+    private static func items(_ paths: [Path], in context: FHIRNode?) -> [FHIRPathValue] {
+        var environment = FHIRPathEnvironment()
+        environment.resolve = FHIRNode.placeholder(forReference:)
+        environment.unionKeepsDuplicates = true
+        var items: [FHIRPathValue] = []
+        for path in paths {
+            // An expression fails only on an invalid resource, which stays searchable by its other parameters.
+            guard let found = try? path.expression.evaluate(on: context, in: environment) else {
+                continue
+            }
+            for item in found {
+                if let node = item.node, node.type.name == "Extension" {
+                    items += node.children(named: "value")
+                } else if path.referenceType.map({ mayPoint(item, to: $0) }) ?? true {
+                    items.append(item)
+                }
+            }
+        }
+        return items
+    }
+
+    private static func mayPoint(_ reference: FHIRPathValue, to type: String) -> Bool {
+        let target = reference.json["reference"]?.string.map(ReferenceTarget.init)
+        if case .contained(let id) = target {
+            return contained(id, near: reference)?.type.name == type
+        }
+        return (target?.type ?? reference.json["type"]?.string ?? type) == type
+    }
+
+    private static func contained(_ id: String, near item: FHIRPathValue) -> FHIRNode? {
+        for node in item.node?.lineage.reversed() ?? [] where node.type.kind == .resource {
+            if let found = node.children(named: "contained").first(where: {
+                $0.json["id"]?.string == id
+            }) {
+                return found.node
+            }
+        }
+        return nil
+    }
+
+    private static func add(_ item: FHIRPathValue, as kind: Kind, to values: inout [ElementValue]) {
+        let (json, type) = (item.json, item.node?.type.code ?? "")
+        switch kind {
+        case .string: addStrings(json, to: &values)
+        case .token: addTokens(item, type, to: &values)
+        case .reference: addReferences(item, to: &values)
+        case .uri:
+            if let text = json.string { values.append(url(text, isCanonical: type == "canonical")) }
+        case .date: if let span = timeSpan(json, type) { values.append(.date(span)) }
+        case .number: if let span = numberSpan(json) { values.append(.number(span)) }
+        case .quantity:
+            guard let span = numberSpan(json) else { return }
+            let bearer = json["low"] ?? json["high"] ?? json
+            let currency = bearer["currency"]?.string
+            let unit = QuantityUnit(
+                system: currency == nil ? bearer["system"]?.string : "urn:iso:std:iso:4217",
+                code: currency ?? bearer["code"]?.string, text: bearer["unit"]?.string)
+            values.append(.quantity(span, unit))
+        case .special:
+            guard let latitude = decimal(json["latitude"]),
+                let longitude = decimal(json["longitude"])
+            else { return }
+            values.append(
+                .position(latitude: latitude.approximation, longitude: longitude.approximation))
+        case .composite: break
+        }
+    }
+
+    /// The parts of a HumanName or an Address.
+    private static let stringParts: Set = [
+        "text", "family", "given", "prefix", "suffix", "line", "city", "district", "state",
+        "postalCode", "country",
+    ]
+
+    private static func addStrings(_ json: JSONValue, to values: inout [ElementValue]) {
+        if let text = json.string { return values.append(.string(text)) }
+        for member in json.object?.members ?? [] where stringParts.contains(member.name) {
+            for part in member.value.array ?? [member.value] {
+                if let text = part.string { values.append(.string(text)) }
+            }
+        }
+    }
+
+    private static func addTokens(
+        _ item: FHIRPathValue, _ type: String, to values: inout [ElementValue]
+    ) {
+        func add(_ system: String?, _ code: String?) {
+            let (system, code) = (system ?? "", code ?? "")
+            // Index terms use U+0000, which FHIR strings cannot hold, as a separator.
+            guard !(system.isEmpty && code.isEmpty), !system.utf8.contains(0),
+                !code.utf8.contains(0)
+            else { return }
+            values.append(.token(system: system, code: code))
+        }
+        func addTexts(_ concept: JSONValue) {
+            let displays = (concept["coding"]?.array ?? [concept]).map { $0["display"] }
+            for text in displays + [concept["text"]] {
+                if let text = text?.string { values.append(.text(text)) }
+            }
+        }
+        let json = item.json
+        switch (json, type) {
+        case (.bool(let value), _): add(nil, value ? "true" : "false")
+        case (.number(let text), _): add(nil, text)
+        case (.string(let code), _):
+            // The system of a code is implied by its binding.
+            let includes = item.node?.property?.element.requiredBinding?.includes ?? []
+            add(
+                (includes.count > 1 ? includes.first { $0.codes.contains(code) } : includes.first)?
+                    .system, code)
+        case (_, "Identifier"):
+            add(json["system"]?.string, json["value"]?.string)
+            guard let kind = json["type"] else { return }
+            addTexts(kind)
+            for coding in kind["coding"]?.array ?? [] {
+                guard let system = coding["system"]?.string, let code = coding["code"]?.string,
+                    let value = json["value"]?.string
+                else { continue }
+                values.append(.typedIdentifier(system: system, code: code, value: value))
+            }
+        case (_, "ContactPoint"):
+            if let value = json["value"]?.string { add(json["system"]?.string, value) }
+        case (_, "CodeableConcept"), (_, "Coding"):
+            for coding in json["coding"]?.array ?? [json] {
+                add(coding["system"]?.string, coding["code"]?.string)
+            }
+            addTexts(json)
+        default: break
+        }
+    }
+
+    private static func addReferences(_ item: FHIRPathValue, to values: inout [ElementValue]) {
+        let json = item.json
+        if let node = item.node, node.type.kind == .resource {
+            values.append(.embedded(node))
+            if let id = json["id"]?.string {
+                values.append(.reference(LocalReference(type: node.type.name, id: id)))
+            }
+            return
+        }
+        if let identifier = json["identifier"], let value = identifier["value"]?.string,
+            !value.utf8.contains(0)
+        {
+            values.append(.identifier(system: identifier["system"]?.string ?? "", value: value))
+        }
+        if let display = json["display"]?.string { values.append(.text(display)) }
+        guard let text = json.string ?? (json["reference"] ?? json["url"])?.string else { return }
+        switch ReferenceTarget(text) {
+        case .relative(let type, let id, let version):
+            values.append(.reference(LocalReference(type: type, id: id, version: version)))
+        case .absolute(let base, let type, let id, let version):
+            values.append(.url("\(base)\(type)/\(id)", version: version))
+        case .contained(let id):
+            if let node = contained(id, near: item) { values.append(.embedded(node)) }
+        case .conditional, .opaque, .malformed: values.append(url(text, isCanonical: true))
+        }
+    }
+
+    private static func url(_ text: String, isCanonical: Bool) -> ElementValue {
+        guard isCanonical, let bar = text.firstIndex(of: "|") else {
+            return .url(text, version: nil)
+        }
+        return .url(String(text[..<bar]), version: String(text[bar...].dropFirst()))
+    }
+
+    private static func timeSpan(_ json: JSONValue, _ type: String) -> TimeSpan? {
+        if let text = json.string {
+            guard type != "string", let interval = DateInterval(text) else { return nil }
+            return TimeSpan(lower: interval.lower, upper: interval.upper)
+        }
+        if type == "Timing" {
+            // "Only the outer limits matter."
+            let parts = (json["event"]?.array ?? []) + [json["repeat"]?["boundsPeriod"] ?? .null]
+            let spans = parts.compactMap { timeSpan($0, "") }
+            guard let lower = spans.map(\.lower).min(), let upper = spans.map(\.upper).max() else {
+                return nil
+            }
+            return TimeSpan(lower: lower, upper: upper)
+        }
+        let (start, end) = (
+            json["start"].flatMap { timeSpan($0, "") }, json["end"].flatMap { timeSpan($0, "") }
+        )
+        guard start != nil || end != nil else { return nil }
+        let span = TimeSpan(lower: start?.lower ?? .min, upper: end?.upper ?? .max)
+        return span.lower < span.upper ? span : nil
+    }
+
+    private static func decimal(_ json: JSONValue?) -> ExactDecimal? {
+        if case .number(let text) = json { ExactDecimal(text) } else { nil }
+    }
+
+    /// Of a number, a Quantity, a Money or a Range.
+    private static func numberSpan(_ json: JSONValue) -> NumberSpan? {
+        if let value = decimal(json) ?? decimal(json["value"]) {
+            let comparator = json["comparator"]?.string?.first
+            return NumberSpan(
+                low: comparator == "<" ? nil : value, high: comparator == ">" ? nil : value)
+        }
+        let span = NumberSpan(
+            low: decimal(json["low"]?["value"]), high: decimal(json["high"]?["value"]))
+        return span.low == nil && span.high == nil ? nil : span
+    }
+}
+
+extension ExactDecimal {
+    /// The nearest Double; rounding never reverses the order of two numbers.
+    var approximation: Double { Double("\(isNegative ? "-" : "")\(magnitude)e\(exponent)") ?? 0 }
+}

@@ -1,0 +1,151 @@
+import FHIRPath
+import FHIRSchema
+import JSON
+import Primitives
+
+/// One search parameter of one resource type, compiled.
+package final class Parameter: Sendable {
+    package typealias Kind = SearchDefinition.Kind
+
+    package let type: String
+    package let code: String
+    package let kind: Kind
+    package let url: String
+    /// The types that a reference can point to; empty for any.
+    package let targets: [String]
+    let isPhonetic: Bool
+    /// The first bytes of its index terms.
+    let id: Bytes
+    let paths: [Path]
+    let components: [(kind: Kind, paths: [Path])]
+
+    init(_ spec: ParameterSpec, id: Bytes) throws(FHIRPathError) {
+        type = spec.type
+        code = spec.code
+        kind = spec.kind
+        url = spec.url
+        targets = spec.targets
+        isPhonetic = spec.isPhonetic
+        self.id = id
+        paths = try Path.compile(spec.expression, for: spec.type)
+        var components: [(Kind, [Path])] = []
+        for component in spec.components {
+            components.append(
+                (component.kind, try Path.compile(component.expression, for: spec.type)))
+        }
+        self.components = components
+    }
+
+    /// Defined by a stored SearchParameter, not by R4.
+    var isCustom: Bool { id.count > 2 }
+
+    /// One operand of a parameter's union.
+    struct Path: Sendable {
+        var expression: FHIRPathExpression
+        /// Replaces a final `where(resolve() is Type)`, which would drop references that have only an identifier.
+        var referenceType: String?
+
+        /// R4 has one expression for all types that share a parameter. The operands for other types are dropped.
+        static func compile(_ text: String, for type: String) throws(FHIRPathError) -> [Path] {
+            var paths: [Path] = []
+            for operand in operands(of: text) {
+                let root = String(operand.drop { $0 == "(" }.prefix { $0.isLetter })
+                if root != type, Schema.r4.resourceType(named: root) != nil { continue }
+                var (text, referenceType) = (lenient(operand), String?.none)
+                if let filter = text.firstRange(of: ".where(resolve() is "), text.hasSuffix(")"),
+                    text[filter.upperBound...].dropLast().allSatisfy(\.isLetter)
+                {
+                    referenceType = String(text[filter.upperBound...].dropLast())
+                    text = String(text[..<filter.lowerBound])
+                }
+                paths.append(
+                    Path(expression: try FHIRPathExpression(text), referenceType: referenceType))
+            }
+            return paths
+        }
+
+        /// Splits at each `|` outside parentheses and quotes.
+        private static func operands(of text: String) -> [String] {
+            var (operands, depth, isQuoted, isEscaped) = ([""], 0, false, false)
+            for character in text {
+                if character == "'", !isEscaped { isQuoted.toggle() }
+                isEscaped = character == "\\" && !isEscaped
+                if !isQuoted { depth += character == "(" ? 1 : character == ")" ? -1 : 0 }
+                if character == "|", depth == 0, !isQuoted {
+                    operands.append("")
+                } else if !character.isWhitespace || operands[operands.count - 1] != "" {
+                    operands[operands.count - 1].append(character)
+                }
+            }
+            return operands.map { String($0.reversed().drop(while: \.isWhitespace).reversed()) }
+        }
+
+        /// R4 applies `as` to collections, which FHIRPath forbids; it means `ofType`.
+        private static func lenient(_ operand: String) -> String {
+            var text = operand.replacing(".as(DateTime)", with: ".as(dateTime)").replacing(
+                ".as(", with: ".ofType(")
+            if text.hasPrefix("("), let cast = text.firstRange(of: " as "),
+                !text.dropFirst()[..<cast.lowerBound].contains(where: { " (".contains($0) })
+            {
+                text = text.dropFirst()[..<cast.lowerBound] + ".ofType(" + text[cast.upperBound...]
+            }
+            return text
+        }
+    }
+}
+
+/// The definition of a parameter for one type, before it is compiled.
+struct ParameterSpec: Hashable, Sendable {
+    struct Component: Hashable, Sendable {
+        var kind: Parameter.Kind
+        var expression: String
+    }
+
+    var type: String
+    var code: String
+    var kind: Parameter.Kind
+    var url: String
+    var expression: String
+    var targets: [String] = []
+    var components: [Component] = []
+    var isPhonetic = false
+
+    var json: JSONValue {
+        [
+            "type": .string(type), "code": .string(code), "kind": .string(kind.rawValue),
+            "url": .string(url),
+            "expression": .string(expression), "targets": .array(targets.map { .string($0) }),
+            "components": .array(
+                components.map { [.string($0.kind.rawValue), .string($0.expression)] }),
+            "phonetic": .bool(isPhonetic),
+        ]
+    }
+
+    /// Changes with any part of the definition.
+    var digest: UInt64 { fingerprint(json.serialized()) }
+}
+
+extension ParameterSpec {
+    /// Reads what `json` wrote.
+    init?(_ json: JSONValue) {
+        guard let type = json["type"]?.string, let code = json["code"]?.string,
+            let kind = json["kind"]?.string.flatMap(Parameter.Kind.init),
+            let url = json["url"]?.string,
+            let expression = json["expression"]?.string
+        else { return nil }
+        self.init(type: type, code: code, kind: kind, url: url, expression: expression)
+        targets = json["targets"]?.array?.compactMap(\.string) ?? []
+        isPhonetic = json["phonetic"] == true
+        for pair in json["components"]?.array ?? [] {
+            guard let kind = pair.array?.first?.string.flatMap(Parameter.Kind.init),
+                let expression = pair.array?.last?.string
+            else { return nil }
+            components.append(Component(kind: kind, expression: expression))
+        }
+    }
+}
+
+/// FNV-1a. It names definitions, and is not a defence against forgery.
+func fingerprint(_ bytes: some Sequence<UInt8>) -> UInt64 {
+    bytes.reduce(0xCBF2_9CE4_8422_2325) { ($0 ^ UInt64($1)) &* 0x0000_0100_0000_01B3 }
+}

@@ -1,0 +1,67 @@
+import FHIRCore
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// Decides the next command that brings the index up to date. All progress is in the store, so any node can continue.
+package enum Reindexing {
+    /// The size of one step.
+    package static let recordsMax = 500
+    static let bytesMax = 4 << 20
+
+    /// nil if the index is complete.
+    ///
+    /// - Parameter restart: begin a new pass even if the definition has not changed.
+    package static func nextCommand(
+        _ view: SearchView, restart: Bool = false, recordsMax: Int = recordsMax
+    ) throws -> DerivedCommand? {
+        let (state, current) = (view.indexState, view.definition)
+        let complete = state.flatMap { current?.complete(in: $0) }
+        let specs: [ParameterSpec]
+        do {
+            specs = Array(try view.customSpecs(code: nil).prefix(Parameter.customIndexedMax))
+        } catch let error as SearchError where error.kind == .indexing {
+            specs = current?.specs ?? []
+        }
+        guard let state, let current, specs == current.specs, !restart else {
+            let wanted = IndexDefinition(specs, inherited: complete)
+            return .begin(
+                generation: wanted.generation, definition: wanted.encoded,
+                replacing: state?.pass ?? 0)
+        }
+
+        var entries: [DerivedCommand.Entry] = []
+        var bytes = 0
+        var isFull: Bool { entries.count >= recordsMax || bytes >= bytesMax }
+        func add(_ record: Record) {
+            let resource = ResourceKey(record.key).flatMap {
+                Resource.parse(record.value, as: $0, revision: record.modRevision)
+            }
+            let terms = current.terms(of: resource, key: record.key)
+            bytes +=
+                record.key.count + record.value.count
+                + (terms.terms ?? []).reduce(0) { $0 + $1.count }
+            entries.append(DerivedCommand.Entry(revision: record.modRevision, terms: terms))
+        }
+        // Pending records come first, but leave room for the pass.
+        for key in try view.reader.unindexedKeys(
+            prefix: [], oversized: false, limit: (recordsMax + 1) / 2) where !isFull
+        {
+            if let record = try view.reader.record(key) { add(record) }
+        }
+        guard let from = state.cursor, !isFull else {
+            return entries.isEmpty ? nil : .step(pass: state.pass, entries: entries, advance: nil)
+        }
+        var next: Bytes?
+        try view.reader.forEachRecord(in: KeyRange(lower: from, end: .unbounded)) { record in
+            if isFull { next = record.key } else { add(record) }
+            return next == nil
+        }
+        // A scan that was given up looks like the end of the keyspace.
+        try view.checkWanted()
+        return .step(
+            pass: state.pass, entries: entries,
+            advance: DerivedCommand.Advance(from: from, to: next))
+    }
+}

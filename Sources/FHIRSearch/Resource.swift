@@ -1,0 +1,64 @@
+import FHIRCore
+import FHIRPath
+import FHIRSchema
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// A stored version of a resource, parsed.
+package final class Resource: Sendable {
+    package let record: Record
+    package let position: VersionPosition
+    package let key: ResourceKey
+    /// Without `meta.versionId` and `meta.lastUpdated`, which are the record's.
+    package let tree: JSONObject
+    let node: FHIRNode
+
+    /// nil if the key names no resource, or the value is not JSON of that type and id. Key-value clients and earlier
+    /// releases can store such records.
+    package init?(_ record: Record, position: VersionPosition) {
+        guard let key = ResourceKey(record.key),
+            let tree = Self.parse(record.value, as: key, revision: record.modRevision),
+            let node = FHIRNode(resource: .object(tree))
+        else { return nil }
+        self.record = record
+        self.position = position
+        self.key = key
+        self.tree = tree
+        self.node = node
+    }
+
+    package static func parse(_ value: Bytes, as key: ResourceKey, revision: Revision)
+        -> JSONObject?
+    {
+        guard case .object(var tree)? = try? JSONParser.parse(value),
+            tree["resourceType"]?.string == key.type
+        else { return nil }
+        if tree["id"] == nil { tree.set("id", to: .string(key.id), after: "resourceType") }
+        if ReferenceResolver.mayHaveOwnVersion(value) {
+            ReferenceResolver.fillOwnVersion(&tree, "\(revision)")
+        }
+        return tree["id"]?.string == key.id ? tree : nil
+    }
+}
+
+/// What a criterion is tested on: a stored resource, or one that is contained in another.
+struct Subject {
+    var node: FHIRNode
+    /// The stored version's timestamp; nil for a contained resource.
+    var microseconds: UInt64?
+
+    init(_ resource: Resource) {
+        node = resource.node
+        microseconds = resource.record.timestamp.microseconds
+    }
+
+    init(contained node: FHIRNode) { self.node = node }
+
+    /// `Type/id`; nil for a contained resource.
+    var key: Bytes? {
+        guard microseconds != nil, let id = node.json["id"]?.string else { return nil }
+        return Bytes("\(node.type.name)/\(id)".utf8)
+    }
+}

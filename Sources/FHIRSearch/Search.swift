@@ -1,0 +1,182 @@
+import FHIRCore
+import FHIRSchema
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// A parsed search over one or more types, bound to a view.
+package struct Search {
+    /// Where a page begins.
+    package enum Cursor: Hashable, Sendable {
+        case after(VersionPosition)
+        /// In a sorted search. It is stable because every page reads the same revision.
+        case offset(Int)
+    }
+
+    package struct Page: Sendable {
+        package var matches: [Resource] = []
+        package var included: [Resource] = []
+        package var next: Cursor?
+    }
+
+    private let view: SearchView
+    private var criteria: [(type: String, criteria: [Criterion])]
+    private var sort: [SortKey] = []
+    private var includes: [Include] = []
+    private var parameterCount = 0
+
+    package init(_ view: SearchView, types: [String]) {
+        self.view = view
+        criteria = types.map { ($0, []) }
+    }
+
+    package var types: [String] { criteria.map(\.type) }
+
+    /// Adds a filter, `_sort`, `_include` or `_revinclude`.
+    ///
+    /// - Returns: false if none of the types knows the parameter.
+    package mutating func add(_ name: String, _ value: String) throws -> Bool {
+        switch name.prefix(while: { $0 != ":" }) {
+        case "_include", "_revinclude":
+            for part in value.split(separator: ",", omittingEmptySubsequences: false) {
+                includes.append(try view.include(name, String(part)))
+            }
+            guard includes.count <= view.limits.valuesMax else {
+                throw SearchError.tooCostly("it has too many includes")
+            }
+            return true
+        case "_sort" where name == "_sort":
+            try addSort(value)
+            return true
+        default: return try addFilter(name, value)
+        }
+    }
+
+    /// - Returns: false if none of the types knows the parameter.
+    package mutating func addFilter(_ name: String, _ value: String) throws -> Bool {
+        let parsed = try types.map { try view.criterion(name, value, of: $0) }
+        guard parsed.contains(where: { $0 != nil }) || types.isEmpty else { return false }
+        parameterCount += 1
+        guard parameterCount <= view.limits.parametersMax else {
+            throw SearchError(
+                .tooCostly, "A search may have at most \(view.limits.parametersMax) parameters")
+        }
+        for (number, criterion) in parsed.enumerated() {
+            guard let criterion else {
+                throw SearchError.invalid(
+                    name, "\(types[number]) does not have it; choose the types with _type")
+            }
+            criteria[number].criteria.append(criterion)
+        }
+        return true
+    }
+
+    /// Adds a criterion to each type, and drops the types for which there is none.
+    package mutating func restrict(_ criterion: (String) throws -> Criterion?) rethrows {
+        criteria = try criteria.compactMap { type, others in
+            try criterion(type).map { (type, others + [$0]) }
+        }
+    }
+
+    /// Adds a criterion to the types for which there is one.
+    package mutating func narrow(_ criterion: (String) throws -> Criterion?) rethrows {
+        criteria = try criteria.map { type, others in
+            (type, others + (try criterion(type).map { [$0] } ?? []))
+        }
+    }
+
+    private mutating func addSort(_ value: String) throws {
+        sort += value.split(separator: ",", omittingEmptySubsequences: false).map(SortKey.init)
+        guard sort.count <= view.limits.parametersMax else {
+            throw SearchError.tooCostly("it has too many sort keys")
+        }
+        for key in sort where key.code != "_id" && key.code != "_lastUpdated" {
+            for type in types {
+                guard let kind = try view.parameter(key.code, of: type)?.kind, kind != .composite,
+                    kind != .special
+                else {
+                    throw SearchError.invalid("_sort", "\(type) cannot be sorted by '\(key.code)'")
+                }
+            }
+        }
+    }
+
+    package func count() throws -> Int {
+        try criteria.reduce(0) { try $0 + view.count($1.type, $1.criteria) }
+    }
+
+    /// A page ends early at `bytesMax` stored bytes, and when the work limit is reached.
+    package func page(from cursor: Cursor?, count: Int, bytesMax: Int) throws -> Page {
+        // The order of positions is the order of `_lastUpdated`.
+        let isByPosition = sort.isEmpty || sort.count == 1 && sort[0].code == "_lastUpdated"
+        var found = Found()
+        var offset = 0
+        switch (cursor, isByPosition) {
+        case (nil, true): found = try first(count + 1, after: nil)
+        case (.after(let position), true): found = try first(count + 1, after: position)
+        case (nil, false), (.offset, false):
+            if case .offset(let start) = cursor { offset = start }
+            let hits = try criteria.flatMap { try view.findAll($0.type, $0.criteria) }
+            found.hits = Array(try view.sorted(hits, by: sort).dropFirst(offset).prefix(count + 1))
+        default: throw SearchError(.invalid, "_page is not from a next link of this request")
+        }
+        if cursor == nil, found.hits.isEmpty, found.stoppedAt != nil {
+            throw SearchError.tooCostly(
+                "nothing matched among the resources that one request may examine")
+        }
+
+        var page = Page()
+        var bytes = 0
+        for hit in found.hits.prefix(count) where bytes < bytesMax {
+            page.matches.append(try hit.resource(in: view))
+            bytes += page.matches[page.matches.count - 1].record.value.count
+        }
+        if page.matches.count < found.hits.count, let last = page.matches.last {
+            page.next = isByPosition ? .after(last.position) : .offset(offset + page.matches.count)
+        } else {
+            page.next = found.stoppedAt.map(Cursor.after)
+        }
+        page.included = try view.included(for: page.matches, includes)
+        return page
+    }
+
+    private func first(_ limit: Int, after: VersionPosition?) throws -> Found {
+        let descending = sort.first?.descending ?? false
+        func precedes(_ a: VersionPosition, _ b: VersionPosition) -> Bool {
+            descending ? a > b : a < b
+        }
+        var merged = Found()
+        for (number, (type, criteria)) in criteria.enumerated() {
+            // Each type gets its share of the work, so that all of them make progress.
+            let share = max(0, view.limits.workMax - view.work) / (self.criteria.count - number)
+            let found = try view.find(
+                type, criteria, after: after, descending: descending, limit: limit,
+                workMax: view.work + share)
+            merged.hits = Array(
+                (merged.hits + found.hits).sorted { precedes($0.position, $1.position) }.prefix(
+                    limit))
+            merged.stoppedAt = [merged.stoppedAt, found.stoppedAt].compactMap(\.self).min(
+                by: precedes)
+        }
+        if let end = merged.stoppedAt { merged.hits.removeAll { precedes(end, $0.position) } }
+        return merged
+    }
+
+    /// Conditions under which a write since the view's revision may have changed the result.
+    package var guards: [DerivedGuard] {
+        criteria.map { type, criteria in
+            DerivedGuard(
+                keyPrefix: Bytes("\(type)/".utf8),
+                clauses: criteria.compactMap { $0.filters?.map(\.range) },
+                since: view.revision)
+        }
+    }
+
+    /// Whether a resource that is not stored would match the filters.
+    package func wouldMatch(_ resource: Resource) throws -> Bool {
+        try criteria.first { $0.type == resource.key.type }?.criteria.allSatisfy {
+            try $0.matches(Subject(resource))
+        } ?? false
+    }
+}

@@ -1,0 +1,67 @@
+/// Why a search is not run. Messages name parameters, never the values that were searched for.
+package struct SearchError: Error, Equatable, Sendable {
+    package enum Kind: Sendable {
+        case invalid
+        case unsupported
+        case tooCostly
+        /// The search needs the index, which is still being built.
+        case indexing
+        /// Too much has been written since the first page.
+        case expired
+        /// A record fails its checksum.
+        case damaged
+    }
+
+    package var kind: Kind
+    package var message: String
+
+    package init(_ kind: Kind, _ message: String) {
+        self.kind = kind
+        self.message = message
+    }
+
+    static func invalid(_ name: String, _ reason: String) -> SearchError {
+        SearchError(.invalid, "Search parameter '\(name)': \(reason)")
+    }
+
+    static func unsupported(_ modifier: String, of name: String) -> SearchError {
+        SearchError(
+            .unsupported, "Modifier ':\(modifier)' of search parameter '\(name)' is not supported")
+    }
+
+    static func tooCostly(_ reason: String) -> SearchError {
+        SearchError(
+            .tooCostly,
+            "The search is too costly: \(reason). Add a parameter that few resources match, such as a "
+                + "patient, an identifier or a date range")
+    }
+}
+
+/// Bounds on the cost of one search.
+package struct SearchLimits: Sendable {
+    /// Parameters of one search, and comma-separated values of one parameter.
+    package var parametersMax = 20
+    package var valuesMax = 100
+    /// Links in a chain or in nested `_has`.
+    package var depthMax = 4
+    /// An index row costs 1, an entry `entryWork`, and a resource `resourceWork` plus 1 per 256 bytes. A unit takes
+    /// about a microsecond.
+    package var workMax = 5_000_000
+    package static let entryWork = 4
+    package static let resourceWork = 20
+    /// Index rows of one parameter that are gathered in memory. A sorted search cannot have more candidates.
+    package var candidatesMax = 200_000
+    /// Index rows read from each parameter in turn, to find the most selective one.
+    package var probeRows = 256
+    /// Matches of the inner part of a chain or `_has` that drive the search. With more, it filters instead.
+    package var innerMatchesMax = 1_000
+    /// Resources of a type that are examined one by one because they are not indexed yet.
+    package var unindexedMax = 10_000
+    /// Changes since the first page that a later page undoes.
+    package var changesMax = 1_000_000
+    /// Resources that `_include` and `_revinclude` add to one page, and their stored bytes.
+    package var includesMax = 5_000
+    package var includedBytesMax = 32 << 20
+
+    package init() {}
+}

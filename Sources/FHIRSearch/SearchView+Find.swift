@@ -1,0 +1,205 @@
+import Primitives
+import RecordModel
+import RecordStore
+
+/// A resource that matches. It has been read only if its index entry did not settle the matter.
+package struct Hit {
+    package var position: VersionPosition
+    package var key: Bytes
+    var entry: DerivedEntry?
+    var loaded: Resource?
+
+    init(_ resource: Resource) {
+        (position, key, loaded) = (resource.position, resource.record.key, resource)
+    }
+
+    init(_ entry: DerivedEntry, at position: VersionPosition) {
+        (self.position, key, self.entry) = (position, entry.key, entry)
+    }
+
+    package func resource(in view: SearchView) throws -> Resource {
+        guard let resource = try loaded ?? view.resource(key), resource.position == position else {
+            throw RecordReadFailure.store(
+                .inconsistent("table derived names a version that is not a live resource"))
+        }
+        return resource
+    }
+}
+
+package struct Found {
+    package var hits: [Hit] = []
+    /// The last position that was examined, if the work limit stopped the search there.
+    package var stoppedAt: VersionPosition?
+}
+
+/// Finds the resources of one type in the order of their positions, which is the order in which they were written.
+///
+/// No statistics are kept. The parameters' index ranges are read in turn, and the first that ends supplies the
+/// candidates, so the cost follows the most selective parameter. While all are long, candidates are also streamed in
+/// order, which fills a page quickly exactly when matches are common. The order is the same either way.
+extension SearchView {
+    /// - Parameters:
+    ///   - after: continue beyond this position.
+    ///   - workMax: stop when the view's work reaches it; nil for the limit of the request.
+    package func find(
+        _ type: String, _ criteria: [Criterion], after: VersionPosition? = nil,
+        descending: Bool = false, limit: Int,
+        workMax: Int? = nil
+    ) throws -> Found {
+        var found = Found()
+        found.stoppedAt = try visit(
+            type, criteria, after: after, descending: descending, workMax: workMax
+        ) { hit in
+            found.hits.append(hit)
+            return found.hits.count < limit
+        }
+        return found
+    }
+
+    /// All matches. The search is refused as soon as it is clear that they are too many.
+    package func findAll(_ type: String, _ criteria: [Criterion]) throws -> [Hit] {
+        var hits: [Hit] = []
+        let stoppedAt = try visit(type, criteria, streams: false) { hit in
+            var hit = hit
+            // A sort may hold many hits, so they must not keep their resources in memory.
+            if hits.count > limits.probeRows { hit.loaded = nil }
+            hits.append(hit)
+            return true
+        }
+        guard stoppedAt == nil else {
+            throw SearchError.tooCostly("it examines too many resources")
+        }
+        return hits
+    }
+
+    /// All matches if there are few and they are cheap to find; otherwise nil.
+    func findFew(_ type: String, _ criterion: Criterion) throws -> [Hit]? {
+        let found = try find(
+            type, [criterion], limit: limits.innerMatchesMax + 1,
+            workMax: work + limits.workMax / 10)
+        return found.stoppedAt == nil && found.hits.count <= limits.innerMatchesMax
+            ? found.hits : nil
+    }
+
+    package func count(_ type: String, _ criteria: [Criterion]) throws -> Int {
+        var count = 0
+        // The postings of one exact term can be counted without their entries.
+        let filters =
+            criteria.isEmpty ? [TermFilter.exact(Term.all(of: type))] : criteria[0].filters ?? []
+        if isIndexed, criteria.count <= 1, filters.count == 1, filters[0].isExact,
+            let terms = try distinctTerms(filters), terms.count == 1
+        {
+            let cursor = try reader.postings(of: terms[0], in: positions, descending: false)
+            while try cursor.next() != nil {
+                count += 1
+                try charge(1)
+            }
+            return try count
+                + unindexed(prefix: Bytes("\(type)/".utf8)).count { try matches($0, criteria) }
+        }
+        let stoppedAt = try visit(type, criteria) { _ in
+            count += 1
+            return true
+        }
+        guard stoppedAt == nil else {
+            throw SearchError.tooCostly("there are too many resources to count")
+        }
+        return count
+    }
+
+    private func matches(_ resource: Resource, _ criteria: [Criterion]) throws -> Bool {
+        try charge(criteria.count)
+        return try criteria.allSatisfy { try $0.matches(Subject(resource)) }
+    }
+
+    /// Calls `body` with each match in order, until it returns false.
+    ///
+    /// - Parameter streams: false refuses a search with more than `candidatesMax` candidates.
+    /// - Returns: the last position examined, if the work limit was reached.
+    private func visit(
+        _ type: String, _ criteria: [Criterion], after: VersionPosition? = nil,
+        descending: Bool = false,
+        streams: Bool = true, workMax: Int? = nil, _ body: (Hit) throws -> Bool
+    ) throws -> VersionPosition? {
+        var window = criteria.compactMap(\.positions).reduce(positions) { $0.clamped(to: $1) }
+        if let after { window = window.beyond(after, descending: descending) }
+        func precedes(_ a: VersionPosition, _ b: VersionPosition) -> Bool {
+            descending ? a > b : a < b
+        }
+
+        let prefix = Bytes("\(type)/".utf8)
+        let keys = criteria.compactMap(\.keys).min { $0.count < $1.count }
+        let examined =
+            try keys?.filter { $0.starts(with: prefix) }.compactMap { try resource($0) }
+            ?? unindexed(prefix: prefix)
+        var others = examined.filter { window.contains($0.position) }.sorted {
+            precedes($0.position, $1.position)
+        }[...]
+        /// Passes the resources that are not in the index, up to a position.
+        func passOthers(before position: VersionPosition?) throws -> Bool {
+            while let other = others.first, position.map({ precedes(other.position, $0) }) ?? true {
+                others.removeFirst()
+                if try matches(other, criteria), try !body(Hit(other)) { return false }
+            }
+            return true
+        }
+
+        if keys == nil, isIndexed {
+            var candidates = try Candidates(
+                self, type: type, filters: criteria.compactMap(\.filters), in: window,
+                descending: descending, streams: streams)
+            while let position = try candidates.next() {
+                guard try passOthers(before: position) else { return nil }
+                if let hit = try hit(at: position, criteria), try !body(hit) { return nil }
+                if work > workMax ?? limits.workMax { return position }
+            }
+        }
+        _ = try passOthers(before: nil)
+        return nil
+    }
+
+    private func hit(at position: VersionPosition, _ criteria: [Criterion]) throws -> Hit? {
+        try charge(SearchLimits.entryWork)
+        let entry = try reader.derivedEntry(at: position)
+        var undecided: [Criterion] = []
+        for criterion in criteria {
+            try charge((criterion.filters?.count ?? 0) * entry.terms.count / 256)
+            switch criterion.matches(entry) {
+            case false?: return nil
+            case true?: break
+            case nil: undecided.append(criterion)
+            }
+        }
+        var hit = Hit(entry, at: position)
+        guard !undecided.isEmpty else { return hit }
+        let resource = try hit.resource(in: self)
+        hit.loaded = resource
+        return try matches(resource, undecided) ? hit : nil
+    }
+
+    /// The terms in the index that pass the filters, if they are few.
+    func distinctTerms(_ filters: [TermFilter]) throws -> [Bytes]? {
+        let seeksMax = 32
+        var (terms, seeks) = (Set<Bytes>(), 0)
+        for filter in filters {
+            var range = filter.range
+            while true {
+                seeks += 1
+                guard seeks <= seeksMax else { return nil }
+                guard let term = try reader.postings(in: range).next()?.term else { break }
+                if filter.matches(term) { terms.insert(term) }
+                range.lower = term + [0]
+            }
+        }
+        return Array(terms)
+    }
+}
+
+extension Range<VersionPosition> {
+    /// The part that follows a position in the given direction.
+    func beyond(_ position: VersionPosition, descending: Bool) -> Self {
+        descending
+            ? lowerBound..<Swift.max(lowerBound, Swift.min(upperBound, position))
+            : Swift.min(upperBound, Swift.max(lowerBound, position.successor))..<upperBound
+    }
+}

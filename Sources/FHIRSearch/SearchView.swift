@@ -1,0 +1,188 @@
+import FHIRCore
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// The resources at one revision, for the duration of one request. It counts the work that is done on them.
+///
+/// The index describes the newest versions only. A view adds the resources that the index lacks: those that have been
+/// replaced or deleted since its revision, and those that are not indexed yet.
+package final class SearchView {
+    /// Resolves the token modifiers `:in`, `:not-in`, `:below` and `:above`.
+    package enum CodeSet {
+        case valueSet(String)
+        case below(system: String, code: String)
+        case above(system: String, code: String)
+    }
+
+    package let reader: RecordReader
+    package let revision: Revision
+    package let limits: SearchLimits
+    package let indexState: DerivedIndexState?
+    package let definition: IndexDefinition?
+    /// The server's base URL.
+    package var base = ""
+    /// For the prefix `ap`, in microseconds since 1970.
+    package var now: Int64 = 0
+    package var codes: (CodeSet) throws -> [(system: String, code: String)] = { _ in
+        throw SearchError(.unsupported, "No terminology is available")
+    }
+    /// The digests of the custom parameters that are indexed; nil if the index cannot be used at all.
+    var indexed: Set<UInt64>?
+    package private(set) var work = 0
+
+    private var replaced: [Bytes]?
+    private var unindexedByPrefix: [Bytes: [Resource]] = [:]
+    private var customByCode: [String: [Parameter]] = [:]
+
+    /// - Parameters:
+    ///   - revision: nil for the newest.
+    ///   - definition: decodes the stored definition for a pass; the caller may cache it.
+    package init(
+        _ reader: RecordReader, at revision: Revision? = nil, limits: SearchLimits = SearchLimits(),
+        definition: ((DerivedIndexState) throws -> IndexDefinition?)? = nil
+    ) throws {
+        self.reader = reader
+        self.revision = revision ?? reader.revision
+        self.limits = limits
+        try reader.checkReadable(self.revision)
+        let state = try reader.derivedState()
+        indexState = state
+        self.definition = try state.flatMap(
+            definition ?? { _ in
+                try reader.derivedDefinition().flatMap(IndexDefinition.init(decoding:))
+            })
+        indexed = state.flatMap { self.definition?.complete(in: $0) }
+    }
+
+    /// Whether the standard parameters are indexed for all resources.
+    package var isIndexed: Bool { indexed != nil }
+
+    /// Makes every search examine all resources of its type, to check the index against.
+    package func ignoreIndex() { indexed = nil }
+
+    var positions: Range<VersionPosition> { .first(of: .none) ..< .first(of: revision.next) }
+
+    // MARK: Work
+
+    func charge(_ units: Int) throws {
+        if (work + units) >> 10 != work >> 10 { try checkWanted() }
+        work += units
+        // Loops stop at `workMax` where they can return a partial page. This ends those that cannot.
+        if work > 2 * limits.workMax {
+            throw SearchError.tooCostly("it examines too many resources")
+        }
+    }
+
+    /// The store discards the result of a read that was given up, so the error reaches no client.
+    func checkWanted() throws {
+        if reader.isAwaited?() == false {
+            throw SearchError(.tooCostly, "The request was cancelled")
+        }
+    }
+
+    // MARK: Resources
+
+    /// - Parameter past: an earlier revision than the view's.
+    package func resource(_ key: Bytes, at past: Revision? = nil) throws -> Resource? {
+        try charge(SearchLimits.resourceWork)
+        guard let found = try reader.positionedRecord(key, at: past ?? revision) else { return nil }
+        try charge(found.record.value.count / 256)
+        guard ResourceKey(key) == nil || found.record.matchesChecksum else {
+            throw SearchError(
+                .damaged,
+                "Revision \(found.record.modRevision) of this record is not what was written")
+        }
+        return Resource(found.record, position: found.position)
+    }
+
+    /// The resources under a key prefix that the index does not describe at this revision.
+    func unindexed(prefix: Bytes) throws -> [Resource] {
+        if let known = unindexedByPrefix[prefix] { return known }
+        let limit = limits.unindexedMax
+        let live =
+            isIndexed
+            ? try reader.unindexedKeys(prefix: prefix, oversized: true, limit: limit + 1)
+            : try reader.keys(in: prefix.isEmpty ? .everything : .prefix(prefix), limit: limit + 1)
+        guard live.count <= limit else { throw indexing }
+        let keys = Set(live).union(try replacedKeys().lazy.filter { $0.starts(with: prefix) })
+        let resources = try keys.compactMap { try resource($0) }
+        unindexedByPrefix[prefix] = resources
+        return resources
+    }
+
+    private var indexing: SearchError {
+        guard let indexState else {
+            return SearchError(
+                .indexing,
+                "This search needs the search index, which is built once every member runs this release and the "
+                    + "cluster level has risen (spinectl upgrade status)")
+        }
+        return SearchError(
+            .indexing,
+            "This search needs the search index, which is being built: \(indexState.visited) records so far. "
+                + "GET $reindex shows the progress")
+    }
+
+    /// The keys that existed at this revision and have changed since.
+    private func replacedKeys() throws -> [Bytes] {
+        if let replaced { return replaced }
+        var keys: [Bytes] = []
+        let log = try reader.changeLog(
+            in: positions.upperBound ..< .first(of: reader.revision.next), descending: false)
+        var count = 0
+        while let change = try log.next() {
+            count += 1
+            if change.previousRevision > .none, change.previousRevision <= revision {
+                keys.append(change.key)
+            }
+            guard count <= limits.changesMax,
+                keys.count * SearchLimits.resourceWork <= limits.workMax
+            else {
+                throw SearchError(
+                    .expired, "Too much has changed since the first page: repeat the search")
+            }
+            if count % 1_024 == 0 { try checkWanted() }
+        }
+        replaced = keys
+        return keys
+    }
+
+    // MARK: Parameters
+
+    /// A standard parameter, or one that an active SearchParameter defines at this revision.
+    package func parameter(_ code: String, of type: String) throws -> Parameter? {
+        if let standard = Parameter.standard(code, of: type) { return standard }
+        guard code.first?.isLetter == true else { return nil }
+        if customByCode[code] == nil {
+            customByCode[code] = try customSpecs(code: code).compactMap {
+                try? Parameter(custom: $0)
+            }
+        }
+        return customByCode[code]?.first { $0.type == type }
+    }
+
+    package func customParameters() throws -> [Parameter] {
+        try customSpecs(code: nil).compactMap { try? Parameter(custom: $0) }
+    }
+
+    /// Of several definitions of one code for a type, the newest counts.
+    func customSpecs(code: String?) throws -> [ParameterSpec] {
+        var criteria = [try criterion(equal: "active", "status", of: "SearchParameter")]
+        if let code { criteria.append(try criterion(equal: code, "code", of: "SearchParameter")) }
+        var specs: [[String]: ParameterSpec] = [:]
+        for hit in try findAll("SearchParameter", criteria) {
+            let definition = JSONValue.object(try hit.resource(in: self).tree)
+            for spec in (try? Parameter.specs(of: definition)) ?? [] {
+                specs[[spec.type, spec.code]] = spec
+            }
+        }
+        return specs.values.sorted { ($0.type, $0.code) < ($1.type, $1.code) }
+    }
+
+    func isIndexed(_ parameter: Parameter) -> Bool {
+        !parameter.isCustom
+            || indexed?.contains { parameter.id.suffix(8).elementsEqual(Term.bytes($0)) } == true
+    }
+}

@@ -1,0 +1,151 @@
+import FHIRCore
+import FHIRPath
+import FHIRSchema
+import Primitives
+import RecordModel
+
+/// The bytes of index terms (docs/formats/derived-index.md, "FHIR terms"). A change here or in the extraction of values
+/// needs a new `IndexDefinition.extractorVersion`.
+enum Term {
+    /// A longer term is cut, and its resource is then checked against the search.
+    static let bytesMax = 256
+
+    // The byte after the type.
+    static let typeOrdinal: UInt8 = 1
+    static let firstOrdinal: UInt8 = 2
+    static let customOrdinal: UInt8 = 0xFF
+    /// In place of a type: the term names the target of any reference.
+    static let anyReference: UInt8 = 0xFE
+
+    /// The byte after the parameter's ID.
+    enum Tag: UInt8 {
+        case string = 1
+        case token, reference, url, identifier, embedded
+        /// Dates by their length, so that a bound on the end gives a bound on the start.
+        case day, year, period
+        case number, canonicalNumber, numberRange
+        case latitude
+    }
+
+    static let dateTags: [(tag: Tag, lengthMax: Int64)] = [
+        (.day, Calendar.microsecondsPerDay), (.year, 366 * Calendar.microsecondsPerDay),
+        (.period, .max),
+    ]
+
+    private static let typeBytes = Dictionary(
+        uniqueKeysWithValues: ResourceType.all.enumerated().map { ($1, UInt8($0 + 1)) })
+
+    static func typeByte(_ type: String) -> UInt8 { typeBytes[type] ?? 0xFD }
+
+    /// Every resource of the type has it.
+    static func all(of type: String) -> Bytes { [typeByte(type), typeOrdinal] }
+
+    static func referring(to key: Bytes) -> Bytes { [anyReference] + key }
+
+    static func make(
+        _ id: Bytes, _ tag: Tag, _ first: some Sequence<UInt8> = [], _ second: String? = nil
+    ) -> Bytes {
+        var term = Bytes()
+        term.reserveCapacity(64)
+        term += id
+        term.append(tag.rawValue)
+        term += first
+        if let second {
+            term.append(0)
+            term += second.utf8
+        }
+        if term.count > bytesMax { term.removeLast(term.count - bytesMax) }
+        return term
+    }
+
+    static func bytes(_ number: UInt64) -> Bytes {
+        (0..<8).map { UInt8(truncatingIfNeeded: number >> (56 - 8 * $0)) }
+    }
+
+    /// Byte order is numeric order.
+    static func bytes(_ time: Int64) -> Bytes { bytes(UInt64(bitPattern: time) ^ (1 << 63)) }
+
+    static func bytes(_ number: Double) -> Bytes {
+        // Adding zero turns -0 into 0.
+        let bits = (number + 0).bitPattern
+        return bytes(bits >> 63 == 0 ? bits | 1 << 63 : ~bits)
+    }
+
+    /// Reads the end of a date term.
+    static func timeSpan(of term: Bytes) -> TimeSpan {
+        func time(_ bytes: ArraySlice<UInt8>) -> Int64 {
+            Int64(bitPattern: bytes.reduce(0) { $0 << 8 | UInt64($1) } ^ (1 << 63))
+        }
+        return TimeSpan(lower: time(term.suffix(16).prefix(8)), upper: time(term.suffix(8)))
+    }
+
+    static func add(_ value: ElementValue, id: Bytes, to terms: inout [Bytes]) {
+        switch value {
+        case .string(let text): terms.append(make(id, .string, StringFolding.fold(text)))
+        case .token(let system, let code): terms.append(make(id, .token, code.utf8, system))
+        case .reference(let target): terms.append(make(id, .reference, target.id.utf8, target.type))
+        case .url(let url, let version): terms.append(make(id, .url, url.utf8, version ?? ""))
+        case .identifier(let system, let value):
+            terms.append(make(id, .identifier, value.utf8, system))
+        case .embedded: terms.append(make(id, .embedded))
+        case .date(let span):
+            let (length, overflows) = span.upper.subtractingReportingOverflow(span.lower)
+            let tag = dateTags.first { !overflows && length <= $0.lengthMax }?.tag ?? .period
+            terms.append(make(id, tag, bytes(span.lower) + bytes(span.upper)))
+        case .number(let span): terms.append(number(span.point, id))
+        case .quantity(let span, let unit):
+            terms.append(number(span.point, id))
+            guard let point = span.point, let ucum = unit.ucum else { return }
+            terms.append(
+                ucum.canonicalValue(point).map { canonical(id, ucum) + bytes($0.approximation) }
+                    ?? make(id, .numberRange))
+        case .position(let latitude, _): terms.append(make(id, .latitude, bytes(latitude)))
+        // The first component narrows the candidates enough.
+        case .composite(let parts): for value in parts[0] { add(value, id: id, to: &terms) }
+        case .text, .typedIdentifier: break
+        }
+    }
+
+    private static func number(_ point: ExactDecimal?, _ id: Bytes) -> Bytes {
+        point.map { make(id, .number, bytes($0.approximation)) } ?? make(id, .numberRange)
+    }
+
+    /// Followed by the value in the unit's base units.
+    static func canonical(_ id: Bytes, _ unit: UCUMUnit) -> Bytes {
+        make(id, .canonicalNumber, unit.canonicalCode.utf8.prefix(64), "")
+    }
+}
+
+/// Index terms that a resource must have to match.
+struct TermFilter {
+    var range: TermRange
+    /// Narrows the range by the term alone.
+    var accepts: ((Bytes) -> Bool)?
+    /// True if having such a term is also sufficient.
+    var isExact = false
+
+    func matches(_ term: Bytes) -> Bool { range.contains(term) && accepts?(term) != false }
+
+    static func exact(_ term: Bytes, isExact: Bool = true) -> TermFilter {
+        TermFilter(range: .exact(term), isExact: isExact && term.count < Term.bytesMax)
+    }
+
+    static func prefix(_ term: Bytes, isExact: Bool = true) -> TermFilter {
+        TermFilter(range: .prefix(term), isExact: isExact && term.count < Term.bytesMax)
+    }
+
+    /// All terms with a tag whose value passes a test, or was cut.
+    static func scan(_ id: Bytes, _ tag: Term.Tag, _ test: @escaping (ArraySlice<UInt8>) -> Bool)
+        -> TermFilter
+    {
+        TermFilter(
+            range: .prefix(Term.make(id, tag)),
+            accepts: { $0.count == Term.bytesMax || test($0.dropFirst(id.count + 1)) })
+    }
+
+    /// The terms that continue a prefix with a value from `low` through `high`.
+    static func between(_ prefix: Bytes, _ low: Bytes, _ high: Bytes) -> TermFilter {
+        TermFilter(
+            range: TermRange(lower: prefix + low, upper: TermRange.prefix(prefix + high).upper))
+    }
+}

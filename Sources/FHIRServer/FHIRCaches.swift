@@ -1,0 +1,76 @@
+import FHIRProfiles
+import FHIRSearch
+import Primitives
+import RecordModel
+import RecordStore
+import Synchronization
+
+/// What a node has derived from the stored definitions.
+package final class FHIRCaches: Sendable {
+    private struct Index {
+        var state: DerivedIndexState?
+        var definition: IndexDefinition?
+        var isReady = false
+        var appliedIndex = LogIndex.zero
+    }
+
+    private let index = Mutex(Index())
+    /// Valid for the revisions from `from` through `through`.
+    private let profiles = Mutex(
+        (cache: ProfileCache(), from: Revision.none, through: Revision.none))
+
+    package init() {}
+
+    /// The definition to compute a write's terms with. If it is stale, the store indexes the write later.
+    var definition: IndexDefinition? { index.withLock { $0.definition } }
+    /// As of the last view.
+    var isIndexReady: Bool { index.withLock { $0.isReady } }
+
+    func makeView(_ reader: RecordReader, at revision: Revision?, limits: SearchLimits) throws
+        -> SearchView
+    {
+        let view = try SearchView(reader, at: revision, limits: limits) { state in
+            let known = self.index.withLock { $0 }
+            if known.state?.pass == state.pass { return known.definition }
+            return try reader.derivedDefinition().flatMap(IndexDefinition.init(decoding:))
+        }
+        let seen = Index(
+            state: view.indexState, definition: view.definition, isReady: view.isIndexed,
+            appliedIndex: reader.appliedIndex)
+        index.withLock { if $0.appliedIndex <= seen.appliedIndex { $0 = seen } }
+        return view
+    }
+
+    private static let definitionPrefixes = ["StructureDefinition/", "ValueSet/", "CodeSystem/"].map
+    { Bytes($0.utf8) }
+    /// Beyond this many changes, compiling the definitions again is cheaper than looking for a changed one.
+    private static let changesMax = 20_000
+
+    /// Compiled profiles and terminology for the view's revision.
+    func profileCache(for view: SearchView) throws -> ProfileCache {
+        let known = profiles.withLock { $0 }
+        if view.revision < known.from { return ProfileCache() }
+        if view.revision <= known.through { return known.cache }
+        var isValid =
+            known.through >= view.reader.historyFloor && known.through > .none
+            && view.revision.rawValue - known.through.rawValue <= Self.changesMax
+        if isValid {
+            let log = try view.reader.changeLog(
+                in: .first(of: known.through.next) ..< .first(of: view.revision.next),
+                descending: false)
+            var count = 0
+            while isValid, let change = try log.next() {
+                count += 1
+                isValid =
+                    count <= Self.changesMax
+                    && !Self.definitionPrefixes.contains { change.key.starts(with: $0) }
+            }
+        }
+        let new =
+            isValid
+            ? (known.cache, known.from, view.revision)
+            : (ProfileCache(), view.revision, view.revision)
+        profiles.withLock { if $0.through < view.revision { $0 = new } }
+        return new.0
+    }
+}

@@ -1,0 +1,136 @@
+import FHIRCore
+import FHIRSearch
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// The writes of one request, which are applied together or not at all.
+struct WriteSet: Sendable {
+    var compares: [Compare] = []
+    /// Their results come first.
+    var deletions: [Bytes] = []
+    var resources: [KeptResource] = []
+    var guards: [WriteGuard] = []
+}
+
+/// Holds while no resource has been written that the criteria of a conditional interaction may match.
+struct WriteGuard: Sendable {
+    /// The revision at which the criteria were evaluated.
+    var since: Revision
+    /// Identifies the criteria.
+    var criteria: Set<QueryItem>
+    var query: QueryGuard?
+    var derived: [DerivedGuard] = []
+}
+
+struct Committed: Sendable {
+    var applied: AppliedTxn
+    /// For each resource, the validation findings that did not stop the write.
+    var findings: [Findings]
+
+    var succeeded: Bool { applied.result.succeeded }
+}
+
+extension FHIRService {
+    /// Validates the resources, and writes them with their index terms in one log entry.
+    func commit(_ writes: WriteSet, _ request: FHIRRequest) async throws(FHIRFailure) -> Committed {
+        let findings = try await validate(writes.resources, request)
+        var attempts = 0
+        while true {
+            var checked = writes
+            if settings.checksReferences { try await checkReferences(&checked) }
+            let applied = try await apply(checked)
+            attempts += 1
+            // The failed condition may be one of the reference checks, which the caller does not know about.
+            if applied.result.succeeded || !settings.checksReferences
+                || attempts > limits.conflictRetriesMax
+            {
+                return Committed(applied: applied, findings: findings)
+            }
+        }
+    }
+
+    private func apply(_ writes: WriteSet) async throws(FHIRFailure) -> AppliedTxn {
+        let txn = TxnRequest(
+            compares: writes.compares,
+            success: writes.deletions.map { .deleteRange(DeleteRangeRequest(range: .key($0))) }
+                + writes.resources.map { .put($0.put) },
+            guards: writes.guards.compactMap(\.query))
+        let guards = writes.guards.flatMap(\.derived)
+        guard let definition = settings.caches.definition, records.status.supportsDerivedIndex
+        else {
+            guard guards.isEmpty else {
+                throw FHIRFailure(.unavailable(reason: "the search index is being replaced"))
+            }
+            return try await execute(txn)
+        }
+        func send(_ terms: [DerivedTerms]) async throws(FHIRFailure) -> AppliedTxn {
+            guard
+                let applied = try await submit(
+                    .txn(txn, generation: definition.generation, terms: terms, guards: guards))
+            else { preconditionFailure("a transaction has another command's result") }
+            return applied
+        }
+        do {
+            return try await send(
+                writes.resources.map { definition.terms(of: $0.tree, key: $0.key) })
+        } catch  where error.status == 413 {
+            // The resources may fit into a log entry without their terms. The indexer then adds those.
+            return try await send([])
+        }
+    }
+
+    func submit(_ command: DerivedCommand) async throws(FHIRFailure) -> AppliedTxn? {
+        do { return try await records.submit(command) } catch { throw FHIRFailure(error) }
+    }
+
+    /// `--fhir-referential-integrity`. Adds the conditions under which the result of the check still holds.
+    private func checkReferences(_ writes: inout WriteSet) async throws(FHIRFailure) {
+        let (compares, guards) = try await withView { [writes] view in
+            let (written, deleted) = (Set(writes.resources.map(\.key)), Set(writes.deletions))
+            var existing: Set<Bytes> = []
+            for resource in writes.resources {
+                for key in IndexDefinition.referencedKeys(in: .object(resource.tree))
+                where !written.contains(key) && !existing.contains(key) {
+                    guard !deleted.contains(key), try view.resource(key) != nil else {
+                        throw resource.located(
+                            FHIRFailure(
+                                422, .notFound,
+                                "The resource refers to \(String(decoding: key, as: UTF8.self)), which does not exist"
+                            ))
+                    }
+                    existing.insert(key)
+                }
+            }
+            for key in writes.deletions where try view.resource(key) != nil {
+                let referrers = try view.referrers(
+                    of: key, limit: written.count + deleted.count + 1)
+                if let other = referrers.first(where: {
+                    !written.contains($0.record.key) && !deleted.contains($0.record.key)
+                }) {
+                    throw FHIRFailure(
+                        409, .businessRule,
+                        "\(String(decoding: key, as: UTF8.self)) cannot be deleted: \(other.key.type)/\(other.key.id) refers to it"
+                    )
+                }
+            }
+            var guards: [WriteGuard] = []
+            if !deleted.isEmpty {
+                // Without the index, any put counts as a possible new reference.
+                guards = [
+                    view.isIndexed
+                        ? WriteGuard(
+                            since: view.revision, criteria: [],
+                            derived: [view.referrerGuard(writes.deletions)])
+                        : WriteGuard(
+                            since: view.revision, criteria: [],
+                            query: QueryGuard([], since: view.revision))
+                ]
+            }
+            return (existing.flatMap(Precondition.exists.compares), guards)
+        }
+        writes.compares += compares
+        writes.guards += guards
+    }
+}

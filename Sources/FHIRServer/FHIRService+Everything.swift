@@ -1,0 +1,55 @@
+import FHIRCore
+import FHIRSearch
+import JSON
+
+extension FHIRService {
+    /// `$everything`: the compartment of a patient, an encounter, a group's patients or all patients, and the resources
+    /// that each page refers to. Other patients are not included.
+    func everything(_ call: OperationCall) async throws(FHIRFailure) -> FHIRAnswer {
+        try call.allow(
+            only: Paging.names.union(ResultShape.names).union([
+                "_total", "_type", "_since", "start", "end",
+            ]))
+        let items = try call.queryItems()
+        var rest = items
+        let types = try Self.takeTypes(from: &rest)
+        let path = ["", call.type, call.id, "$everything"].compactMap(\.self).joined(separator: "/")
+        let keeps: @Sendable (Resource) -> Bool = { resource in
+            (resource.key.type != "Patient" || call.type == "Encounter")
+                && types?.contains(resource.key.type) != false
+        }
+        return try await searchset(path: path, items, call.request, keeps: keeps) { view, items in
+            var search = Search(view, types: types ?? ResourceType.all)
+            let owners = try call.compartmentOwners(in: view)
+            try search.restrict {
+                try view.compartment(
+                    call.type == "Encounter" ? "Encounter" : "Patient", ids: owners, of: $0)
+            }
+            for item in items {
+                switch item.name {
+                case "_since": _ = try search.addFilter("_lastUpdated", "ge" + item.value)
+                case "start", "end":
+                    try search.narrow {
+                        try view.careDate(item.value, isStart: item.name == "start", of: $0)
+                    }
+                default: break
+                }
+            }
+            _ = try search.add("_include", "*")
+            items = []
+            return search
+        }
+    }
+}
+
+extension OperationCall {
+    /// The instance's id, or the ids of a Group's active patients; nil at the level of a type or the system.
+    func compartmentOwners(in view: SearchView) throws -> Set<String>? {
+        guard id != nil else { return nil }
+        let resource = try instance(in: view)
+        guard type == "Group" else { return [resource.key.id] }
+        let members = (resource.tree["member"]?.array ?? []).filter { $0["inactive"] != true }
+        let keys = members.flatMap { IndexDefinition.referencedKeys(in: $0["entity"] ?? .null) }
+        return Set(keys.compactMap(ResourceKey.init).filter { $0.type == "Patient" }.map(\.id))
+    }
+}

@@ -1,0 +1,105 @@
+import struct Foundation.Data
+import FHIRCore
+import FHIRPatch
+import JSON
+import RecordModel
+
+/// A JSON Patch or a FHIRPath Patch.
+struct ResourcePatch: Sendable {
+    private let apply: @Sendable (JSONValue) throws -> JSONValue
+
+    /// In a bundle, a JSON Patch is the data of a Binary.
+    init(_ request: FHIRRequest) throws(FHIRFailure) {
+        do {
+            let json: JSONValue
+            if case .jsonPatch(let document) = request.body {
+                json = document
+            } else {
+                json = try request.resource()
+            }
+            if case .json = request.body, json["resourceType"] == "Parameters" {
+                apply = try FHIRPathPatch(json).applied(to:)
+            } else if case .json = request.body, json.array == nil {
+                guard json["resourceType"] == "Binary",
+                    json["contentType"]?.string?.hasPrefix("application/json-patch+json") == true,
+                    let data = json["data"]?.string.flatMap({
+                        Data(base64Encoded: $0.filter { !$0.isWhitespace })
+                    })
+                else {
+                    throw FHIRFailure(
+                        400, .structure,
+                        "A patch is a Parameters resource, or a JSON Patch as application/json-patch+json"
+                    )
+                }
+                apply = try JSONPatch(JSONParser.parse(data)).applied(to:)
+            } else {
+                apply = try JSONPatch(json).applied(to:)
+            }
+        } catch {
+            throw FHIRFailure(wrapping: error)
+        }
+    }
+
+    func applied(to record: Record) throws(FHIRFailure) -> JSONValue {
+        let before = try KeptResource.rendered(record)
+        let after: JSONValue
+        do { after = try apply(before) } catch { throw FHIRFailure(wrapping: error) }
+        guard after["resourceType"] == before["resourceType"], after["id"] == before["id"] else {
+            throw FHIRFailure(422, .businessRule, "A patch cannot change the resource's type or id")
+        }
+        return after
+    }
+}
+
+extension FHIRService {
+    /// FHIR R4 "RESTful API", patch and conditional patch. After a concurrent write it is applied to the new version.
+    func patch(_ type: String, _ request: FHIRRequest) async throws(FHIRFailure) -> FHIRAnswer {
+        let patch = try ResourcePatch(request)
+        for _ in 0...limits.conflictRetriesMax {
+            let (record, guards) = try await patchTarget(type, request)
+            let id = try Self.identity(record, type: type, agreesWith: nil)
+            let resource = try KeptResource(
+                try patch.applied(to: record), type: type, id: id, method: .patch)
+            let committed = try await commit(
+                WriteSet(
+                    compares: Precondition.version(record.modRevision).compares(record.key),
+                    resources: [resource], guards: guards),
+                request)
+            if committed.succeeded { return written(200, resource, committed, request) }
+        }
+        throw conflict()
+    }
+
+    /// The version to patch, which meets the request's precondition.
+    func patchTarget(_ type: String, _ request: FHIRRequest) async throws(FHIRFailure) -> (
+        Record, [WriteGuard]
+    ) {
+        let target: Record
+        var guards: [WriteGuard] = []
+        if case .instance(_, let id) = request.route {
+            target = try await current(type, id)
+        } else {
+            let matches = try await matches(type, criteria: request.query, request)
+            guard let match = matches.record else {
+                throw FHIRFailure(404, .notFound, "No \(type) matches the criteria")
+            }
+            (target, guards) = (match, [matches.stillAll])
+        }
+        let precondition = try Precondition(request)
+        guard precondition.isMet(by: target) else {
+            throw precondition.failure(type, try Self.identity(target, type: type, agreesWith: nil))
+        }
+        return (target, guards)
+    }
+
+    /// - Throws: 410 if the resource was deleted, and 404 if it never existed.
+    func current(_ type: String, _ id: String) async throws(FHIRFailure) -> Record {
+        let key = KeptResource.key(type, id)
+        if let record = try await record(key) { return record }
+        guard let newest = try await history(key, limit: 1, before: nil).first else {
+            throw FHIRFailure(404, .notFound, "\(type)/\(id) is not known")
+        }
+        if case .put(let record) = newest.kind { return record }
+        throw FHIRFailure(410, .deleted, "\(type)/\(id) was deleted", version: newest.modRevision)
+    }
+}

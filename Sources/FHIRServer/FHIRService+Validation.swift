@@ -1,0 +1,130 @@
+import FHIRCore
+import FHIRProfiles
+import FHIRSearch
+import FHIRTerminology
+import FHIRValidation
+import JSON
+import Primitives
+import RecordModel
+
+/// The issues of a resource that is stored in spite of them.
+typealias Findings = [ValidationIssue]
+
+extension Findings {
+    /// `OperationOutcome.issue` elements. The outcome of a write that succeeded must not contain errors.
+    var asWarnings: [JSONValue] {
+        guard !isEmpty else { return [] }
+        let warnings = map {
+            ValidationIssue(
+                $0.severity == .error ? .warning : $0.severity, $0.code, at: $0.location, $0.message
+            )
+        }
+        return ValidationResult(warnings).operationOutcome["issue"]?.array ?? []
+    }
+}
+
+extension FHIRService {
+    static let validator = ResourceValidator()
+
+    /// Checks resources against the base definitions and their `meta.profile`, as `--fhir-validation` says.
+    func validate(_ resources: [KeptResource], _ request: FHIRRequest) async throws(FHIRFailure)
+        -> [Findings]
+    {
+        // These configure the server, so they are checked in every mode.
+        for resource in resources { try checkUsable(resource) }
+        guard settings.validation != .off else { return resources.map { _ in [] } }
+        let wantsWarnings = request.prefer.returning == .operationOutcome
+        var findings: [Findings] = []
+        for resource in resources {
+            findings.append(
+                Self.validator.validate(.object(resource.tree), warnings: wantsWarnings).issues)
+            try reject(resource, findings[findings.count - 1])
+        }
+        let profiled = resources.indices.filter { Self.claimsProfile(.object(resources[$0].tree)) }
+        guard !profiled.isEmpty else { return findings }
+        let more = try await withView(base: request.base) { view in
+            let validator = try profileValidator(view)
+            return try profiled.map { try validator.validate(.object(resources[$0].tree)).issues }
+        }
+        for (number, issues) in zip(profiled, more) {
+            try reject(resources[number], issues)
+            findings[number] += issues.filter { wantsWarnings || $0.severity == .error }
+        }
+        return findings
+    }
+
+    private func reject(_ resource: KeptResource, _ issues: [ValidationIssue]) throws(FHIRFailure) {
+        guard settings.validation == .strict,
+            let first = issues.first(where: { $0.severity == .error })
+        else { return }
+        var failure = FHIRFailure(
+            first.code == .structure ? 400 : 422, .invalid, "\(first.location): \(first.message)",
+            expression: first.location)
+        failure.issues = issues.filter { $0.severity == .error }
+        throw resource.located(failure)
+    }
+
+    private func checkUsable(_ resource: KeptResource) throws(FHIRFailure) {
+        if resource.type == "SearchParameter",
+            let problem = Parameter.problem(withDefinition: .object(resource.tree))
+        {
+            throw resource.located(
+                FHIRFailure(422, .invalid, "The SearchParameter cannot be active: \(problem)"))
+        }
+    }
+
+    private static func claimsProfile(_ resource: JSONValue) -> Bool {
+        let inner =
+            (resource["contained"]?.array ?? [])
+            + (resource["entry"]?.array ?? []).compactMap { $0["resource"] }
+        return resource["meta"]?["profile"] != nil || inner.contains(where: claimsProfile)
+    }
+
+    /// `$validate`. Findings are the result, so an invalid resource gets 200 too. Nothing is stored.
+    func validateOperation(_ call: OperationCall) async throws(FHIRFailure) -> FHIRAnswer {
+        try call.allow(only: ["resource", "mode", "profile"])
+        let mode = call.values("mode").first?.string
+        guard [nil, "create", "update", "delete", "profile"].contains(mode) else {
+            throw FHIRFailure(400, .value, "Parameter 'mode' is create, update, delete or profile")
+        }
+        let sent = call.values("resource").first
+        guard call.id != nil || sent != nil && mode != "delete" else {
+            throw FHIRFailure(
+                400, .required, "$validate needs a resource in the body, or the URL of a stored one"
+            )
+        }
+        let profiles = call.values("profile").compactMap(\.string)
+        return try await withView(base: call.request.base) { view in
+            var issues: [ValidationIssue] = []
+            if mode == "delete" {
+                let stored = try call.instance(in: view)
+                if settings.checksReferences,
+                    let other = try view.referrers(of: stored.record.key, limit: 2).first(where: {
+                        $0.key != stored.key
+                    })
+                {
+                    issues.append(
+                        ValidationIssue(
+                            .error, .processing, at: stored.key.type,
+                            "\(other.key.type)/\(other.key.id) refers to it."))
+                }
+                return FHIRAnswer(status: 200, body: ValidationResult(issues).operationOutcome)
+            }
+            let resource = try sent ?? call.instance(in: view).rendered
+            if let type = call.type { _ = try KeptResource.checked(resource, type: type) }
+            issues = Self.validator.validate(resource).issues
+            if mode == "update",
+                resource["id"] == nil || call.id.map({ resource["id"] != .string($0) }) == true
+            {
+                issues.append(
+                    ValidationIssue(
+                        .error, .value, at: "\(call.type ?? "Resource").id",
+                        "An update needs the id of its URL."))
+            }
+            issues += try profileValidator(view).validate(resource, profiles: profiles).issues
+            let ordered =
+                issues.filter { $0.severity == .error } + issues.filter { $0.severity != .error }
+            return FHIRAnswer(status: 200, body: ValidationResult(ordered).operationOutcome)
+        }
+    }
+}

@@ -1,0 +1,103 @@
+import FHIRProfiles
+import FHIRSearch
+import FHIRTerminology
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+extension FHIRService {
+    /// Runs `body` on the resources at one revision, with one read-index round. It may be run twice.
+    ///
+    /// - Parameter revision: nil for the newest.
+    func withView<Value: Sendable>(
+        base: String = "", at revision: Revision? = nil, linearizable: Bool = true,
+        _ body: @escaping @Sendable (SearchView) throws -> Value
+    ) async throws(FHIRFailure) -> Value {
+        let result: Result<Value, FHIRFailure>
+        do {
+            result = try await records.read(linearizable: linearizable) {
+                reader throws(RecordReadFailure) in
+                do {
+                    let view = try settings.caches.makeView(
+                        reader, at: revision, limits: limits.search)
+                    view.base = base
+                    view.now = Int64(clamping: reader.newestTimestamp.microseconds)
+                    view.codes = { [unowned view] in try codes($0, in: view) }
+                    let value = try body(view)
+                    return (.success(value), (value as? FHIRAnswer)?.bytesRead ?? 0)
+                } catch let failure as RecordReadFailure {
+                    throw failure
+                } catch {
+                    return (.failure(FHIRFailure(wrapping: error)), 0)
+                }
+            }
+        } catch {
+            throw FHIRFailure(error)
+        }
+        return try result.get()
+    }
+
+    func terminology(_ view: SearchView) throws -> Terminology {
+        Terminology(
+            source: StoredDefinitions(view: view),
+            cache: try settings.caches.profileCache(for: view).terminology)
+    }
+
+    func profileValidator(_ view: SearchView) throws -> ProfileValidator {
+        ProfileValidator(
+            source: StoredDefinitions(view: view),
+            cache: try settings.caches.profileCache(for: view))
+    }
+
+    private func codes(_ set: SearchView.CodeSet, in view: SearchView) throws -> [(
+        system: String, code: String
+    )] {
+        let terminology = try terminology(view)
+        switch set {
+        case .valueSet(let url):
+            let relative =
+                url.hasPrefix(view.base + "/") ? String(url.dropFirst(view.base.count + 1)) : url
+            let stored =
+                relative.hasPrefix("ValueSet/") ? try view.resource(Bytes(relative.utf8)) : nil
+            do {
+                let expansion =
+                    try stored.map { try terminology.expand(ValueSet(.object($0.tree))) }
+                    ?? terminology.expand(url: url)
+                return expansion.members.map { ($0.system, $0.code) }
+            } catch let error as TerminologyError where error.kind == .notFound {
+                throw SearchError(.invalid, error.message)
+            }
+        case .below(let system, let code), .above(let system, let code):
+            guard let sets = try terminology.subsumption(system: system, code: code) else {
+                throw SearchError(
+                    .unsupported,
+                    "Modifiers :below and :above need the complete CodeSystem \(system), which is not loaded"
+                )
+            }
+            guard case .below = set else { return sets.ancestors.map { (system, $0) } }
+            return sets.descendants.map { (system, $0) }
+        }
+    }
+}
+
+/// The conformance resources of a view.
+struct StoredDefinitions: DefinitionSource {
+    let view: SearchView
+
+    func definition(_ type: String, url: String, version: String?) throws -> JSONValue? {
+        // Of equal versions, the one written last.
+        try view.canonical(type, url: url, version: version).reversed()
+            .max {
+                Canonical.isVersion($0.tree["version"]?.string, before: $1.tree["version"]?.string)
+            }
+            .map { .object($0.tree) }
+    }
+}
+
+extension Resource {
+    /// The resource as clients get it.
+    var rendered: JSONValue {
+        KeptResource.rendered(tree, version: record.modRevision, timestamp: record.timestamp)
+    }
+}

@@ -1,0 +1,153 @@
+import FHIRSearch
+import FHIRServer
+import HTTPTypes
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+import Testing
+
+@Suite struct IndexLifecycleTests {
+    private static func observations(
+        _ range: Range<Int>, patient: String = "a", status: String = "final"
+    ) -> String {
+        range.map {
+            "Observation/o\($0) 'status':'\(status)','code':{'text':'x'},'subject':{'reference':'Patient/\(patient)'}"
+        }
+        .joined(separator: "\n")
+    }
+
+    @Test func aSearchThatNeedsTheIndexSaysSoUntilItIsBuilt() async throws {
+        var settings = FHIRServerSettings()
+        settings.limits.search.unindexedMax = 3
+        try await withFHIR(settings) { fhir in
+            try await fhir.store(Self.observations(0..<5))
+            let before = try await fhir.get("Observation/o1").etag
+            #expect(
+                try await fhir.get("Observation?patient=a").issue.diagnostics?.contains(
+                    "cluster level") == true)
+            try await fhir.index(steps: 2, recordsMax: 2)
+            let early = try await fhir.get("Observation?patient=a")
+            #expect(
+                early.status == 503 && early.issue.diagnostics?.contains("2 records so far") == true
+            )
+            // The records' own terms still serve the searches that they can.
+            #expect(try await fhir.ids("Observation?_count=2") == "o0 o1 o2 o3 o4")
+            #expect(
+                try await fhir.get("$reindex").body["parameter"]?.array?.first?["valueCode"]
+                    == "in-progress")
+            // Writes on both sides of the cursor.
+            try await fhir.store(
+                Self.observations(0..<1, patient: "b") + "\n"
+                    + Self.observations(4..<5, patient: "b"))
+            try await fhir.index(recordsMax: 2)
+            #expect(try await fhir.ids("Observation?patient=a") == "o1 o2 o3")
+            #expect(try await fhir.ids("Observation?patient=b") == "o0 o4")
+            #expect(try await fhir.get("Observation/o1").etag == before)
+            // A repeated pass leaves the index usable.
+            #expect(try await fhir.send(.post, "$reindex").status == 202)
+            #expect(try await fhir.ids("Observation?patient=b") == "o0 o4")
+        }
+    }
+
+    @Test func pagesKeepTheirRevisionWhileRecordsChange() async throws {
+        try await withIndexedFHIR { fhir in
+            try await fhir.store(Self.observations(0..<6))
+            for sort in ["", "&_sort=_id"] {
+                let first = try await fhir.get("Observation?status=final&_count=2" + sort)
+                try await fhir.store(
+                    Self.observations(0..<1) + "\n" + Self.observations(3..<4, status: "amended")
+                        + "\n" + Self.observations(6..<7))
+                _ = try await fhir.delete("Observation/o4")
+                #expect(try await fhir.ids(#require(first.link("next"))) == "o2 o3 o4 o5")
+                #expect(
+                    try await fhir.get(
+                        #require(first.link("next")).replacing("final", with: "amended")
+                    ).status == 400)
+                _ = try await fhir.delete("Observation/o6")
+                try await fhir.store(Self.observations(0..<6))
+            }
+        }
+    }
+
+    @Test func aPostedParameterWorksAtOnceAndIsThenIndexed() async throws {
+        try await withIndexedFHIR({ $0.limits.search.workMax = 400 }) { fhir in
+            try await fhir.store(Self.observations(0..<1))
+            let definition =
+                "SearchParameter/s 'url':'urn:s','name':'Label','status':'active','description':'d','code':'label','base':['Observation'],'type':'string','expression':"
+            try await fhir.store(definition + "'Observation.code.text'")
+            #expect(try await fhir.ids("Observation?label=x") == "o0")
+            try await fhir.store(Self.observations(1..<40))
+            #expect(try await fhir.get("Observation?label=y").issue.code == "too-costly")
+            try await fhir.index()
+            #expect(try await fhir.ids("Observation?label=y") == "")
+            let statement = try await fhir.get("metadata").text
+            #expect(statement.contains(Array("\"label\"".utf8)))
+            // Another expression must not be answered from the old terms.
+            try await fhir.store(definition + "'Observation.status'")
+            #expect(try await fhir.get("Observation?label=fin&_count=2").found.count == 2)
+            var broken = try #require(try await fhir.get("SearchParameter/s").body.object)
+            broken["expression"] = "Observation.("
+            #expect(try await fhir.put("SearchParameter/s", .object(broken)).status == 422)
+            _ = try await fhir.delete("SearchParameter/s")
+            #expect(
+                try await fhir.get("Observation?label=x", ["Prefer": "handling=strict"]).status
+                    == 400)
+        }
+    }
+
+    @Test func onePatientsSearchCostsTheSameBesideOthers() async throws {
+        try await withIndexedFHIR { fhir in
+            func work() throws -> Int {
+                var limits = SearchLimits()
+                limits.probeRows = 16
+                let view = try SearchView(fhir.service.reader(), limits: limits)
+                var search = Search(view, types: ["Observation"])
+                _ = try (search.add("status", "final"), search.add("subject", "Patient/a"))
+                #expect(try search.page(from: nil, count: 20, bytesMax: .max).matches.count == 3)
+                return view.work
+            }
+            try await fhir.store(
+                Self.observations(0..<3) + "\n" + Self.observations(3..<30, patient: "b"))
+            let few = try work()
+            try await fhir.store(Self.observations(30..<200, patient: "b"))
+            #expect(try work() == few)
+        }
+    }
+
+    @Test func costlySearchesAreCutOrRefused() async throws {
+        try await withIndexedFHIR({
+            ($0.limits.search.workMax, $0.limits.search.candidatesMax, $0.limits.search.probeRows) =
+                (200, 10, 4)
+        }) { fhir in
+            try await fhir.store(
+                Self.observations(0..<1, status: "amended") + "\n" + Self.observations(1..<30)
+                    + "\n" + Self.observations(30..<31, status: "amended"))
+            #expect(try await fhir.get("Observation?status:not=final").link("next") != nil)
+            #expect(try await fhir.ids("Observation?status:not=final") == "o0 o30")
+            for query in ["_sort=date", "code:text=y"] {
+                #expect(
+                    try await fhir.get("Observation?" + query).issue.code == "too-costly",
+                    "\(query)")
+            }
+        }
+    }
+
+    @Test func aConditionalCreateSeesAWriteThatOvertakesIt() async throws {
+        try await withIndexedFHIR { fhir in
+            let text =
+                #"{"resourceType":"Observation","id":"o","status":"final","code":{"text":"x"},"subject":{"reference":"Patient/a"}}"#
+            fhir.service.interfere {
+                _ = try? $0.apply(
+                    TxnRequest(success: [
+                        .put(PutRequest(key: Bytes("Observation/o".utf8), value: Bytes(text.utf8)))
+                    ]))
+            }
+            let reply = try await fhir.post(
+                "Observation", json(text), ["If-None-Exist": "patient=a"])
+            #expect(reply.status == 200 && reply.body["id"] == "o")
+            #expect(try await fhir.post("Observation?patient=a", json(text)).status == 200)
+            #expect(try await fhir.post("Observation?patient=b", json(text)).status == 201)
+        }
+    }
+}

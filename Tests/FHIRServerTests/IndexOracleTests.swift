@@ -1,0 +1,166 @@
+import FHIRSearch
+import FHIRServer
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+import Testing
+
+/// Compares the index with the evaluation of every resource, on random resources, writes and queries.
+@Suite struct IndexOracleTests {
+    private struct Chance {
+        var generator: SeededGenerator
+        mutating func below(_ count: Int) -> Int { Int(generator.next() % UInt64(count)) }
+        mutating func pick(_ choices: String...) -> String { choices[below(choices.count)] }
+
+        mutating func date() -> String {
+            pick("2020", "2021")
+                + pick("", "-02", "-02-28", "-12-31", "-12-31T23:59:59Z", "-03-01T00:30:00+01:00")
+        }
+        mutating func number() -> String {
+            pick("0", "-1.5", "0.001", "1", "1.04", "1.05", "20", "1000", "1e3")
+        }
+        mutating func word() -> String {
+            pick("a", "ab", "Ab", "áb c", "b", String(repeating: "x", count: 300) + pick("y", "z"))
+        }
+        mutating func prefix() -> String {
+            pick("", "eq", "ne", "gt", "lt", "ge", "le", "sa", "eb", "ap")
+        }
+        mutating func unit() -> String { pick("g", "mg", "kg", "m", "Cel", "K") }
+        mutating func token() -> String { pick("", "|", "urn:a|", "urn:b|") + word() }
+        mutating func patient() -> String { "p\(below(8))" }
+
+        mutating func resource() -> String {
+            let coding =
+                "{" + pick("", "'system':'urn:a',", "'system':'urn:b',") + "'code':'\(word())'}"
+            guard below(4) > 0 else {
+                return "Patient/\(patient()) 'name':[{'family':'\(word())','given':['\(word())']}]"
+                    + pick("", ",'gender':'male'", ",'gender':'other'")
+            }
+            let time = pick(
+                "", ",'effectiveDateTime':'\(date())'", ",'effectivePeriod':{'start':'\(date())'}",
+                ",'effectivePeriod':{'end':'\(date())'}",
+                ",'effectivePeriod':{'start':'\(date())','end':'\(date())'}")
+            let quantity =
+                "{'value':\(number())\(pick("", "", ",'comparator':'>'")),'system':'http://unitsofmeasure.org','code':'\(unit())'}"
+            let reference =
+                pick(
+                    "Patient/", "Patient/", "Group/", "http://h/fhir/Patient/", "http://o/Patient/")
+                + patient()
+            return
+                "Observation/o\(below(30)) 'status':'\(pick("final", "amended"))','code':{'coding':[\(coding)]},"
+                + "'subject':{'reference':'\(reference)'}\(time)"
+                + pick("", ",'valueQuantity':\(quantity)", ",'valueString':'\(word())'")
+        }
+
+        mutating func item(of type: String) -> (String, String) {
+            if type == "Patient" {
+                switch below(5) {
+                case 0: return ("gender" + pick("", ":not"), pick("male", "other", "male,other"))
+                case 1:
+                    let (name, value) = item(of: "Observation")
+                    return ("_has:Observation:subject:" + name, value)
+                default: return ("name" + pick("", ":exact", ":contains"), word())
+                }
+            }
+            switch below(12) {
+            case 0: return ("code" + pick("", "", ":not"), token() + pick("", "," + token()))
+            case 1: return ("code", pick("urn:a|", "urn:b|"))
+            case 2: return ("status", pick("final", "amended"))
+            case 3, 4: return ("date", prefix() + date())
+            case 5, 6:
+                return (
+                    "value-quantity",
+                    prefix() + number()
+                        + pick("", "||" + unit(), "|http://unitsofmeasure.org|" + unit())
+                )
+            case 7:
+                return (
+                    pick("subject", "patient"),
+                    pick("", "Patient/", "http://o/Patient/") + patient()
+                )
+            case 8: return ("subject:Patient.name", word())
+            case 9: return ("code-value-quantity", token() + "$" + prefix() + number())
+            case 10:
+                return ("_lastUpdated", prefix() + "2024-03-01T00:0\(below(3)):\(10 + below(50))Z")
+            default: return ("value-string" + pick("", ":exact", ":contains"), word())
+            }
+        }
+    }
+
+    @Test(arguments: 1...4 as ClosedRange<UInt64>) func theIndexFindsWhatAScanFinds(seed: UInt64)
+        async throws
+    {
+        var settings = FHIRServerSettings()
+        settings.validation = .off
+        try await withFHIR(settings) { fhir in
+            var chance = Chance(generator: SeededGenerator(seed: seed))
+            for _ in 0..<30 { try await fhir.store(chance.resource()) }
+            try await fhir.index(recordsMax: 7)
+            var nonEmpty = 0
+            for _ in 0..<5 {
+                let past = try fhir.service.reader().revision
+                for _ in 0..<12 {
+                    try await fhir.store(chance.resource())
+                    // Key-value writes bypass the FHIR layer, and leave their records pending.
+                    let key = Bytes("Observation/o\(chance.below(30))".utf8)
+                    if chance.below(4) == 0 {
+                        try fhir.service.apply(
+                            TxnRequest(success: [.deleteRange(DeleteRangeRequest(range: .key(key)))]
+                            ))
+                    }
+                    if chance.below(4) == 0, let record = try fhir.service.reader().record(key) {
+                        try fhir.service.apply(
+                            TxnRequest(success: [.put(PutRequest(key: key, value: record.value))]))
+                    }
+                }
+                if chance.below(2) == 0 { try await fhir.index() }
+                let reader = try fhir.service.reader()
+                let revision = chance.below(2) == 0 ? past : nil
+                // Small limits make the search probe, stream, and evaluate chains lazily.
+                var limits = SearchLimits()
+                (limits.workMax, limits.probeRows, limits.innerMatchesMax) = (
+                    1 << 40, [1, 4, 256][chance.below(3)], [1, 1000][chance.below(2)]
+                )
+                let indexed = try SearchView(reader, at: revision, limits: limits)
+                let plain = try SearchView(reader, at: revision)
+                plain.ignoreIndex()
+                try #require(indexed.isIndexed)
+                for _ in 0..<120 {
+                    let type = chance.pick("Observation", "Observation", "Observation", "Patient")
+                    var items = (0...chance.below(2)).map { _ in chance.item(of: type) }
+                    if chance.below(3) == 0 {
+                        items.append(
+                            (
+                                "_sort",
+                                type == "Patient"
+                                    ? "family" : chance.pick("-date", "date", "-_lastUpdated")
+                            ))
+                    }
+                    let expected = try Self.run(type, items, plain, pageSize: 1_000)
+                    #expect(
+                        try Self.run(type, items, indexed, pageSize: 3 + chance.below(20))
+                            == expected, "\(type) \(items)")
+                    if !expected.isEmpty { nonEmpty += 1 }
+                }
+            }
+            #expect(nonEmpty > 150)
+        }
+    }
+
+    private static func run(
+        _ type: String, _ items: [(String, String)], _ view: SearchView, pageSize: Int
+    ) throws -> [VersionPosition] {
+        (view.base, view.now) = ("http://h/fhir", 1_700_000_000_000_000)
+        var search = Search(view, types: [type])
+        for (name, value) in items { try #require(try search.add(name, value)) }
+        var (positions, cursor) = ([VersionPosition](), Search.Cursor?.none)
+        repeat {
+            let page = try search.page(from: cursor, count: pageSize, bytesMax: .max)
+            positions += page.matches.map(\.position)
+            cursor = page.next
+        } while cursor != nil
+        if view.isIndexed { #expect(try search.count() == positions.count, "\(items)") }
+        return positions
+    }
+}
