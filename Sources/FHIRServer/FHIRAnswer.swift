@@ -17,6 +17,12 @@ struct FHIRAnswer: Sendable {
     var findings: Findings = []
     /// Stored bytes that were read for it, for `batchReadBytesMax`.
     var bytesRead = 0
+    /// Further response headers. One that is not valid in HTTP is not sent.
+    var headers: [String: String] = [:]
+    /// For a `body` that is not a resource. It is then always written as JSON.
+    var contentType: String?
+    /// Sent in place of `body`, after the request has left the admission gate.
+    var stream: FHIRStream?
 
     init(status: Int, body: JSONValue? = nil) {
         self.status = status

@@ -54,11 +54,11 @@ struct FHIRResponder: HTTPResponder {
             throw FHIRFailure(417, .notSupported, "Not done: \(HTTPExpectation.unsupportedMessage)")
         }
         let target = try head.target()
-        try head.checkFormat(target.query)
         guard target.path.first == Self.mount else {
             throw FHIRFailure(404, .notFound, "The FHIR service is at /\(Self.mount)")
         }
         let route = try FHIRRoute(Array(target.path.dropFirst()))
+        try head.checkFormat(target.query, allowsNDJSON: route.operation != nil)
         guard let method = head.method, route.allowedMethods.contains(method) else {
             throw route.methodFailure(head.methodName)
         }
@@ -92,8 +92,16 @@ struct FHIRResponder: HTTPResponder {
                 if head.isJSONPatch, case .json(let patch) = request.body {
                     request.body = .jsonPatch(patch)
                 }
-                response = head.response(
-                    try await service.perform(request, from: channel), isPretty: target.isPretty)
+                let answer = try await service.perform(request, from: channel)
+                let plain = head.response(answer, isPretty: target.isPretty)
+                response = plain
+                if let stream = answer.stream, head.methodName != "HEAD" {
+                    var headers = plain.headers
+                    headers[.contentLength] = nil
+                    response = Response(
+                        status: plain.status, headers: headers,
+                        body: stream.body(memory: memory, channel: channel))
+                }
             } catch {
                 response = head.response(error)
             }

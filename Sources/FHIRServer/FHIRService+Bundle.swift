@@ -85,6 +85,10 @@ extension FHIRService {
     ) async -> (index: Int, answer: JSONValue, bytesRead: Int) {
         do throws(FHIRFailure) {
             let answer = try await perform(entry.request)
+            if answer.stream != nil {
+                throw FHIRFailure(
+                    400, .notSupported, "This response is a stream, which a Bundle cannot hold")
+            }
             let withBody =
                 entry.isRead || entry.request.route.operation != nil
                 || entry.request.prefer.returning == .representation

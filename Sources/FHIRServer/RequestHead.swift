@@ -53,7 +53,7 @@ struct RequestHead: Sendable {
     }
 
     /// JSON is what there is: asked for by `_format`, else by Accept, else by nobody.
-    func checkFormat(_ query: [QueryItem]) throws(FHIRFailure) {
+    func checkFormat(_ query: [QueryItem], allowsNDJSON: Bool) throws(FHIRFailure) {
         let ranges: [String]
         if let format = query.last(where: { $0.name == "_format" })?.value {
             // A plus sign that was not escaped has become a space.
@@ -64,7 +64,10 @@ struct RequestHead: Sendable {
             return
         }
         let isTaken = ranges.contains { Self.json.union(Self.wildcards).contains(mediaType($0)) }
-        if !isTaken {
+        let isNDJSON = ranges.contains {
+            ["application/fhir+ndjson", "application/ndjson"].contains(mediaType($0))
+        }
+        if !isTaken, !(allowsNDJSON && isNDJSON) {
             throw FHIRFailure(
                 406, .notSupported, "Only application/fhir+json and application/json are served")
         }
@@ -113,7 +116,16 @@ struct RequestHead: Sendable {
         }
         if let location = answer.location { headers[.location] = "\(base)/\(location)" }
         if let warning = answer.warning { headers[.warning] = "299 - \"\(warning)\"" }
-        return response(answer.status, headers, answer.body, isPretty: isPretty)
+        for (name, value) in answer.headers {
+            if let name = HTTPField.Name(name), HTTPField.isValidValue(value) {
+                headers[name] = value
+            }
+        }
+        var response = response(answer.status, headers, answer.body, isPretty: isPretty)
+        if let type = answer.stream?.contentType ?? answer.contentType {
+            response.headers[.contentType] = type
+        }
+        return response
     }
 
     func response(_ failure: FHIRFailure) -> Response {

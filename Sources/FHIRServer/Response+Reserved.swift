@@ -32,7 +32,7 @@ extension Response {
 }
 
 /// Writes a body at the pace at which the client reads it.
-private struct SlicingWriter: ResponseBodyWriter {
+struct SlicingWriter: ResponseBodyWriter {
     static let sliceBytes = 64 << 10
 
     var base: any ResponseBodyWriter

@@ -1,0 +1,32 @@
+import Hummingbird
+import NIOCore
+import ResourceLimits
+
+/// A response body that is produced while it is sent, at the pace at which the client reads.
+struct FHIRStream: Sendable {
+    var contentType: String
+    /// The next chunk, or nil at the end. An error aborts the connection, so that a body that was
+    /// cut short never looks complete.
+    var next: @Sendable () async throws -> [UInt8]?
+
+    /// Each chunk is reserved in `memory` until the client has read it. If the budget evicts it,
+    /// the connection is closed.
+    func body(memory: MemoryBudget, channel: any Channel) -> ResponseBody {
+        ResponseBody { writer in
+            let reservation = MemoryReservation(.sending, in: memory) { channel.abort() }
+            defer { reservation.forceResize(to: 0) }
+            var slicing = SlicingWriter(base: writer, reservation: reservation)
+            do {
+                while let chunk = try await next() {
+                    reservation.forceResize(to: chunk.count)
+                    try await slicing.write(ByteBuffer(bytes: chunk))
+                    reservation.forceResize(to: 0)
+                }
+            } catch {
+                channel.abort()
+                throw error
+            }
+            try await slicing.finish(nil)
+        }
+    }
+}
