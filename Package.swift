@@ -222,7 +222,7 @@ let package = Package(
         .target(
             name: "FHIRServer",
             dependencies: [
-                "FHIRCore", "FHIRPatch", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
+                "FHIRCore", "FHIRPatch", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
                 "FHIRTerminology", "FHIRValidation", "JSON", "Primitives", "RecordModel",
                 "RecordStore", "ResourceLimits", "Threading", "TransportSecurity", hummingbird,
                 lifecycle, nioCore, nioHTTP1, log,
@@ -338,7 +338,8 @@ let package = Package(
         test(
             "FHIRServerTests",
             [
-                "FHIRServer", "FHIRCore", "FHIRSearch", "FHIRSchema", "FHIRValidation", "JSON",
+                "FHIRXML", "FHIRServer", "FHIRCore", "FHIRSearch", "FHIRSchema", "FHIRValidation",
+                "JSON",
                 "RecordModel", "RecordStore", "StorageEngine",
                 "Primitives", hummingbirdTesting,
             ]),

@@ -1,4 +1,4 @@
-/// A name and value under which a resource is found (docs/fhir.md, "Search terms").
+/// A name and value under which a resource is found (docs/formats/fhir-records.md).
 package struct SearchTerm: Hashable, Sendable {
     package var name: [UInt8]
     package var value: [UInt8]

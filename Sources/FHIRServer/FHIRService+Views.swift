@@ -1,3 +1,4 @@
+import FHIRPath
 import FHIRProfiles
 import FHIRSearch
 import FHIRTerminology
@@ -5,6 +6,7 @@ import JSON
 import Primitives
 import RecordModel
 import RecordStore
+import Threading
 
 extension FHIRService {
     /// Runs `body` on the resources at one revision, with one read-index round. It may be run twice.
@@ -45,9 +47,12 @@ extension FHIRService {
     }
 
     func profileValidator(_ view: SearchView) throws -> ProfileValidator {
-        ProfileValidator(
+        var validator = ProfileValidator(
             source: StoredDefinitions(view: view),
             cache: try settings.caches.profileCache(for: view))
+        validator.now = Temporal(
+            microsecondsSinceEpoch: Int64(clamping: wallClockMicroseconds()), offsetMinutes: 0)
+        return validator
     }
 
     private func codes(_ set: SearchView.CodeSet, in view: SearchView) throws -> [(

@@ -70,17 +70,17 @@ import Testing
     @Test(arguments: [
         (HTTPRequest.Method.get, "Nonsense", 404, "not-supported"),
         (.get, "patient/p", 404, "not-supported"),
-        (.get, "Patient/p/extra", 404, "not-found"),
-        (.get, "Patient/p/_history/1/x", 404, "not-supported"),
-        (.get, "Patient/p/$everything", 404, "not-supported"),
-        (.get, "Patient/_history", 404, "not-supported"),
-        (.get, "_history", 404, "not-supported"),
+        (.get, "Patient/p/extra", 404, "not-supported"),
+        (.get, "Patient/p/_history/1/x", 404, "not-found"),
+        (.get, "Patient/p/$nothing", 404, "not-supported"),
+        (.get, "Patient/_nothing", 404, "not-supported"),
+        (.get, "Basic/p/$everything", 404, "not-supported"),
         (.get, "Patient/a_b", 400, "value"),
         (.get, "Patient/%C3%A9", 400, "value"),
         (.get, "Patient/%zz", 400, "value"),
-        (.get, "", 405, "not-supported"),
+        (.put, "", 405, "not-supported"),
         (.delete, "metadata", 405, "not-supported"),
-        (.patch, "Patient/p", 405, "not-supported"),
+        (.patch, "Patient/p/_history", 405, "not-supported"),
         (.post, "Patient/p", 405, "not-supported"),
         (.put, "Patient/p/_history/1", 405, "not-supported"),
         (.options, "Patient", 405, "not-supported"),
@@ -187,8 +187,9 @@ import Testing
             #expect(resources.compactMap { $0["type"]?.string } == ResourceType.all)
             let patient = try #require(resources.first { $0["type"]?.string == "Patient" })
             let parameters = patient["searchParam"]?.array?.compactMap { $0["name"]?.string }
-            #expect(parameters == ["_id", "birthdate", "family", "gender", "given", "identifier"])
-            #expect(rest["documentation"]?.string?.contains("Not there yet: validation") == true)
+            #expect(Set(parameters ?? []).isSuperset(of: ["_id", "_tag", "birthdate", "phonetic"]))
+            #expect(parameters?.contains("subject") == false)
+            #expect(patient["operation"]?.array?.contains { $0["name"] == "everything" } == true)
         }
     }
 

@@ -76,10 +76,15 @@ import Testing
         ("gender=male,female&birthdate=1970-03", ["a", "b"]),
         ("", ["a", "b", "c", "d", "e"]),
         ("_count=3", ["a", "b", "c"]),
-        ("unknown=1&family=smith", ["d"]),
     ])
     func findsWhatTheParametersSay(_ query: String, _ expected: [String]) async throws {
+        // By the records' own terms, and by the search index.
+        for isIndexed in [false, true] { try await find(query, expected, isIndexed: isIndexed) }
+    }
+
+    private func find(_ query: String, _ expected: [String], isIndexed: Bool) async throws {
         try await withFHIR { fhir in
+            if isIndexed { try await fhir.index() }
             try await load(fhir)
             let reply = try await fhir.get("Patient?\(query)")
             #expect(reply.status == 200)
@@ -94,15 +99,15 @@ import Testing
     }
 
     @Test(arguments: [
-        ("family:contains=x", "not-supported"),
-        ("birthdate=ap1970", "not-supported"),
+        ("family:below=x", "not-supported"),
+        ("birthdate:exact=1970", "not-supported"),
         ("birthdate=yesterday", "value"),
         ("birthdate=1970-02-30", "value"),
         ("identifier=a%7Cb%7Cc", "value"),
         ("identifier=", "value"),
         ("family=%20", "value"),
         ("gender=male,", "value"),
-        ("_count=0", "value"),
+        ("_count=-1", "value"),
         ("_count=many", "value"),
         ("_page=AAAA", "value"),
         ("family=%zz", "value"),

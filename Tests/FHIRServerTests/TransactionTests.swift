@@ -63,7 +63,7 @@ extension FHIRReply {
                 ],
                 "identifier": [["system": "urn:ietf:rfc:3986", "value": .string(urn)]],
                 "subject": ["reference": .string(urn)],
-                "performer": [["reference": "urn:uuid:unknown"], ["reference": "#here"]],
+                "performer": [["reference": "urn:oid:1.2.3"], ["reference": "#here"]],
                 "extension": [["url": "http://x", "valueUri": .string(urn)]],
             ]
             let reply = try await fhir.post(
@@ -149,7 +149,7 @@ extension FHIRReply {
                 (entry("POST", "Patient", ["resourceType": "Basic"]), 400),
                 (entry("PUT", "Patient/x", patient("y")), 400),
                 (entry("PUT", "Patient/new!", patient("y")), 400),
-                (entry("PATCH", "Patient/p", patient("p")), 405),
+                (entry("PATCH", "Patient/p", patient("p")), 400),
                 (entry("POST", "Nothing", patient()), 404),
                 (entry("POST", "Patient"), 400),
                 (entry("POST", "Observation", observation("Patient?identifier=none")), 412),

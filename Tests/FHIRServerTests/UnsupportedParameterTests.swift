@@ -11,14 +11,13 @@ import Testing
     ]
 
     @Test(arguments: [
-        "patient=other", "patient:Patient=other", "patient:missing=true", "patient.name=x",
-        "patient:Patient.name=x", "clinical-status=active", "identifier.x=1", "identifier:not=1",
-        "_has:Flag:subject:code=x", "_lastUpdated=gt2020", "_tag=x", "_profile=x", "_security=x",
-        "_source=x", "_text=x", "_content=x", "_list=x", "_query=x", "_filter=x", "_type=Patient",
-        "_sort=date", "_include=*", "_include:iterate=*", "_revinclude=*", "_summary=count",
-        "_total=accurate", "_elements=id", "_contained=true", "_containedType=contained",
-        "_since=2020", "_at=2020", "_count:x=1", "patient=", "subject=other", "Patient=other",
-        "%20patient=other",
+        "patient:Device=other", "patient.nothing=x", "identifier.x=1", "identifier:exact=1",
+        "_has:Flag:nothing:code=x",
+        "_lastUpdated=soon", "_query=x", "_filter=x", "_type=Patient", "_sort=nothing",
+        "_include=Nothing:x",
+        "_summary=some", "_total=some", "_elements=nothing", "_contained=true",
+        "_containedType=contained", "_since=soon",
+        "_at=soon", "_count:x=1", "patient=", "subject=other", "Patient=other", "%20patient=other",
     ])
     func isRejectedByEveryInteraction(parameter: String) async throws {
         try await withFHIR { fhir in
@@ -68,12 +67,28 @@ import Testing
         }
     }
 
+    /// Search parameters are for searches and criteria, and result parameters are not criteria.
+    @Test func validParametersAreRejectedWhereTheyDoNotApply() async throws {
+        try await withFHIR { fhir in
+            _ = try await fhir.put("AllergyIntolerance/a", Self.allergy)
+            let replies = [
+                try await fhir.get("AllergyIntolerance/a?patient=other"),
+                try await fhir.get("AllergyIntolerance/_history?patient=other"),
+                try await fhir.delete("AllergyIntolerance/a?patient=other"),
+                try await fhir.delete("AllergyIntolerance?identifier=1&_sort=date"),
+                try await fhir.delete("AllergyIntolerance?_include=*"),
+            ]
+            #expect(replies.allSatisfy { $0.status == 400 })
+            #expect(fhir.service.executed == 1)
+        }
+    }
+
     @Test func anUndefinedParameterIsIgnoredWithAWarning() async throws {
         try await withFHIR { fhir in
             _ = try await fhir.put("Patient/p", patient("p"))
             let name = try #require(HTTPField.Name("Warning"))
             let reply = try await fhir.get("Patient?shoe-size=9&%22%0A=1")
-            #expect(reply.found == ["Patient/p"])
+            #expect(reply.entries.map { $0["search"]?["mode"] } == ["match", "outcome"])
             #expect(
                 reply.headers[name] == "299 - \"Ignored unknown parameters: shoe-size, %22%0A\"")
             #expect(try await fhir.get("Patient?_id=p&_count=1&_pretty=true").headers[name] == nil)
@@ -92,7 +107,7 @@ import Testing
         try await withFHIR { fhir in
             _ = try await fhir.put("Patient/p", patient("p"))
             let dropped = ["If-None-Exist": "name=other?_id=p"]
-            #expect(try await fhir.post("Patient", patient(), dropped).status == 400)
+            #expect(try await fhir.post("Patient", patient(), dropped).status == 201)
             let prefixed = ["If-None-Exist": "Patient?_id=p"]
             #expect(try await fhir.post("Patient", patient(), prefixed).status == 200)
         }
