@@ -11,7 +11,7 @@ import traceback
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
-from lib import definitions, failover, fhir, loading, patients, processes, recovery  # noqa: E402
+from lib import clinical, definitions, failover, fhir, loading, patients, processes, recovery  # noqa: E402
 from lib.cluster import ClusterError, LocalCluster  # noqa: E402
 from lib.loading import Wrong  # noqa: E402
 
@@ -71,6 +71,7 @@ class Demo:
         self.load_bundles(cluster, "generated bundles", [
             (f"generated patient {i}", patients.bundle(i)) for i in range(GENERATED_PATIENTS)])
         self.read_back(cluster)
+        self.show_clinical_use(cluster)
         self.lose_leader(cluster)
         changed = self.change(cluster)
         self.restore(cluster, changed)
@@ -102,11 +103,18 @@ class Demo:
         taken, refused = loading.put_definitions(
             cluster.nodes, definitions.resources(wheel), self.say)
         seconds = time.monotonic() - began
-        if len(refused) != 1:
-            raise Wrong(f"{len(refused)} definitions have an id that is too long, not 1: {refused}")
+        for name, cause in definitions.INVALID.items():
+            causes = refused.pop(name, [])
+            if not any(cause in text for text in causes):
+                raise Wrong(f"{name} should be rejected for {cause!r}, but got {causes or 'stored'}")
+            self.say(f"  rejected {name}: {causes[0]}")
+        for name, causes in refused.items():
+            if not all(definitions.MISPLACED_EXTENSION in text for text in causes):
+                raise Wrong(f"{name} is valid, but was rejected: {causes}")
         self.expected |= taken
         self.note(f"{len(taken)} definitions put in {seconds:.1f} s "
-                  f"({len(taken) / seconds:.0f}/s), 1 refused with 400 for its long id")
+                  f"({len(taken) / seconds:.0f}/s), {len(definitions.INVALID)} rejected as invalid"
+                  + (f" and {len(refused)} for an extension outside its context" if refused else ""))
 
     def load_bundles(self, cluster, what, bundles):
         self.say(f"Loading {len(bundles)} {what}, one transaction each")
@@ -136,6 +144,16 @@ class Demo:
         count = loading.read_back(cluster.nodes, self.expected, self.say)
         seconds = time.monotonic() - began
         self.note(f"{count} resources read back equal in {seconds:.1f} s ({count / seconds:.0f}/s)")
+
+    def show_clinical_use(self, cluster):
+        server = fhir.Server(cluster.nodes[-1].fhir)
+        self.say(f"Searching one patient's body weights since {clinical.SINCE}, newest first")
+        for line in clinical.search_weights(server, GENERATED_PATIENTS):
+            self.say(f"  {line}")
+        self.say("Sending a patient with an invalid birth date")
+        for line in clinical.post_invalid_patient(server):
+            self.say(f"  {line}")
+        server.close()
 
     def lose_leader(self, cluster):
         self.say("Killing the leader while writing")

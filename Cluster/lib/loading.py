@@ -52,7 +52,7 @@ def each(items, work, threads, say=None, every=1000):
 def put_definitions(nodes, definitions, say):
     """PUTs each resource under its own id.
 
-    Returns {"Type/id": bytes} of what was taken and the names of what was refused for its id.
+    Returns {"Type/id": bytes} of what was taken and {file name: causes} of what was rejected as invalid.
     """
     connections = Connections(nodes)
 
@@ -61,18 +61,15 @@ def put_definitions(nodes, definitions, say):
         resource = fhir.parse(body)
         place = f"{resource['resourceType']}/{resource['id']}"
         answer = connections.server(turn).put(place, body)
-        if ID.fullmatch(resource["id"]):
-            if answer.status not in (200, 201):
-                raise Wrong(f"PUT {place} ({name}): {describe(answer)}")
+        if answer.status in (200, 201):
             return place, body
-        outcome = fhir.parse(answer.body)
-        if answer.status != 400 or outcome.get("resourceType") != "OperationOutcome":
-            raise Wrong(f"PUT {place} has an id that FHIR does not allow: {describe(answer)}")
-        return None, name
+        if answer.status not in (400, 422):
+            raise Wrong(f"PUT {place} ({name}): {describe(answer)}")
+        return None, (name, [issue["diagnostics"] for issue in fhir.parse(answer.body)["issue"]])
 
     done = each(definitions, put, DEPTH * len(nodes), say)
     return ({place: body for place, body in done if place},
-            [name for place, name in done if not place])
+            dict(rejection for place, rejection in done if not place))
 
 
 def post_bundle(server, name, body):

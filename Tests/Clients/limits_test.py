@@ -80,7 +80,7 @@ def is_closed(connection):
 
 def patient(padding=0):
     return json.dumps({"resourceType": "Patient", "id": "p",
-                       "photo": [{"data": "A" * padding}] if padding else [{"title": "t"}]})
+                       "photo": [{"contentType": "image/png", "data": "A" * padding}] if padding else [{"title": "t"}]})
 
 
 class RawHTTP2:

@@ -79,6 +79,14 @@ def fhir_get(server: fhir.Server, node: Node, path: str) -> Json:
     return result
 
 
+def sort_matches(searches: Json) -> Json:
+    """Without `_sort`, FHIR leaves the order of matches to the server."""
+    for response in searches.values():
+        if "body" in response:
+            response["body"]["entry"].sort(key=lambda entry: entry["fullUrl"])
+    return searches
+
+
 def read_contents(node: Node, plan: Json) -> dict[str, Json]:
     """Responses by area and request. `plan` lists the keys, resources and revisions of the fixtures."""
     kv, clinical, server = records.Client(node.endpoint), records.Client(node.endpoint, "fhir"), fhir.Server(node.fhir)
@@ -95,7 +103,7 @@ def read_contents(node: Node, plan: Json) -> dict[str, Json]:
         "FHIR reads": {path: fhir_get(server, node, path) for path in plan["resources"]},
         "FHIR vreads": {path: fhir_get(server, node, path) for path in plan["versions"]},
         "FHIR histories": {path: fhir_get(server, node, f"{path}/_history") for path in plan["resources"]},
-        "FHIR searches": {path: fhir_get(server, node, path) for path in SEARCHES},
+        "FHIR searches": sort_matches({path: fhir_get(server, node, path) for path in SEARCHES}),
         "identity": {"cluster": header["cluster_id"], "member": header["member_id"]},
         "revisions": {name: client.get(b"x", SECONDS)["header"]["revision"] for name, client in keyspaces.items()},
         "leases": {"ids": leases,

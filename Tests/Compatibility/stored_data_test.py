@@ -13,13 +13,25 @@ import time
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
-from lib import fhir, processes, records, recovery
+from lib import fhir, processes, records, recovery, reindexing
 from lib.checks import Checks
 from lib.cluster import LocalCluster
-from stored_data import FIXTURES, SECONDS, outcome, read_contents, session_write
+from stored_data import FIXTURES, SECONDS, fhir_get, outcome, read_contents, session_write, sort_matches
 
 # A recovery point does not carry these, and a restore skips revisions (docs/formats/recovery-point.md).
 NOT_RESTORED = ("identity", "revisions", "leases", "retention and holds")
+# Searches that the release could not run, and their matches. Deleted resources and old versions do not match.
+NEW_SEARCHES = {
+    "Observation?patient=ada&code:text=weight": ["Observation/weight"],
+    "Observation?patient=bo": [],
+    "Observation?value-quantity=70.5": ["Observation/weight"],
+    "Observation?subject:Patient.family=after": ["Observation/weight"],
+    "Patient?_has:Observation:patient:status=final": ["Patient/ada"],
+    "Patient?name=mull": ["Patient/bo"],
+    "Patient?name=before,between,deleted": [],
+    "Patient?name=logged": ["Patient/di"],
+    "Patient?gender:not=male&_sort=-birthdate": ["Patient/di", "Patient/ada"],
+}
 
 
 def set_clock(folder, seconds):
@@ -68,6 +80,16 @@ class Site:
         return read_contents(self.node, self.plan)
 
 
+def check_new_searches(checks, site, expected):
+    with checks.check(f"{site.title}: new search parameters find the old resources, with their versions unchanged"):
+        reindexing.wait_complete(site.fhir, 4 * SECONDS)
+        for query, paths in NEW_SEARCHES.items():
+            response = fhir_get(site.fhir, site.node, query)
+            assert response["status"] == 200, (query, response)
+            found = [entry["resource"] for entry in response["body"]["entry"]]
+            assert found == [expected["FHIR reads"][path]["body"] for path in paths], (query, found)
+
+
 def check_contents(checks, site, expected):
     found = {}
     with checks.check(f"{site.title}: serves every read"):
@@ -75,6 +97,7 @@ def check_contents(checks, site, expected):
     for area in expected if found else ():
         with checks.check(f"{site.title}: {area} as in the release"):
             expect_same(expected[area], found[area])
+    check_new_searches(checks, site, expected)
     with checks.check(f"{site.title}: the same contents after a clean restart"):
         assert not site.cluster.stop(), "the node had to be killed"
         site.start()
@@ -143,6 +166,7 @@ def main():
     processes.exit_on_signals()
     checks = Checks("stored data of 998d1de")
     fixture = json.loads(lzma.decompress((FIXTURES / "expected.json.xz").read_bytes()))
+    sort_matches(fixture["contents"]["FHIR searches"])
     with processes.scratch() as scratch:
         folder = Path(scratch)
         clock = set_clock(folder, fixture["written at"] + 86400)
