@@ -30,7 +30,9 @@ struct FHIROperation: Sendable {
 
     private static let r4 = "http://hl7.org/fhir/OperationDefinition/"
 
-    static let all: [FHIROperation] = [
+    static let all = core + exports
+
+    private static let core: [FHIROperation] = [
         .init(
             name: "validate", levels: [.system, .type, .instance],
             definition: r4 + "Resource-validate"

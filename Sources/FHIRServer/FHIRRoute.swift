@@ -73,7 +73,7 @@ enum FHIRRoute: Hashable, Sendable {
 
     var operation: FHIROperation? {
         guard case .operation(let name, let type, let id, let version) = self else { return nil }
-        return FHIROperation.all.first {
+        return (FHIROperation.all + FHIROperation.exportURLs).first {
             $0.name == name && $0.applies(type: type, id: id, version: version)
         }
     }

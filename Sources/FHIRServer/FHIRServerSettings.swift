@@ -74,6 +74,12 @@ package struct FHIRLimits: Sendable {
     package var search = SearchLimits()
     /// Changes that one page of a type's or the system's history looks through.
     package var historyChangesMax = 1_000_000
+    /// Exports that have neither expired nor been cancelled; a further kick-off is 429.
+    package var exportsMax = 1_000
+    /// Seconds after which an export expires.
+    package var exportSeconds = 86_400
+    /// Work on one chunk of an export file, in the units of `SearchLimits.workMax`.
+    package var exportChunkWorkMax = 20_000
     /// Conditional references of one transaction, each a search; more are 413.
     package var conditionalReferencesMax = 1_000
     /// How often a write starts over because a record that it depends on was changed meanwhile;

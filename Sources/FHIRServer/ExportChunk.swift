@@ -1,0 +1,84 @@
+import FHIRCore
+import FHIRSchema
+import FHIRSearch
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// Collects the NDJSON lines of one chunk of an export file, and counts their cost.
+final class ExportChunk {
+    private typealias Test = (Resource) throws -> Bool
+
+    private(set) var bytes: Bytes = []
+
+    private let selection: ExportSelection
+    private let view: SearchView
+    private let types: Set<String>
+    private let subset: Subset?
+    private let passesFilters: Test
+    private var compartmentTests: [String: Test] = [:]
+    private let workMax: Int
+    private let bytesMax: Int
+    private var workAtStart: Int
+    private var rows = 0
+
+    init(
+        _ selection: ExportSelection, file: String, _ view: SearchView, workMax: Int, bytesMax: Int
+    ) throws {
+        self.selection = selection
+        self.view = view
+        self.workMax = workMax
+        self.bytesMax = bytesMax
+        types = Set(selection.parameters.types)
+        subset = selection.parameters.subset(of: file)
+        passesFilters = try selection.filterTest(file, in: view)
+        workAtStart = view.work
+    }
+
+    /// Leaves the view's work so far out of the chunk's limit.
+    func resetWork() { workAtStart = view.work }
+
+    /// Counts one row that was examined.
+    func isFullAfterRow() -> Bool {
+        rows += 1
+        return bytes.count >= bytesMax || rows + view.work - workAtStart >= workMax
+    }
+
+    /// Adds the resource if it is selected.
+    func add(_ resource: Resource) throws {
+        guard try isInCompartment(resource), try passesFilters(resource) else { return }
+        let whole = resource.rendered
+        append(subset.map { Schema.r4.subset(whole, $0) } ?? whole)
+    }
+
+    /// Adds a transaction Bundle if the change is a deletion that still holds at the view's revision.
+    /// `_typeFilter` does not apply, since the client may have an earlier version that matched.
+    func addIfDeleted(_ change: LoggedChange) throws {
+        guard change.previousRevision > .none, let key = ResourceKey(change.key),
+            types.contains(key.type)
+        else { return }
+        rows += SearchLimits.resourceWork
+        let last = try view.reader.history(of: change.key, limit: 1, before: view.revision.next)
+            .first
+        guard let last, last.kind == .deletion, last.position == change.position,
+            let deleted = try view.resource(
+                change.key, at: Revision(change.position.revision.rawValue - 1)),
+            try isInCompartment(deleted)
+        else { return }
+        let request: JSONValue = ["method": "DELETE", "url": .string("\(key.type)/\(key.id)")]
+        append(["resourceType": "Bundle", "type": "transaction", "entry": [["request": request]]])
+    }
+
+    private func isInCompartment(_ resource: Resource) throws -> Bool {
+        let type = resource.key.type
+        let test = try compartmentTests[type] ?? selection.compartmentTest(type, in: view)
+        compartmentTests[type] = test
+        return try test(resource)
+    }
+
+    private func append(_ line: JSONValue) {
+        line.write(into: &bytes)
+        bytes.append(UInt8(ascii: "\n"))
+    }
+}

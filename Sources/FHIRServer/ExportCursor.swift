@@ -1,0 +1,171 @@
+import FHIRSearch
+import Primitives
+import RecordModel
+import RecordStore
+
+/// A position in one file of an export. The file is read in chunks of bounded cost, each from a
+/// view of its own, so a slow client holds no snapshot of the store.
+struct ExportCursor: Sendable {
+    private enum Source: Sendable {
+        /// The changes between `_since` and the job's revision.
+        case changes(from: VersionPosition)
+        /// The patients that are still to be read.
+        case patients(ArraySlice<String>)
+        /// The search index, for the compartments of a few patients.
+        case index(after: VersionPosition?)
+        case scan(Scan)
+        case finished
+    }
+
+    /// Reads a type in key order.
+    ///
+    /// Only live keys can be listed, and a resource may be deleted before the scan reaches it. So
+    /// the scan takes only resources that are unchanged since the job's revision. Before it goes
+    /// on, it follows the change log to its end and takes the old version of each resource that
+    /// was changed ahead of it. Each resource is thus taken once, and no keys are remembered.
+    private struct Scan: Sendable {
+        var nextKey: Bytes
+        var nextChange: VersionPosition
+        /// The index has supplied the versions up to this position.
+        var suppliedThrough: VersionPosition?
+    }
+
+    /// Keys or index matches that are fetched at a time.
+    private static let batchSize = 500
+    /// A search reads all changes since its revision. Beyond this many revisions, a scan is used.
+    private static let indexLagMax: Int64 = 10_000
+
+    private let selection: ExportSelection
+    private let file: String
+    private var source = Source.finished
+
+    var isFinished: Bool { if case .finished = source { true } else { false } }
+    private var prefix: Bytes { Bytes("\(file)/".utf8) }
+
+    init(_ selection: ExportSelection, file: String) {
+        self.selection = selection
+        self.file = file
+        if let first = selection.job.firstRevision {
+            source = .changes(from: .first(of: first))
+        } else if let patients = selection.patients {
+            source = file == "Patient" ? .patients(patients.sorted()[...]) : .index(after: nil)
+        } else {
+            source = scan(after: nil)
+        }
+    }
+
+    private func scan(after position: VersionPosition?) -> Source {
+        .scan(
+            Scan(
+                nextKey: prefix, nextChange: .first(of: selection.job.revision.next),
+                suppliedThrough: position))
+    }
+
+    /// The next lines. There may be none although the file has not ended.
+    ///
+    /// - Parameters:
+    ///   - view: at the job's revision.
+    ///   - workMax: in the units of `SearchLimits.workMax`.
+    ///   - bytesMax: the chunk ends with the line that reaches it.
+    mutating func read(_ view: SearchView, workMax: Int, bytesMax: Int) throws -> Bytes {
+        try selection.job.checkHistory(view.reader)
+        view.now = Int64(clamping: selection.job.time)
+        let chunk = try ExportChunk(
+            selection, file: file, view, workMax: workMax, bytesMax: bytesMax)
+        switch source {
+        case .changes(let start): source = try readChanges(from: start, view, chunk)
+        case .patients(let ids): source = try readPatients(ids, view, chunk)
+        case .index(let after): source = try readIndex(after: after, view, chunk)
+        case .scan(let scan): source = try readKeys(scan, view, chunk)
+        case .finished: break
+        }
+        return chunk.bytes
+    }
+
+    private func readChanges(from start: VersionPosition, _ view: SearchView, _ chunk: ExportChunk)
+        throws -> Source
+    {
+        let end = VersionPosition.first(of: view.revision.next)
+        let log = try view.reader.changeLog(in: min(start, end)..<end, descending: false)
+        let prefix = prefix
+        while let change = try log.next() {
+            if file == ExportSelection.deletions {
+                try chunk.addIfDeleted(change)
+            } else if change.key.starts(with: prefix), let resource = try view.resource(change.key),
+                resource.position == change.position
+            {
+                try chunk.add(resource)
+            }
+            if chunk.isFullAfterRow() { return .changes(from: change.position.successor) }
+        }
+        return .finished
+    }
+
+    private func readPatients(_ ids: ArraySlice<String>, _ view: SearchView, _ chunk: ExportChunk)
+        throws -> Source
+    {
+        var ids = ids
+        while let id = ids.popFirst() {
+            if let patient = try view.resource(prefix + id.utf8) { try chunk.add(patient) }
+            if chunk.isFullAfterRow() { return .patients(ids) }
+        }
+        return .finished
+    }
+
+    private func readIndex(after: VersionPosition?, _ view: SearchView, _ chunk: ExportChunk) throws
+        -> Source
+    {
+        guard view.isIndexed, (selection.patients?.count ?? .max) <= view.limits.innerMatchesMax,
+            view.reader.revision.rawValue - view.revision.rawValue <= Self.indexLagMax,
+            let compartment = try selection.compartment(file, in: view)
+        else { return scan(after: after) }
+        let found: Found
+        do {
+            found = try view.find(file, [compartment], after: after, limit: Self.batchSize)
+        } catch let error as SearchError where error.kind != .damaged {
+            // A scan has none of the limits of a search.
+            return scan(after: after)
+        }
+        chunk.resetWork()
+        for hit in found.hits {
+            try chunk.add(hit.resource(in: view))
+            if chunk.isFullAfterRow() { return .index(after: hit.position) }
+        }
+        if let stoppedAt = found.stoppedAt { return .index(after: stoppedAt) }
+        return found.hits.count < Self.batchSize
+            ? .finished : .index(after: found.hits.last?.position)
+    }
+
+    private func readKeys(_ start: Scan, _ view: SearchView, _ chunk: ExportChunk) throws -> Source
+    {
+        var scan = start
+        let (reader, prefix) = (view.reader, prefix)
+        func add(_ resource: Resource?) throws {
+            guard let resource, resource.record.modRevision <= view.revision else { return }
+            if let supplied = start.suppliedThrough, resource.position <= supplied { return }
+            try chunk.add(resource)
+        }
+
+        let end = VersionPosition.first(of: reader.revision.next)
+        let log = try reader.changeLog(in: min(scan.nextChange, end)..<end, descending: false)
+        while let change = try log.next() {
+            scan.nextChange = change.position.successor
+            if change.previousRevision > .none, change.previousRevision <= view.revision,
+                change.key.starts(with: prefix), !change.key.lexicographicallyPrecedes(scan.nextKey)
+            {
+                try add(view.resource(change.key))
+            }
+            if chunk.isFullAfterRow() { return .scan(scan) }
+        }
+        while true {
+            let rest = KeyRange(lower: scan.nextKey, end: KeyRange.prefix(prefix).end)
+            let keys = try reader.keys(in: rest, limit: Self.batchSize)
+            for key in keys {
+                scan.nextKey = key + [0]
+                try add(view.resource(key, at: reader.revision))
+                if chunk.isFullAfterRow() { return .scan(scan) }
+            }
+            if keys.count < Self.batchSize { return .finished }
+        }
+    }
+}

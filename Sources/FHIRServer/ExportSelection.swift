@@ -1,0 +1,69 @@
+import FHIRCore
+import FHIRSearch
+
+/// The resources that an export contains.
+struct ExportSelection: Sendable {
+    /// The name of the file that lists deleted resources. Other files are named after their type.
+    static let deletions = "deleted"
+
+    let job: ExportJob
+    let parameters: ExportParameters
+    /// The ids of the patients whose compartments are exported; nil for all.
+    let patients: Set<String>?
+
+    /// - Parameter view: at the job's revision.
+    init(_ job: ExportJob, in view: SearchView) throws {
+        self.job = job
+        parameters = try ExportParameters(job.items, isSystemLevel: job.isSystemLevel)
+        let route = FHIRRoute.operation("export", type: "Group", id: job.group, version: nil)
+        let members = try OperationCall(FHIRRequest(method: .get, route: route, base: job.base))
+            .compartmentOwners(in: view)
+        if let members, let outsider = parameters.patients?.subtracting(members).min() {
+            throw FHIRFailure(
+                400, .value, "patient: Patient/\(outsider) is not an active member of the Group")
+        }
+        patients = parameters.patients ?? members
+    }
+
+    /// Checks the listed patients and the queries of `_typeFilter`.
+    func validate(in view: SearchView) throws {
+        for id in parameters.patients?.sorted() ?? []
+        where try view.resource(KeptResource.key("Patient", id)) == nil {
+            throw FHIRFailure(400, .notFound, "patient: Patient/\(id) does not exist")
+        }
+        for type in parameters.filters.keys.sorted() { _ = try filterTest(type, in: view) }
+    }
+
+    /// nil if the export is not restricted to compartments, and for the patients themselves.
+    func compartment(_ type: String, in view: SearchView) throws -> Criterion? {
+        guard !job.isSystemLevel, type != "Patient" else { return nil }
+        return try view.compartment("Patient", ids: patients, of: type)
+    }
+
+    /// Whether a resource of the type belongs to the exported patients.
+    func compartmentTest(_ type: String, in view: SearchView) throws -> (Resource) throws -> Bool {
+        if type == "Patient" { return { patients?.contains($0.key.id) ?? true } }
+        var search = Search(view, types: [type])
+        try search.narrow { try compartment($0, in: view) }
+        return search.wouldMatch
+    }
+
+    /// Whether a resource of the type passes `_typeFilter`.
+    func filterTest(_ type: String, in view: SearchView) throws -> (Resource) throws -> Bool {
+        var searches: [Search] = []
+        for query in parameters.filters[type] ?? [] {
+            var search = Search(view, types: [type])
+            for item in query {
+                guard try search.addFilter(item.name, item.value) else {
+                    throw FHIRFailure(
+                        400, .notSupported,
+                        "_typeFilter: '\(item.name)' is not a search parameter of \(type)")
+                }
+            }
+            searches.append(search)
+        }
+        return { [searches] resource in
+            try searches.isEmpty || searches.contains { try $0.wouldMatch(resource) }
+        }
+    }
+}

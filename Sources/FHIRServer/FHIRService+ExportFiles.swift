@@ -1,0 +1,120 @@
+import FHIRCore
+import FHIRSearch
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+import Synchronization
+
+extension FHIRService {
+    private static let exportChunkBytesMax = 1 << 20
+    /// A download cannot be resumed, so it waits for a node that is briefly overloaded.
+    private static let exportRetriesMax = 20
+    private static let exportRetryInterval: Duration = .milliseconds(250)
+
+    /// Bulk Data Access 2.0, "Bulk Data Status Request" and "Bulk Data Delete Request".
+    func exportStatus(_ call: OperationCall) async throws -> FHIRAnswer {
+        try call.allow(only: ["_jobId"])
+        let isCancellation = call.request.method == .delete
+        let (job, expiry) = try await exportJob(call, needsHistory: !isCancellation)
+        if isCancellation {
+            _ = try await execute(TxnRequest(success: [Self.deletion(job.key)]))
+            return Self.accepted("The export was cancelled")
+        }
+        func entry(_ file: String) -> JSONValue {
+            [
+                "type": .string(file == ExportSelection.deletions ? "Bundle" : file),
+                "url": .string("\(call.request.base)/$export-file?_jobId=\(job.id)&_file=\(file)"),
+            ]
+        }
+        var manifest = JSONObject([
+            "transactionTime": .string(Moment.instant(microseconds: job.time)),
+            "request": .string(job.request), "requiresAccessToken": false,
+        ])
+        manifest["output"] = .array(job.files.filter { $0 != ExportSelection.deletions }.map(entry))
+        if job.firstRevision != nil {
+            manifest["deleted"] = .array(
+                job.files.filter { $0 == ExportSelection.deletions }.map(entry))
+        }
+        manifest["error"] = .array([])
+        var answer = FHIRAnswer(status: 200, body: .object(manifest))
+        answer.contentType = "application/json"
+        answer.headers["Expires"] = Moment.httpDate(microseconds: expiry)
+        return answer
+    }
+
+    /// Bulk Data Access 2.0, "File Request".
+    func exportFile(_ call: OperationCall) async throws -> FHIRAnswer {
+        try call.allow(only: ["_jobId", "_file"])
+        let job = try await exportJob(call, needsHistory: true).job
+        guard let file = call.values("_file").last?.string, job.files.contains(file) else {
+            throw FHIRFailure(404, .notFound, "The export's manifest lists no such file")
+        }
+        let selection = try await withView(base: job.base, at: job.revision, linearizable: false) {
+            try ExportSelection(job, in: $0)
+        }
+        // The first chunk is read now, while a failure can still be reported with its cause.
+        let download = Download(try await exportChunk(ExportCursor(selection, file: file), of: job))
+        var answer = FHIRAnswer(status: 200)
+        answer.stream = FHIRStream(contentType: ExportParameters.mediaType) {
+            var (cursor, lines) = download.state.withLock { $0 }
+            while lines.isEmpty, !cursor.isFinished {
+                try Task.checkCancellation()
+                (cursor, lines) = try await exportChunk(cursor, of: job)
+            }
+            download.state.withLock { [cursor] in $0 = (cursor, []) }
+            return lines.isEmpty ? nil : lines
+        }
+        return answer
+    }
+
+    private final class Download: Sendable {
+        /// The lines have been read but not sent.
+        let state: Mutex<(ExportCursor, Bytes)>
+
+        init(_ first: (ExportCursor, Bytes)) { state = Mutex(first) }
+    }
+
+    /// This node has seen the job, and so its revision: reads need no quorum.
+    private func exportChunk(_ cursor: ExportCursor, of job: ExportJob) async throws -> (
+        ExportCursor, Bytes
+    ) {
+        var retries = 0
+        while true {
+            do throws(FHIRFailure) {
+                return try await withView(base: job.base, at: job.revision, linearizable: false) {
+                    view in
+                    guard try !view.reader.keys(in: .key(job.key), limit: 1).isEmpty else {
+                        throw ExportJob.unknown
+                    }
+                    var cursor = cursor
+                    let lines = try cursor.read(
+                        view, workMax: limits.exportChunkWorkMax, bytesMax: Self.exportChunkBytesMax
+                    )
+                    return (cursor, lines)
+                }
+            } catch {
+                guard error.status == 503, retries < Self.exportRetriesMax else { throw error }
+            }
+            retries += 1
+            try await Task.sleep(for: Self.exportRetryInterval)
+        }
+    }
+
+    /// The job that `_jobId` names, and when it expires.
+    private func exportJob(_ call: OperationCall, needsHistory: Bool) async throws(FHIRFailure) -> (
+        job: ExportJob, expiry: UInt64
+    ) {
+        guard let id = call.values("_jobId").last?.string, ResourceID.isValid(id) else {
+            throw ExportJob.unknown
+        }
+        return try await withView { view in
+            guard let record = try view.reader.record(ExportJob.keyPrefix + id.utf8),
+                exportExpiry(record) > view.reader.newestTimestamp.microseconds,
+                let job = ExportJob(id: id, decoding: record.value)
+            else { throw ExportJob.unknown }
+            if needsHistory { try job.checkHistory(view.reader) }
+            return (job, exportExpiry(record))
+        }
+    }
+}

@@ -1,0 +1,147 @@
+import FHIRSearch
+import FHIRServer
+import Hummingbird
+import HummingbirdTesting
+import JSON
+import Logging
+import Primitives
+import RecordModel
+import RecordStore
+import Synchronization
+import Testing
+
+/// Downloads while other clients write between any two chunks.
+@Suite struct ExportConsistencyTests {
+    private static let count = 40
+
+    private static func observation(_ number: Int, _ status: String) -> String {
+        "Observation/o\(number) 'status':'\(status)','code':{'text':'x'},'subject':{'reference':'Patient/p'}"
+    }
+
+    /// Runs `test` with a second server on the same store, which calls `beforeRead` with the number
+    /// of each read.
+    private static func withSecondServer(
+        _ fhir: FHIRClient, beforeRead: @escaping @Sendable (Int) async throws -> Void,
+        _ test: @Sendable (FHIRClient) async throws -> Void
+    ) async throws {
+        let application = try makeFHIRApplication(
+            service: InterruptedService(fhir.service, beforeRead), settings: fhir.settings,
+            logger: Logger(label: "test"), newID: randomResourceID)
+        try await application.test(.router) { client in
+            try await test(FHIRClient(client: client, service: fhir.service))
+        }
+    }
+
+    /// With `changesMax` 10, the index is given up in the middle of the file.
+    @Test(arguments: [
+        ("$export?", 1_000), ("$export?_since=2020-01-01T00:00:00Z&", 1_000),
+        ("Patient/$export?patient=Patient/p&", 1_000), ("Patient/$export?patient=Patient/p&", 10),
+    ])
+    func aFileHasEachResourceOfItsRevisionOnce(path: String, changesMax: Int) async throws {
+        var settings = FHIRServerSettings()
+        settings.validation = .off
+        settings.limits.exportChunkWorkMax = 90
+        settings.limits.search.changesMax = changesMax
+        try await withFHIR(settings) { fhir in
+            try await fhir.index()
+            try await fhir.store("Patient/p")
+            for number in 0..<Self.count { try await fhir.store(Self.observation(number, "final")) }
+            let status = try await fhir.kickOff(path + "_type=Observation")
+            let file = try #require(try await fhir.fileURLs(status).first)
+            let reads = Atomic(0)
+            let churn: @Sendable (Int) async throws -> Void = { read in
+                reads.store(read, ordering: .relaxed)
+                _ = try await fhir.delete("Observation/o\(read * 7 % Self.count)")
+                try await fhir.store(Self.observation(read * 11 % (Self.count + 5), "amended"))
+            }
+            try await Self.withSecondServer(fhir, beforeRead: churn) { second in
+                let lines = try await second.download(file)
+                #expect(
+                    lines.compactMap { $0["id"]?.string }.sorted()
+                        == (0..<Self.count).map { "o\($0)" }.sorted())
+                #expect(lines.allSatisfy { $0["status"] == "final" })
+            }
+            let chunks = reads.load(ordering: .relaxed)
+            #expect(chunks > 8)
+        }
+    }
+
+    @Test(arguments: [false, true])
+    func aDownloadFailsIfItsJobOrItsHistoryGoes(isCancelled: Bool) async throws {
+        try await withFHIR({ $0.exportChunkWorkMax = 1 }) { fhir in
+            for number in 0..<10 { try await fhir.store(Self.observation(number, "final")) }
+            let status = try await fhir.kickOff("$export")
+            let file = try #require(try await fhir.fileURLs(status).first)
+            let end: @Sendable (Int) async throws -> Void = { read in
+                guard read == 7 else { return }
+                if isCancelled {
+                    _ = try await fhir.delete(status)
+                } else {
+                    try await fhir.store("Patient/a\nPatient/b")
+                    try fhir.service.apply(
+                        .retention(.set(.revisions(1), erasesHistory: true)), nil)
+                    try fhir.service.apply(.retention(.advance), nil)
+                }
+            }
+            try await Self.withSecondServer(fhir, beforeRead: end) { second in
+                let lines = try? await second.download(file)
+                #expect(lines == nil)
+            }
+        }
+    }
+}
+
+private final class InterruptedService: RecordService {
+    private let base: TestRecordService
+    private let beforeRead: @Sendable (Int) async throws -> Void
+    private let reads = Atomic(0)
+
+    init(_ base: TestRecordService, _ beforeRead: @escaping @Sendable (Int) async throws -> Void) {
+        self.base = base
+        self.beforeRead = beforeRead
+    }
+
+    func read<Value: Sendable>(
+        linearizable: Bool,
+        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
+    ) async throws(RecordServiceError) -> Value {
+        do { try await beforeRead(reads.add(1, ordering: .relaxed).newValue) } catch {
+            Issue.record(error)
+        }
+        return try await base.read(linearizable: linearizable, body)
+    }
+
+    var status: RecordServiceStatus { base.status }
+
+    func execute(_ txn: TxnRequest) async throws(RecordServiceError) -> AppliedTxn {
+        try await base.execute(txn)
+    }
+
+    func submit(_ command: DerivedCommand) async throws(RecordServiceError) -> AppliedTxn? {
+        try await base.submit(command)
+    }
+
+    func record(_ key: Bytes, at revision: Revision?) async throws(RecordServiceError) -> Record? {
+        try await base.record(key, at: revision)
+    }
+
+    func version(of key: Bytes, modRevision: Revision) async throws(RecordServiceError)
+        -> RecordVersion?
+    {
+        try await base.version(of: key, modRevision: modRevision)
+    }
+
+    func history(of key: Bytes, limit: Int, before: Revision?) async throws(RecordServiceError)
+        -> [RecordVersion]
+    {
+        try await base.history(of: key, limit: limit, before: before)
+    }
+
+    func query(_ query: RecordQuery) async throws(RecordServiceError) -> QueryResult {
+        try await base.query(query)
+    }
+
+    func range(_ request: RangeRequest) async throws(RecordServiceError) -> RangeResult {
+        try await base.range(request)
+    }
+}
