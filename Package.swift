@@ -226,6 +226,7 @@ let package = Package(
                 "FHIRTerminology", "FHIRValidation", "JSON", "Primitives", "RecordModel",
                 "RecordStore", "ResourceLimits", "Threading", "TransportSecurity", hummingbird,
                 lifecycle, nioCore, nioHTTP1, log,
+                "FHIRXML", "Gzip",
             ],
             swiftSettings: strict),
 

@@ -37,8 +37,12 @@ struct FHIRChannel: ServerChildChannel {
 /// An outbound event that makes a connection send `100 Continue`.
 struct ContinueEvent: Sendable {}
 
-/// Ends the handshake timeout at the first request, and sends interim responses, which Hummingbird
-/// does not offer to a responder.
+/// An outbound event that makes a connection drop all further body bytes. They no longer count as
+/// activity, so the idle timeout ends an endless body.
+struct DiscardBodyEvent: Sendable {}
+
+/// Ends the handshake timeout at the first request, sends interim responses and discards bodies,
+/// which Hummingbird does not offer to a responder.
 private final class RequestHeadHandler: ChannelDuplexHandler {
     typealias InboundIn = HTTPServerRequestPart
     typealias OutboundIn = HTTPServerResponsePart
@@ -46,18 +50,32 @@ private final class RequestHeadHandler: ChannelDuplexHandler {
 
     /// Of the latest request; nil before the first.
     private var version: HTTPVersion?
+    private var isDiscarding = false
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         if case .head(let head) = unwrapInboundIn(data) {
             if version == nil { ConnectionLimiter.handshakeCompleted(on: context.channel) }
             version = head.version
         }
+        if isDiscarding, case .body = unwrapInboundIn(data) { return }
         context.fireChannelRead(data)
+    }
+
+    func channelReadComplete(context: ChannelHandlerContext) {
+        context.fireChannelReadComplete()
+        // Later handlers hold reads back while their buffer is full.
+        if isDiscarding { context.read() }
     }
 
     func triggerUserOutboundEvent(
         context: ChannelHandlerContext, event: Any, promise: EventLoopPromise<Void>?
     ) {
+        if event is DiscardBodyEvent {
+            isDiscarding = true
+            context.read()
+            promise?.succeed()
+            return
+        }
         guard event is ContinueEvent else {
             return context.triggerUserOutboundEvent(event, promise: promise)
         }

@@ -1,7 +1,6 @@
 import FHIRCore
 import HTTPTypes
 import Hummingbird
-import JSON
 import Logging
 import NIOCore
 import ResourceLimits
@@ -19,25 +18,46 @@ struct FHIRResponder: HTTPResponder {
 
     private var limits: FHIRLimits { service.limits }
 
+    private var cors: CORSPolicy { service.settings.cors }
+
     func respond(to request: Request, context: Context) async throws -> Response {
-        let requestID = request.headers.first { $0.name.canonicalName == "x-request-id" }
-        let caller = FHIRCaller(peer: context.channel.remoteAddress, requestID: requestID?.value)
-        return try await FHIRCaller.$current.withValue(caller) {
-            try await serve(request, context: context)
+        let head = RequestHead(request.head)
+        let requestID = head.requestID ?? randomResourceID()
+        let caller = FHIRCaller(peer: context.channel.remoteAddress, requestID: requestID)
+        var response = await FHIRCaller.$current.withValue(caller) {
+            await serve(request, head, context: context)
         }
+        response.headers[.requestID] = requestID
+        response.headers[.vary] = "Accept, Accept-Encoding"
+        cors.addHeaders(to: &response.headers, for: head.fields)
+        return response
     }
 
-    private func serve(_ request: Request, context: Context) async throws -> Response {
-        let head = RequestHead(request.head, settings: service.settings)
+    private func serve(_ request: Request, _ head: RequestHead, context: Context) async -> Response
+    {
+        var encoder = ResponseEncoder(head)
         var upload = Upload(request, channel: context.channel)
         var response: Response
         do throws(FHIRFailure) {
-            response = try await answer(head, &upload)
+            if let preflight = try cors.preflight(head) {
+                response = preflight
+            } else {
+                if upload.expectation == .unsupported {
+                    throw FHIRFailure(
+                        417, .notSupported, "Not done: \(HTTPExpectation.unsupportedMessage)")
+                }
+                let target = try head.target()
+                encoder.apply(target.query)
+                let base = try baseURL(request.head)
+                response = try await answer(
+                    try parse(head, target, base: base), head, &upload, &encoder)
+            }
         } catch {
-            response = head.response(error)
+            response = encoder.response(error)
         }
         // The client may or may not send the body now (RFC 9110 §10.1.1).
         if upload.isIncomplete { response.headers[.connection] = "close" }
+        if head.hasBody, head.fields[.connection] == "close" { upload.discardRest() }
         context.logger.debug(
             "fhir request",
             metadata: [
@@ -47,63 +67,75 @@ struct FHIRResponder: HTTPResponder {
         return response
     }
 
-    private func answer(
-        _ head: RequestHead, _ upload: inout Upload
-    ) async throws(FHIRFailure) -> Response {
-        if upload.expectation == .unsupported {
-            throw FHIRFailure(417, .notSupported, "Not done: \(HTTPExpectation.unsupportedMessage)")
-        }
-        let target = try head.target()
+    private func baseURL(_ head: HTTPRequest) throws(FHIRFailure) -> String {
+        if let configured = service.settings.baseURL { return configured }
+        return try BaseURL.of(head, isSecure: service.settings.security != nil)
+    }
+
+    /// The request without its body.
+    private func parse(
+        _ head: RequestHead, _ target: RequestHead.Target, base: String
+    ) throws(FHIRFailure) -> FHIRRequest {
         guard target.path.first == Self.mount else {
             throw FHIRFailure(404, .notFound, "The FHIR service is at /\(Self.mount)")
         }
         let route = try FHIRRoute(Array(target.path.dropFirst()))
-        try head.checkFormat(target.query, allowsNDJSON: route.operation != nil)
         guard let method = head.method, route.allowedMethods.contains(method) else {
             throw route.methodFailure(head.methodName)
         }
         var request = FHIRRequest(
-            method: method, route: route, query: target.query, base: head.base)
+            method: method, route: route, query: target.query, base: base)
         request.ifMatch = head.fields[.ifMatch]
         request.ifNoneMatch = head.fields[.ifNoneMatch]
         request.ifNoneExist = head.fields[.ifNoneExist]
+        // RFC 9110 §13.1.3 has a value that is not a date ignored.
+        request.ifModifiedSince = head.fields[.ifModifiedSince].flatMap(HTTPDate.parse)
         request.prefer = Preferences(
             header: head.fields[.prefer] ?? "",
             isStrictByDefault: service.settings.isStrictByDefault)
-        let isForm = route.isSearchByPost
-        var body: ByteBuffer?
+        return request
+    }
+
+    private func answer(
+        _ request: FHIRRequest, _ head: RequestHead, _ upload: inout Upload,
+        _ encoder: inout ResponseEncoder
+    ) async throws(FHIRFailure) -> Response {
+        let (method, route) = (request.method, request.route)
+        try encoder.checkAcceptable(request)
+        if method == .post, route.carriesBinary(method) {
+            try cors.checkOrigin(head.fields, base: request.base)
+        }
+        let processing = MemoryReservation(.processing, in: memory)
+        defer { processing.forceResize(to: 0) }
+        var body: (bytes: ByteBuffer, decoder: BodyDecoder)?
         if method == .put || method == .patch
             || method == .post && (head.hasBody || !route.allowsEmptyBody)
         {
-            try head.checkContentType(isForm: isForm)
+            let decoder = try BodyDecoder(head.fields, request)
             // Before admission, so that a client that sends slowly keeps no other request waiting.
-            body = try await upload.receive(limits: limits, memory: memory)
+            let bytes = try decoder.inflate(
+                try await upload.receive(limits: limits, memory: memory),
+                bytesMax: limits.bodyBytesMax, reservation: processing)
+            body = (bytes, decoder)
         }
-        let bodyBytes = body?.readableBytes ?? 0
-        let processing = MemoryReservation(.processing, in: memory)
+        let bodyBytes = body?.bytes.readableBytes ?? 0
         processing.forceResize(to: bodyBytes)
-        defer { processing.forceResize(to: 0) }
 
         let channel = upload.channel
         var response: Response?
         _ = await gate.withAdmission(weight: max(limits.requestBytesMin, bodyBytes)) {
             do throws(FHIRFailure) {
-                if let body { request.body = try content(body.readableBytesView, isForm: isForm) }
-                if head.isJSONPatch, case .json(let patch) = request.body {
-                    request.body = .jsonPatch(patch)
+                var request = request
+                if let body { request.body = try body.decoder.decode(body.bytes.readableBytesView) }
+                if case .form = request.body {
+                    encoder.apply(request.parameters)
+                    try encoder.checkAcceptable(request)
                 }
                 let answer = try await service.perform(request, from: channel)
-                let plain = head.response(answer, isPretty: target.isPretty)
-                response = plain
-                if let stream = answer.stream, head.methodName != "HEAD" {
-                    var headers = plain.headers
-                    headers[.contentLength] = nil
-                    response = Response(
-                        status: plain.status, headers: headers,
-                        body: stream.body(memory: memory, channel: channel))
-                }
+                response = try encoder.response(
+                    answer, to: request, memory: memory, channel: channel)
             } catch {
-                response = head.response(error)
+                response = encoder.response(error)
             }
         }
         guard let response else {
@@ -114,20 +146,7 @@ struct FHIRResponder: HTTPResponder {
         }
         // The response to a write is the only record of its outcome, so it is never dropped.
         return try response.reserved(
-            in: memory, channel: upload.channel, mayDrop: method == .get || isForm)
-    }
-
-    private func content(
-        _ bytes: ByteBufferView, isForm: Bool
-    ) throws(FHIRFailure) -> FHIRRequest.Body {
-        if isForm {
-            return .form(try RequestTarget.items(String(decoding: bytes, as: UTF8.self)))
-        }
-        do {
-            return .json(try JSONParser.parse(bytes))
-        } catch {
-            throw FHIRFailure(400, .structure, "Not JSON: \(error)")
-        }
+            in: memory, channel: upload.channel, mayDrop: method == .get || route.isSearchByPost)
     }
 }
 

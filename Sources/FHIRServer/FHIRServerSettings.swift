@@ -8,8 +8,9 @@ package struct FHIRServerSettings: Sendable {
     /// 0: one that is free, which `FHIRHTTPServer.start` returns.
     package var port: Int
     /// Without a slash at the end, `https://fhir.example.org/fhir`; what full URLs in answers start
-    /// with. nil: the scheme that is served, the request's Host header, `/fhir`.
+    /// with. nil: from the request's Host and forwarding headers.
     package var baseURL: String?
+    package var cors = CORSPolicy()
     /// TLS; nil serves clear text.
     package var security: ServerSecurity?
     package var limits: FHIRLimits

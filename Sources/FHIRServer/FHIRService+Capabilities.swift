@@ -19,6 +19,7 @@ extension FHIRService {
             "documentation": .string(
                 "Reads and searches are linearizable, and conditional interactions are atomic. Validation: \(settings.validation)."
             ),
+            "security": ["cors": .bool(settings.cors.isEnabled)],
             "resource": .array(
                 ResourceType.all.map { type in
                     resource(type, general, custom.filter { $0.type == type })
@@ -38,8 +39,11 @@ extension FHIRService {
                 "description": "FHIR R4 over a replicated record store",
                 "url": .string(request.base),
             ],
-            "fhirVersion": "4.0.1", "format": ["application/fhir+json", "json"],
-            "patchFormat": ["application/json-patch+json", "application/fhir+json"], "rest": [rest],
+            "fhirVersion": "4.0.1",
+            "format": ["application/fhir+json", "json", "application/fhir+xml", "xml"],
+            "patchFormat": [
+                "application/json-patch+json", "application/fhir+json", "application/fhir+xml",
+            ], "rest": [rest],
         ]
         return FHIRAnswer(
             status: 200,

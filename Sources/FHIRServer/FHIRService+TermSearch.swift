@@ -66,7 +66,8 @@ extension FHIRService {
         var bundle = JSONObject(["resourceType": "Bundle", "type": "searchset"])
         // Known without counting only when one page holds all.
         if paging.token == nil && next == nil { bundle["total"] = .number(String(found.count)) }
-        bundle["link"] = paging.links("\(request.base)/\(type)", used, next: next)
+        let format = request.parameters.filter { QueryItem.formatNames.contains($0.name) }
+        bundle["link"] = paging.links("\(request.base)/\(type)", used + format, next: next)
         if !entries.isEmpty { bundle["entry"] = .array(entries) }
         return .object(bundle)
     }

@@ -1,3 +1,4 @@
+import Gzip
 import Hummingbird
 import NIOCore
 import ResourceLimits
@@ -11,16 +12,23 @@ struct FHIRStream: Sendable {
 
     /// Each chunk is reserved in `memory` until the client has read it. If the budget evicts it,
     /// the connection is closed.
-    func body(memory: MemoryBudget, channel: any Channel) -> ResponseBody {
+    func body(isGzip: Bool, memory: MemoryBudget, channel: any Channel) -> ResponseBody {
         ResponseBody { writer in
             let reservation = MemoryReservation(.sending, in: memory) { channel.abort() }
             defer { reservation.forceResize(to: 0) }
             var slicing = SlicingWriter(base: writer, reservation: reservation)
+            let compressor = isGzip ? GzipCompressor() : nil
+            let overhead = isGzip ? GzipCompressor.stateBytes : 0
             do {
                 while let chunk = try await next() {
-                    reservation.forceResize(to: chunk.count)
-                    try await slicing.write(ByteBuffer(bytes: chunk))
+                    reservation.forceResize(to: chunk.count + overhead)
+                    try await slicing.write(
+                        ByteBuffer(bytes: compressor?.compress(chunk, isLast: false) ?? chunk))
                     reservation.forceResize(to: 0)
+                }
+                if let compressor {
+                    try await slicing.write(
+                        ByteBuffer(bytes: compressor.compress([], isLast: true)))
                 }
             } catch {
                 channel.abort()

@@ -21,6 +21,10 @@ struct Upload {
         declaredBytes = request.headers[.contentLength].map { Int($0) ?? .max } ?? 0
     }
 
+    /// Reads and drops the unread part of the last request of a connection. Hummingbird would leave
+    /// it unread, and a client that sends everything before it reads would never see the response.
+    func discardRest() { channel.triggerUserOutboundEvent(DiscardBodyEvent(), promise: nil) }
+
     /// Asks the client for the body if it waits for that, and reads all of it.
     mutating func receive(
         limits: FHIRLimits, memory: MemoryBudget

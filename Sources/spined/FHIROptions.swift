@@ -10,6 +10,20 @@ struct FHIROptions: ParsableArguments {
             "Reject invalid FHIR resources (strict), store them with a warning (warn), or do not check (off)."
     )
     var fhirValidation = ValidationMode.strict
+    @Option(
+        help: "The URL that FHIR links start with. Overrides the Host and forwarding headers.",
+        transform: { text in
+            if let url = BaseURL.checked(text) { return url }
+            throw ValidationError("expected http[s]://host[:port][/path]")
+        })
+    var fhirBaseUrl: String?
+    @Option(
+        help: "Web origins whose scripts may use the FHIR API, separated by commas, or *.",
+        transform: { text in
+            if let policy = CORSPolicy(list: text) { return policy }
+            throw ValidationError("expected * or http[s]://host[:port], separated by commas")
+        })
+    var fhirCorsOrigins: CORSPolicy?
     @Flag(
         help:
             "Reject FHIR references to resources that do not exist, and the deletion of a resource that is referred to."
@@ -23,6 +37,8 @@ struct FHIROptions: ParsableArguments {
 
     var settings: FHIRServerSettings {
         var settings = FHIRServerSettings()
+        settings.baseURL = fhirBaseUrl
+        settings.cors = fhirCorsOrigins ?? CORSPolicy()
         settings.validation = fhirValidation
         settings.checksReferences = fhirReferentialIntegrity
         settings.isStrictByDefault = fhirHandling == .strict

@@ -1,0 +1,130 @@
+import FHIRXML
+import Gzip
+import HTTPTypes
+import JSON
+import NIOCore
+import ResourceLimits
+
+/// Turns the bytes of a request into its `FHIRRequest.Body`.
+struct BodyDecoder {
+    private enum Kind {
+        case form, jsonPatch
+        case resource(ResourceFormat)
+        /// Content, unless it is a Binary resource in this format.
+        case binary(ResourceFormat?, id: String?)
+    }
+
+    private let kind: Kind
+    private let isGzip: Bool
+    private let fields: HTTPFields
+
+    /// Checks `Content-Type` and `Content-Encoding`, so that a refused body need not be received.
+    init(_ fields: HTTPFields, _ request: FHIRRequest) throws(FHIRFailure) {
+        self.fields = fields
+        let codings = HeaderElement.list(fields[.contentEncoding]).map(\.name)
+            .filter { $0 != "identity" }
+        isGzip = codings == ["gzip"] || codings == ["x-gzip"]
+        guard isGzip || codings.isEmpty else {
+            throw FHIRFailure(415, .notSupported, "The only supported Content-Encoding is gzip")
+        }
+        kind = try Self.kind(HeaderElement(fields[.contentType] ?? ""), request)
+    }
+
+    private static func kind(
+        _ type: HeaderElement, _ request: FHIRRequest
+    ) throws(FHIRFailure) -> Kind {
+        if request.route.carriesBinary(request.method) {
+            guard case .instance(_, let id) = request.route else {
+                return .binary(ResourceFormat(type), id: nil)
+            }
+            return .binary(ResourceFormat(type), id: id)
+        }
+        let kind: Kind
+        if request.route.isSearchByPost {
+            let form = "application/x-www-form-urlencoded"
+            guard type.name == form else { throw unsupported("Content-Type must be \(form)") }
+            kind = .form
+        } else if request.method == .patch, type.name == "application/json-patch+json" {
+            kind = .jsonPatch
+        } else if let format = ResourceFormat(type) {
+            kind = .resource(format)
+        } else {
+            throw unsupported(
+                type.allowsR4
+                    ? "Content-Type must be application/fhir+json or application/fhir+xml"
+                    : "fhirVersion must be 4.0")
+        }
+        guard type.allowsUTF8 else { throw unsupported("charset must be UTF-8") }
+        return kind
+    }
+
+    private static func unsupported(_ rule: String) -> FHIRFailure {
+        FHIRFailure(415, .notSupported, "The body's \(rule)")
+    }
+
+    /// Removes the content coding. `reservation` grows with the output.
+    func inflate(
+        _ body: ByteBuffer, bytesMax: Int, reservation: MemoryReservation
+    ) throws(FHIRFailure) -> ByteBuffer {
+        guard isGzip else { return body }
+        var size = 0
+        do {
+            return try Gzip.decompress(body) {
+                size = $0
+                return size <= bytesMax && reservation.resize(to: body.readableBytes + size)
+            }
+        } catch {
+            guard error == .stopped else {
+                throw FHIRFailure(400, .structure, "The body cannot be inflated: \(error)")
+            }
+            guard size <= bytesMax else {
+                throw FHIRFailure(
+                    413, .tooLong, "The inflated body is larger than \(bytesMax) bytes")
+            }
+            throw FHIRFailure(
+                503, .throttled, "Not done: \(reservation.budget.exhaustedMessage)",
+                retryAfterSeconds: 1)
+        }
+    }
+
+    func decode(_ bytes: ByteBufferView) throws(FHIRFailure) -> FHIRRequest.Body {
+        switch kind {
+        case .form: return .form(try RequestTarget.items(String(decoding: bytes, as: UTF8.self)))
+        case .jsonPatch: return .jsonPatch(try Self.parse(bytes, as: .json))
+        case .resource(let format): return .json(try Self.parse(bytes, as: format))
+        case .binary(let format, let id):
+            if let format {
+                do {
+                    let value = try Self.parse(bytes, as: format)
+                    if value["resourceType"] == "Binary" { return .json(value) }
+                } catch {
+                    if RawBinary.startsLikeResource(bytes) { throw error }
+                }
+            }
+            return .json(RawBinary.resource(bytes, id: id, fields: fields))
+        }
+    }
+
+    private static func parse(
+        _ bytes: ByteBufferView, as format: ResourceFormat
+    ) throws(FHIRFailure) -> JSONValue {
+        switch format {
+        case .json:
+            // RFC 8259 §8.1 lets a parser skip a byte order mark.
+            let text = bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? bytes.dropFirst(3) : bytes
+            do {
+                return try JSONParser.parse(text)
+            } catch {
+                throw FHIRFailure(400, .structure, "Not JSON: \(error)")
+            }
+        case .xml:
+            do {
+                return try FHIRXML.read(Array(bytes))
+            } catch {
+                throw FHIRFailure(
+                    400, error.kind == .tooCostly ? .tooCostly : .structure,
+                    "Not FHIR XML: \(error)", expression: error.path)
+            }
+        }
+    }
+}

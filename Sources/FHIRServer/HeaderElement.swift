@@ -1,0 +1,64 @@
+/// One element of a header's list, with its parameters (RFC 9110 §5.6): `text/xml; q=0.5`.
+struct HeaderElement: Sendable {
+    /// In lower case. Empty if the element has only parameters, as in `Forwarded`.
+    var name = ""
+    /// Names are in lower case, and values are without their quotes.
+    var parameters: [String: String] = [:]
+
+    init(_ text: some StringProtocol) {
+        for (index, part) in Self.split(text, at: ";").enumerated() {
+            guard let equals = part.firstIndex(of: "=") else {
+                if index == 0 { name = part.lowercased() }
+                continue
+            }
+            let value = part[part.index(after: equals)...].filter { $0 != "\"" }
+            parameters[Self.trimmed(part[..<equals]).lowercased()] = Self.trimmed(value)
+        }
+    }
+
+    static func list(_ header: String?) -> [HeaderElement] {
+        split(header ?? "", at: ",").filter { !$0.isEmpty }.map { HeaderElement($0) }
+    }
+
+    /// The weight, from 0 to 1.
+    var quality: Double {
+        guard let weight = parameters["q"].flatMap({ Double($0) }), (0...1).contains(weight) else {
+            return 1
+        }
+        return weight
+    }
+
+    /// Splits outside quoted strings, and trims the parts.
+    static func split(_ text: some StringProtocol, at separator: Unicode.Scalar) -> [String] {
+        var isQuoted = false
+        var isEscaped = false
+        return Array(text.utf8).split(omittingEmptySubsequences: false) { byte in
+            if isEscaped {
+                isEscaped = false
+            } else if isQuoted, byte == UInt8(ascii: "\\") {
+                isEscaped = true
+            } else if byte == UInt8(ascii: "\"") {
+                isQuoted.toggle()
+            }
+            return !isQuoted && byte == UInt8(ascii: separator)
+        }.map { trimmed(String(decoding: $0, as: UTF8.self)) }
+    }
+
+    private static func trimmed(_ text: some StringProtocol) -> String {
+        var rest = String(text).drop(while: \.isWhitespace)
+        while rest.last?.isWhitespace == true { rest.removeLast() }
+        return String(rest)
+    }
+}
+
+extension StringProtocol {
+    /// Whether the text is not empty, and has only ASCII letters, digits and `punctuation`.
+    func isAlphanumeric(or punctuation: String) -> Bool {
+        !isEmpty
+            && utf8.allSatisfy {
+                (UInt8(ascii: "a")...UInt8(ascii: "z")).contains($0 | 0x20)
+                    || (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0)
+                    || punctuation.utf8.contains($0)
+            }
+    }
+}

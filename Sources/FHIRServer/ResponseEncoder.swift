@@ -1,0 +1,157 @@
+import FHIRCore
+import FHIRXML
+import Gzip
+import HTTPTypes
+import Hummingbird
+import JSON
+import NIOCore
+import Primitives
+import ResourceLimits
+
+/// Writes answers and failures in the format and the content coding that a request asks for.
+struct ResponseEncoder {
+    /// gzip's own overhead cancels the gain on a smaller body.
+    private static let compressedBytesMin = 256
+    private static let notAcceptable = FHIRFailure(
+        406, .notSupported,
+        "Only application/fhir+json and application/fhir+xml of fhirVersion 4.0 are served")
+
+    private let accept: [HeaderElement]
+    private let acceptsGzip: Bool
+    private let isHead: Bool
+    /// nil if the client accepts neither format. Failures are then JSON.
+    private var format: ResourceFormat?
+    private var formatParameter: String?
+    private var isPretty = false
+
+    init(_ head: RequestHead) {
+        isHead = head.methodName == "HEAD"
+        accept = HeaderElement.list(head.fields[.accept])
+        let sent = head.hasBody ? head.fields[.contentType].map { HeaderElement($0) } : nil
+        format = ResourceFormat(
+            accept: accept, fallback: sent.flatMap { ResourceFormat($0) } ?? .json)
+        let codings = HeaderElement.list(head.fields[.acceptEncoding])
+        let gzip =
+            codings.first { $0.name == "gzip" || $0.name == "x-gzip" }
+            ?? codings.first { $0.name == "*" }
+        acceptsGzip = (gzip?.quality ?? 0) > 0
+    }
+
+    /// Applies `_format`, which overrides `Accept`, and `_pretty`.
+    mutating func apply(_ parameters: [QueryItem]) {
+        isPretty = parameters.contains { $0.name == "_pretty" && $0.value == "true" }
+        formatParameter = parameters.last { $0.name == "_format" }?.value
+        if let formatParameter { format = ResourceFormat(parameter: formatParameter) }
+    }
+
+    /// Refuses a request, before it is performed, if the client would accept no response to it.
+    func checkAcceptable(_ request: FHIRRequest) throws(FHIRFailure) {
+        guard format == nil else { return }
+        if formatParameter == nil {
+            if request.route.operation != nil, accept.contains(where: \.isNDJSON) { return }
+            if request.route.carriesBinary(request.method) { return }
+        }
+        throw Self.notAcceptable
+    }
+
+    /// Throws only for a request that changed nothing.
+    func response(
+        _ answer: FHIRAnswer, to request: FHIRRequest, memory: MemoryBudget, channel: any Channel
+    ) throws(FHIRFailure) -> Response {
+        var headers = Self.headers(of: answer, base: request.base)
+        if let stream = answer.stream {
+            headers[.contentType] = stream.contentType
+            if acceptsGzip { headers[.contentEncoding] = "gzip" }
+            var response = Response(status: .init(code: answer.status), headers: headers)
+            if !isHead {
+                response.body = stream.body(isGzip: acceptsGzip, memory: memory, channel: channel)
+            }
+            response.headers[.contentLength] = nil
+            return response
+        }
+        guard let body = answer.body else {
+            return Response(status: .init(code: answer.status), headers: headers)
+        }
+        if let contentType = answer.contentType {
+            headers[.contentType] = contentType
+            return response(answer.status, headers, json(body))
+        }
+        if request.method == .get, request.route.carriesBinary(.get) {
+            let isSubset = request.query.contains { ResultShape.names.contains($0.name) }
+            if formatParameter == nil, !isSubset, RawBinary.isPreferred(body, by: accept) {
+                let content = try RawBinary.content(of: body, headers: &headers)
+                return response(answer.status, headers, content)
+            }
+            if format == nil { throw Self.notAcceptable }
+        }
+        if format == .xml {
+            do {
+                return try xmlResponse(answer.status, headers, body)
+            } catch {
+                if request.method == .get || request.route.isSearchByPost {
+                    throw FHIRFailure(
+                        406, .notSupported,
+                        "The response has no XML form; ask for application/fhir+json. \(error)")
+                }
+                // An error status would tell the client that its write was not applied.
+                headers.append(
+                    HTTPField(name: .warning, value: #"299 - "The response has no XML form""#))
+            }
+        }
+        headers[.contentType] = ResourceFormat.json.contentType
+        return response(answer.status, headers, json(body))
+    }
+
+    func response(_ failure: FHIRFailure) -> Response {
+        var headers = HTTPFields()
+        if let version = failure.version { headers[.eTag] = EntityTag.text(version) }
+        if let seconds = failure.retryAfterSeconds { headers[.retryAfter] = String(seconds) }
+        if !failure.allow.isEmpty { headers[.allow] = failure.allow.joined(separator: ", ") }
+        let outcome = failure.operationOutcome
+        // Diagnostics can quote a control character, which XML cannot hold.
+        if format == .xml, let xml = try? xmlResponse(failure.status, headers, outcome) {
+            return xml
+        }
+        headers[.contentType] = ResourceFormat.json.contentType
+        return response(failure.status, headers, json(outcome))
+    }
+
+    private static func headers(of answer: FHIRAnswer, base: String) -> HTTPFields {
+        var headers = HTTPFields()
+        if let version = answer.version { headers[.eTag] = EntityTag.text(version) }
+        if let lastModified = answer.lastModified {
+            headers[.lastModified] = Moment.httpDate(microseconds: lastModified.microseconds)
+        }
+        if let location = answer.location { headers[.location] = "\(base)/\(location)" }
+        if let warning = answer.warning { headers[.warning] = "299 - \"\(warning)\"" }
+        for (name, value) in answer.headers where HTTPField.isValidValue(value) {
+            if let name = HTTPField.Name(name) { headers[name] = value }
+        }
+        return headers
+    }
+
+    private func json(_ body: JSONValue) -> [UInt8] {
+        body.serialized(isPretty ? .pretty : .compact)
+    }
+
+    private func xmlResponse(
+        _ status: Int, _ headers: HTTPFields, _ body: JSONValue
+    ) throws(FHIRXMLError) -> Response {
+        var headers = headers
+        headers[.contentType] = ResourceFormat.xml.contentType
+        return response(status, headers, try FHIRXML.write(body, pretty: isPretty))
+    }
+
+    private func response(_ status: Int, _ headers: HTTPFields, _ bytes: [UInt8]) -> Response {
+        var headers = headers
+        var bytes = bytes
+        if acceptsGzip, bytes.count >= Self.compressedBytesMin {
+            bytes = Gzip.compress(bytes)
+            headers[.contentEncoding] = "gzip"
+        }
+        headers[.contentLength] = String(bytes.count)
+        return Response(
+            status: .init(code: status), headers: headers,
+            body: isHead ? ResponseBody() : ResponseBody(byteBuffer: ByteBuffer(bytes: bytes)))
+    }
+}
