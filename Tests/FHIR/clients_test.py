@@ -1,0 +1,214 @@
+"""PyPI's `fhirclient` and `fhirpy`, unchanged, against a cluster of three nodes."""
+
+import argparse
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from contextlib import contextmanager
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "Cluster"))
+from lib import processes
+from lib.checks import Checks
+from lib.cluster import HOST, LocalCluster
+
+REQUIREMENTS = ("fhirclient==4.4.0", "fhirpy==2.3.1")
+PACKAGES = ROOT / ".build" / "downloads" / "-".join(REQUIREMENTS).replace("==", "-")
+INSTALL_SECONDS = 180
+SECONDS = 60
+MRN = "urn:example:mrn"
+PLACEHOLDER = "urn:uuid:0e5a7c1e-3f0b-4a47-9a0c-6f1f0d2b8a11"
+
+
+def install():
+    """Installs the clients once. Returns the reason if that fails."""
+    if PACKAGES.is_dir():
+        return None
+    PACKAGES.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=PACKAGES.parent) as folder:
+        target = Path(folder) / "packages"
+        try:
+            result = subprocess.run(
+                [sys.executable, "-m", "pip", "install", "--quiet", "--only-binary=:all:", "--retries", "1",
+                 "--timeout", "20", "--target", target, *REQUIREMENTS],
+                capture_output=True, text=True, timeout=INSTALL_SECONDS, stdin=subprocess.DEVNULL, check=False)
+        except subprocess.TimeoutExpired:
+            return f"pip did not finish within {INSTALL_SECONDS} s"
+        if result.returncode:
+            return f"pip failed: {result.stderr.strip()[-300:]}"
+        shutil.move(target, PACKAGES)
+    return None
+
+
+@contextmanager
+def raises(kind, text=""):
+    try:
+        yield
+    except kind as error:
+        response = getattr(error, "response", None)
+        message = str(error) if response is None else f"{response.status_code} {response.text}"
+        assert text in message, message
+    else:
+        raise AssertionError(f"no {kind.__name__}")
+
+
+def admission(family):
+    """A transaction of a new patient and five weights, from 2020 to 2024."""
+    weights = [{"resourceType": "Observation", "status": "final", "subject": {"reference": PLACEHOLDER},
+                "code": {"coding": [{"system": "http://loinc.org", "code": "29463-7"}]},
+                "effectiveDateTime": f"{2020 + i}-06-01", "valueQuantity": {"value": 70.5 + i, "unit": "kg"}}
+               for i in range(5)]
+    return {"resourceType": "Bundle", "type": "transaction", "entry": [
+        {"fullUrl": PLACEHOLDER, "resource": {"resourceType": "Patient", "name": [{"family": family}]},
+         "request": {"method": "POST", "url": "Patient"}},
+        *({"resource": weight, "request": {"method": "POST", "url": "Observation"}} for weight in weights)]}
+
+
+def check_fhirclient(checks, base):
+    """Its models are strict: a response with an unknown or missing element raises."""
+    from fhirclient.models.bundle import Bundle
+    from fhirclient.models.observation import Observation
+    from fhirclient.models.operationoutcome import OperationOutcome
+    from fhirclient.models.patient import Patient
+    from fhirclient.server import FHIRNotFoundException, FHIRServer
+    from requests import HTTPError
+
+    server = FHIRServer(None, base)
+    with checks.check("fhirclient: parses the CapabilityStatement"):
+        statement = server.capabilityStatement
+        resources = {resource.type: resource for resource in statement.rest[0].resource}
+        assert statement.fhirVersion == "4.0.1"
+        assert {"patient", "code", "date"} <= {parameter.name for parameter in resources["Observation"].searchParam}
+    with checks.check("fhirclient: create, read, update, history and delete"):
+        created = Patient({"name": [{"family": "Núñez"}], "birthDate": "1984-01-31"}).create(server)
+        patient = Patient.read(created["id"], server)
+        assert patient.as_json() == created
+        patient.active = True
+        assert patient.update()["meta"]["versionId"] != created["meta"]["versionId"]
+        assert Patient.read(patient.id, server).active is True
+        patient.delete()
+        with raises(HTTPError, "410"):
+            Patient.read(patient.id, server)
+        history = Bundle.read_from(f"Patient/{patient.id}/_history", server)
+        assert [entry.request.method for entry in history.entry] == ["DELETE", "PUT", "POST"]
+    with checks.check("fhirclient: transaction"):
+        response = Bundle(Bundle(admission("Garside")).create(server))
+        assert [entry.response.status[:3] for entry in response.entry] == ["201"] * 6
+    garside = {"subject:Patient.family": "garside"}
+    with checks.check("fhirclient: chained search, sorted, in pages"):
+        search = Observation.where({**garside, "_sort": "-date", "_count": "2"})
+        assert [len(page.entry) for page in search.perform_iter(server)] == [2, 2, 1]
+        assert [weight.effectiveDateTime.date.year for weight in search.perform_resources_iter(server)] == [
+            2024, 2023, 2022, 2021, 2020]
+    with checks.check("fhirclient: count, with a date prefix"):
+        assert Observation.where({**garside, "date": "ge2022", "_summary": "count"}).perform(server).total == 3
+    with checks.check("fhirclient: include and reverse include"):
+        found = Observation.where({**garside, "date": "2020"}).include("subject").perform_resources_iter(server)
+        assert [type(resource) for resource in found] == [Observation, Patient]
+        search = Patient.where({"family": "garside"}).include("subject", Observation, reverse=True)
+        found = search.perform_resources_iter(server)
+        assert [type(resource) for resource in found] == [Patient] + [Observation] * 5
+    with checks.check("fhirclient: errors and warnings"):
+        with raises(FHIRNotFoundException):
+            Patient.read("nobody", server)
+        with raises(HTTPError, "Patient.gender"):
+            Patient({"gender": "F"}).create(server)
+        found = list(Patient.where({"family": "nobody", "patinet": "x"}).perform_resources_iter(server))
+        assert [type(resource) for resource in found] == [OperationOutcome]
+
+
+def check_fhirpy(checks, base):
+    from fhirpy import SyncFHIRClient
+    from fhirpy.base.exceptions import MultipleResourcesFound, OperationOutcome, ResourceNotFound
+
+    client = SyncFHIRClient(base, requests_config={"timeout": SECONDS})
+    patients, weights = client.resources("Patient"), client.resources("Observation")
+    with checks.check("fhirpy: reads the CapabilityStatement"):
+        assert client.execute("metadata", method="get").fhirVersion == "4.0.1"
+    with checks.check("fhirpy: create, read, update and delete"):
+        patient = client.resource("Patient", name=[{"family": "O'Neill"}])
+        patient.save()
+        patient["birthDate"] = "1951-11-02"
+        patient.save()
+        assert client.reference("Patient", patient.id).to_resource().serialize() == patient.serialize()
+        assert patients.search(family="o'neill", birthdate__lt="1960").get().id == patient.id
+        patient.delete()
+        with raises(ResourceNotFound):
+            patient.refresh()
+    with checks.check("fhirpy: transaction"):
+        response = client.execute("", data=admission("Okoro"))
+        assert [entry.response.status[:3] for entry in response.entry] == ["201"] * 6
+    okoro = weights.search(subject__Patient__family="okoro")
+    with checks.check("fhirpy: chained search, sorted, in pages"):
+        assert len(okoro.limit(2).fetch()) == 2
+        assert [weight.valueQuantity.value for weight in okoro.sort("-date").limit(2)] == [74.5, 73.5, 72.5, 71.5, 70.5]
+        assert okoro.first().subject.to_resource().name[0].family == "Okoro"
+    with checks.check("fhirpy: count"):
+        assert (okoro.count(), okoro.search(date__ge="2023").count()) == (5, 2)
+    with checks.check("fhirpy: include, reverse include, has and elements"):
+        entries = okoro.search(date="2020").include("Observation", "subject").fetch_raw().entry
+        assert [entry.resource.resourceType for entry in entries] == ["Observation", "Patient"]
+        named = patients.search(family="okoro")
+        assert len(named.revinclude("Observation", "subject").fetch_raw().entry) == 6
+        assert [named.has("Observation", "patient", date=year).count() for year in ("2020", "2019")] == [1, 0]
+        assert "valueQuantity" not in okoro.elements("status").first()
+    numbered = patients.search(identifier=f"{MRN}|7")
+
+    def seven(**elements):
+        return client.resource("Patient", identifier=[{"system": MRN, "value": "7"}], **elements)
+
+    with checks.check("fhirpy: get_or_create and conditional update"):
+        (first, was_new), (second, was_new_again) = (numbered.get_or_create(seven()) for _ in range(2))
+        assert (was_new, was_new_again, second.id) == (True, False, first.id)
+        updated, was_new = numbered.update(seven(active=False, gender="other"))
+        assert (updated.id, updated.active, was_new) == (first.id, False, False)
+    with checks.check("fhirpy: JSON Patch and FHIRPath Patch"):
+        path = numbered.get().reference
+        patcher = SyncFHIRClient(base, extra_headers={"Content-Type": "application/json-patch+json"},
+                                 requests_config={"timeout": SECONDS})
+        assert patcher.execute(path, "patch", [{"op": "replace", "path": "/active", "value": True}]).active is True
+        client.execute(path, "patch", {"resourceType": "Parameters", "parameter": [{"name": "operation", "part": [
+            {"name": "type", "valueCode": "delete"}, {"name": "path", "valueString": "Patient.gender"}]}]})
+        assert "gender" not in numbered.get()
+    with checks.check("fhirpy: patch() sends a partial resource, which R4 does not define: it is rejected"):
+        before = numbered.get()
+        with raises(OperationOutcome, "Patch"):
+            numbered.get().patch(active=False)
+        assert numbered.get().serialize() == before.serialize()
+    with checks.check("fhirpy: validation and errors"):
+        invalid = client.resource("Patient", birthDate="31/01/1984")
+        assert seven().is_valid() and not invalid.is_valid()
+        with raises(OperationOutcome, "Patient.birthDate"):
+            invalid.save()
+        with raises(OperationOutcome, "'date'"):
+            weights.search(date="yesterday").fetch()
+        seven().save()
+        with raises(MultipleResourcesFound):
+            numbered.get_or_create(seven())
+
+
+def main():
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--bin", type=Path, required=True)
+    binaries = parser.parse_args().bin.resolve()
+    processes.exit_on_signals()
+    checks = Checks("FHIR client libraries")
+    if reason := install():
+        (checks.fail if os.environ.get("SPINE_CI") else checks.skip)("install fhirclient and fhirpy", reason)
+        checks.finish()
+    sys.path.insert(0, str(PACKAGES))
+    os.environ["no_proxy"] = HOST
+    with processes.scratch() as folder:
+        cluster = LocalCluster(Path(folder), binaries / "spined")
+        cluster.start()
+        cluster.wait_serving()
+        check_fhirclient(checks, cluster.nodes[0].fhir)
+        check_fhirpy(checks, cluster.nodes[1].fhir)
+    checks.finish()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,143 @@
+"""The search index is built when the cluster level rises, while clients write and the leader is killed."""
+
+import argparse
+import json
+import sys
+import threading
+import time
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
+from lib import etcd, fhir, processes, reindexing
+from lib.checks import Checks
+from lib.cluster import LocalCluster
+
+# A search evaluates up to 10,000 unindexed resources directly.
+PATIENTS = 10_200
+BATCH = 600
+SECONDS = 240
+NEW_SEARCH = "Patient?active=true"
+
+
+def patient(name, family, active):
+    return {"resourceType": "Patient", "id": name, "active": active, "name": [{"family": family}]}
+
+
+def load(server):
+    """Returns the version of each patient. Every tenth is active."""
+    versions = {}
+    for first in range(0, PATIENTS, BATCH):
+        patients = [patient(f"p{i}", f"F{i}x", i % 10 == 0) for i in range(first, first + BATCH)]
+        response = server.post("", {"resourceType": "Bundle", "type": "transaction", "entry": [
+            {"resource": each, "request": {"method": "PUT", "url": f"Patient/{each['id']}"}} for each in patients]})
+        assert response.status == 200, response
+        for each, entry in zip(patients, json.loads(response.body)["entry"], strict=True):
+            versions[each["id"]] = entry["response"]["etag"].strip('W/"')
+    return versions
+
+
+def search(server, query):
+    """The version of each match, over all pages."""
+    path, versions = f"{query}&_count=1000", {}
+    while path:
+        response = server.get(path)
+        assert response.status == 200, response
+        page = json.loads(response.body)
+        for entry in page.get("entry", []):
+            assert entry["resource"]["id"] not in versions, entry
+            versions[entry["resource"]["id"]] = entry["resource"]["meta"]["versionId"]
+        path = next((link["url"].split("/fhir/", 1)[1] for link in page["link"] if link["relation"] == "next"), None)
+    return versions
+
+
+class Writer(threading.Thread):
+    """Creates active patients, with ids on both sides of the indexer's position. Repeats a PUT until it succeeds."""
+
+    def __init__(self, node):
+        super().__init__(daemon=True)
+        self.server, self.stopping, self.versions = fhir.Server(node.fhir), threading.Event(), {}
+
+    def run(self):
+        is_settled = True
+        while not (self.stopping.is_set() and is_settled):
+            name = f"{'az'[len(self.versions) % 2]}{len(self.versions)}"
+            try:
+                response = self.server.put(f"Patient/{name}", patient(name, "Late", True))
+                is_settled = response.status in (200, 201)
+            except OSError:
+                is_settled = False
+            if is_settled:
+                self.versions[name] = response.headers["etag"].strip('W/"')
+            time.sleep(0.05)
+
+
+def wait_for_pass(server):
+    """Until a pass is in progress. The first pass starts by itself."""
+    def is_in_progress():
+        progress = reindexing.progress(server)
+        if progress.get("status") == "complete":  # this script was descheduled for the whole pass
+            assert server.post("$reindex", None).status == 202
+        return progress.get("status") == "in-progress" and progress["visited"] > 0
+
+    processes.wait_until("reindexing", is_in_progress, SECONDS)
+
+
+def main():
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--bin", type=Path, required=True)
+    binaries = parser.parse_args().bin.resolve()
+    processes.exit_on_signals()
+    checks = Checks("FHIR reindexing")
+    with processes.scratch() as folder:
+        cluster = LocalCluster(Path(folder), binaries / "spined", flags=["--max-cluster-level", "1"])
+        cluster.start()
+        cluster.wait_serving()
+        server = fhir.Server(cluster.nodes[0].fhir, SECONDS)
+        versions = load(server)
+        active = {name: version for name, version in versions.items() if int(name[1:]) % 10 == 0}
+        with checks.check("at level 1 a new parameter gets 503 with the cause, and an old one works"):
+            response = server.get(NEW_SEARCH)
+            assert response.status == 503 and b"cluster level" in response.body, response.body[:400]
+            assert reindexing.progress(server)["status"] == "not-started"
+            assert search(server, "Patient?family=F77x") == {"p77": versions["p77"]}
+        server.close()
+
+        cluster.stop()
+        cluster.flags = []
+        cluster.start()
+        cluster.wait_serving()
+        with checks.check("reindexing starts when the level rises, and a search never returns a part as the whole"):
+            wait_for_pass(server)
+            response = server.get(f"{NEW_SEARCH}&_summary=count")
+            if response.status == 503:
+                assert b"$reindex" in response.body, response
+            else:
+                assert json.loads(response.body).get("total") == len(active), response
+        if checks.failed:
+            checks.finish()
+
+        leader = processes.wait_until("a leader", lambda: etcd.leader_of(cluster.nodes, keyspace="fhir"), SECONDS)
+        survivors = [node for node in cluster.nodes if node is not leader]
+        server, writer = fhir.Server(survivors[0].fhir, SECONDS), Writer(survivors[1])
+        with checks.check("reindexing finishes after kill -9 of the leader, while writes go on"):
+            writer.start()
+            processes.wait_until("a write", lambda: writer.versions, SECONDS)
+            wait_for_pass(server)
+            cluster.kill([leader])
+            written = len(writer.versions)
+            processes.wait_until("writes under the new leader", lambda: len(writer.versions) > written + 2, SECONDS)
+            reindexing.wait_complete(server, SECONDS)
+        with checks.check("the new parameter finds every resource, with its version unchanged"):
+            writer.stopping.set()
+            assert not processes.join_all([writer], SECONDS)
+            assert search(server, NEW_SEARCH) == active | writer.versions
+            assert search(server, "Patient?active=false") | active == versions
+        with checks.check("the killed node catches up and finds the same"):
+            cluster.start([leader])
+            cluster.wait_serving()
+            assert search(fhir.Server(leader.fhir, SECONDS), NEW_SEARCH) == active | writer.versions
+    checks.finish()
+
+
+if __name__ == "__main__":
+    main()
