@@ -15,6 +15,8 @@ package struct ReferenceResolver: Sendable {
         package var sentVersion: String?
         /// The version that a reference to the sent one becomes.
         package var version: String
+        /// The fullUrl is also the resource's canonical URL, which other elements use as a name.
+        package var isCanonical = false
 
         package init(
             identity: String, sentVersion: String? = nil,
@@ -61,7 +63,8 @@ package struct ReferenceResolver: Sendable {
                 return targets.isEmpty ? nil : NarrativeLinks.rewrite(text) { link($0, base: base) }
             }
             guard Self.isURN(text) || !isName, Self.uriElements.contains(name) else { return nil }
-            return link(text, base: base)
+            return !Self.isURN(text) && targets[text]?.isCanonical == true
+                ? nil : link(text, base: base)
         }
         return unresolved
     }

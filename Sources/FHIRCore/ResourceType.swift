@@ -7,7 +7,8 @@ package enum ResourceType {
     private static let names = Set(all)
 
     package static func exists(_ name: some StringProtocol) -> Bool {
-        names.contains(String(name))
+        // String equality is canonical equivalence: U+212A KELVIN SIGN would equal "K".
+        names.contains(String(name)) && name.utf8.allSatisfy { $0 < 0x80 }
     }
 }
 

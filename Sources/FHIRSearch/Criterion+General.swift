@@ -29,12 +29,14 @@ extension SearchView {
                     "it takes up to \(TextQuery.tokensMax) words and \"phrases\" with AND, OR, NOT and parentheses"
                 )
             }
-            return Criterion(matches: { subject in
+            let words = values.reduce(0) { $0 + 1 + $1.utf8.count { $0 == 0x20 || $0 == 0x28 } }
+            return Criterion(matches: { [self] subject in
                 let json = subject.node.json
                 let text =
                     code == "_text"
                     ? TextQuery.text(of: json["text"]?["div"], isNarrative: true)
                     : TextQuery.text(of: json)
+                try charge(words * text.count / 512)
                 return queries.contains { $0.matches(text) }
             })
         case ("_has", _):
@@ -73,6 +75,7 @@ extension SearchView {
                 "Search parameter '_list' takes the id of a List; functional lists are not supported"
             )
         }
+        depend(on: "List/\(id)")
         let entries = try resource(Bytes("List/\(id)".utf8))?.tree["entry"]?.array ?? []
         return entries.filter { $0["deleted"] != true }
             .compactMap { $0["item"]?["reference"]?.string.flatMap(localReference) }
@@ -156,8 +159,8 @@ extension SearchView {
             }
         }
         for parameter in types.compactMap({ Parameter.standard(code, of: $0) }) {
-            for resource in try unindexed(prefix: Bytes("\(parameter.type)/".utf8)) {
-                add(resource, parameter)
+            for hit in try unindexed(prefix: Bytes("\(parameter.type)/".utf8)) {
+                add(try hit.resource(in: self), parameter)
             }
             var range = TermRange.prefix(parameter.id)
             // One resource for each distinct term.

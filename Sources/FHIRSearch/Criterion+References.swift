@@ -38,6 +38,7 @@ extension SearchView {
                     parameter.code, "no type that it refers to has the parameter '\(rest)'")
         }
 
+        for (target, criterion) in inner { depend(on: target + "/", criterion) }
         var filters: [TermFilter]? = [.exact(Term.make(parameter.id, .embedded), isExact: false)]
         for (target, criterion) in inner.sorted(by: { $0.key < $1.key }) where filters != nil {
             guard isIndexed(parameter), let hits = try findFew(target, criterion),
@@ -86,6 +87,7 @@ extension SearchView {
         guard let inner = try criterion(parts[3], value, of: source, depth: depth + 1) else {
             throw SearchError.invalid(name, "\(source) has no parameter '\(parts[3])'")
         }
+        depend(on: source + "/", inner)
         if let hits = try findFew(source, inner) {
             var keys: Set<Bytes> = []
             for hit in hits {
@@ -187,6 +189,7 @@ extension SearchView {
                     Parameter.standard($0, of: start.type)
                 }).first
         else { throw parser.invalid("\(start.type) has no hierarchy") }
+        depend(on: start.type + "/")
         var (members, next) = ([start.id], 0)
         while next < members.count {
             guard members.count <= limits.innerMatchesMax else {
@@ -214,17 +217,16 @@ extension SearchView {
     }
 
     /// Up to `limit` resources of any type that have a relative reference to a key.
-    package func referrers(of key: Bytes, limit: Int) throws -> [Resource] {
+    package func referrers(of key: Bytes, limit: Int) throws -> [Hit] {
         var found = try unindexed(prefix: []).filter {
-            IndexDefinition.referencedKeys(in: $0.node.json).contains(key)
+            IndexDefinition.referencedKeys(in: try $0.resource(in: self).node.json).contains(key)
         }
         guard isIndexed else { return Array(found.prefix(limit)) }
         let cursor = try reader.postings(
             of: Term.referring(to: key), in: positions, descending: false)
         while found.count < limit, let posting = try cursor.next() {
-            if let referrer = try resource(reader.derivedEntry(at: posting.position).key) {
-                found.append(referrer)
-            }
+            try charge(SearchLimits.entryWork)
+            found.append(Hit(try reader.derivedEntry(at: posting.position), at: posting.position))
         }
         return Array(found.prefix(limit))
     }

@@ -54,15 +54,12 @@ extension SearchView {
             let before = added.count
             for resource in frontier {
                 for include in applicable {
-                    let related =
-                        include.isReverse
-                        ? try sources(of: resource, include) : try targets(of: resource, include)
-                    for found in related where seen.insert(found.position).inserted {
+                    try forEachRelated(to: resource, include) { found in
+                        guard seen.insert(found.position).inserted else { return }
                         added.append(found)
                         bytes += found.record.value.count
-                    }
-                    guard added.count <= limits.includesMax, bytes <= limits.includedBytesMax else {
-                        throw tooManyIncludes
+                        guard added.count <= limits.includesMax, bytes <= limits.includedBytesMax
+                        else { throw tooManyIncludes }
                     }
                 }
             }
@@ -83,27 +80,35 @@ extension SearchView {
             ?? Parameter.standard(of: type).filter { $0.kind == .reference }
     }
 
-    private func targets(of resource: Resource, _ include: Include) throws -> [Resource] {
-        guard include.source == nil || include.source == resource.key.type else { return [] }
-        return try links(include, of: resource.key.type).flatMap { parameter in
-            try parameter.values(in: resource.node).flatMap {
+    /// Reads the resources one at a time, so that the limits apply before all are in memory.
+    private func forEachRelated(
+        to resource: Resource, _ include: Include, _ body: (Resource) throws -> Void
+    ) throws {
+        guard !include.isReverse else {
+            for hit in try sources(of: resource, include) { try body(hit.resource(in: self)) }
+            return
+        }
+        guard include.source == nil || include.source == resource.key.type else { return }
+        for parameter in links(include, of: resource.key.type) {
+            for value in parameter.values(in: resource.node) {
                 try resolve(
-                    $0, among: include.target.map { [$0] } ?? parameter.targets, versioned: true)
+                    value, among: include.target.map { [$0] } ?? parameter.targets, versioned: true
+                ).forEach(body)
             }
         }
     }
 
-    private func sources(of resource: Resource, _ include: Include) throws -> [Resource] {
+    private func sources(of resource: Resource, _ include: Include) throws -> [Hit] {
         guard include.target == nil || include.target == resource.key.type else { return [] }
-        guard let source = include.source else {
-            return try referrers(of: resource.record.key, limit: limits.includesMax + 1)
-        }
-        let criteria = links(include, of: source).map {
-            criterion($0, referenceTest($0, to: resource))
-        }
-        let found = try find(
-            source, [.any(of: criteria)], limit: limits.includesMax + 1, workMax: .max)
-        guard found.hits.count <= limits.includesMax else { throw tooManyIncludes }
-        return try found.hits.map { try $0.resource(in: self) }
+        let limit = limits.includesMax + 1
+        let hits =
+            try include.source.map { source in
+                let criteria = links(include, of: source).map {
+                    criterion($0, referenceTest($0, to: resource))
+                }
+                return try find(source, [.any(of: criteria)], limit: limit, workMax: .max).hits
+            } ?? referrers(of: resource.record.key, limit: limit)
+        guard hits.count < limit else { throw tooManyIncludes }
+        return hits
     }
 }

@@ -1,3 +1,4 @@
+import FHIRCore
 import FHIRPath
 import FHIRSchema
 import FHIRValidation
@@ -60,7 +61,9 @@ package struct IndexDefinition: Sendable {
 
     /// The terms of a resource; none for a value that is not one.
     package func terms(of resource: JSONObject?, key: Bytes) -> DerivedTerms {
-        guard let resource, let node = FHIRNode(resource: .object(resource)) else {
+        guard let resource, let node = FHIRNode(resource: .object(resource)),
+            ResourceKey(key)?.type == node.type.name
+        else {
             return DerivedTerms(key: key, terms: [])
         }
         let type = node.type.name

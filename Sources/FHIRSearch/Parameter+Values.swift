@@ -9,18 +9,19 @@ import JSON
 extension Parameter {
     func values(in resource: FHIRNode) -> [ElementValue] {
         var values: [ElementValue] = []
-        for item in Self.items(paths, in: resource) {
+        var contained = ContainedResources()
+        for item in Self.items(paths, in: resource, &contained) {
             if kind == .composite {
                 let parts = components.map { component in
                     var values: [ElementValue] = []
-                    for part in Self.items(component.paths, in: item.node) {
-                        Self.add(part, as: component.kind, to: &values)
+                    for part in Self.items(component.paths, in: item.node, &contained) {
+                        Self.add(part, as: component.kind, to: &values, &contained)
                     }
                     return values
                 }
                 if !parts.contains(where: \.isEmpty) { values.append(.composite(parts)) }
             } else {
-                Self.add(item, as: kind, to: &values)
+                Self.add(item, as: kind, to: &values, &contained)
             }
         }
         guard isPhonetic else { return values }
@@ -30,7 +31,9 @@ extension Parameter {
         }
     }
 
-    private static func items(_ paths: [Path], in context: FHIRNode?) -> [FHIRPathValue] {
+    private static func items(
+        _ paths: [Path], in context: FHIRNode?, _ contained: inout ContainedResources
+    ) -> [FHIRPathValue] {
         var environment = FHIRPathEnvironment()
         environment.resolve = FHIRNode.placeholder(forReference:)
         environment.unionKeepsDuplicates = true
@@ -43,7 +46,7 @@ extension Parameter {
             for item in found {
                 if let node = item.node, node.type.name == "Extension" {
                     items += node.children(named: "value")
-                } else if path.referenceType.map({ mayPoint(item, to: $0) }) ?? true {
+                } else if path.referenceType.map({ mayPoint(item, to: $0, &contained) }) ?? true {
                     items.append(item)
                 }
             }
@@ -51,31 +54,25 @@ extension Parameter {
         return items
     }
 
-    private static func mayPoint(_ reference: FHIRPathValue, to type: String) -> Bool {
+    private static func mayPoint(
+        _ reference: FHIRPathValue, to type: String, _ contained: inout ContainedResources
+    ) -> Bool {
         let target = reference.json["reference"]?.string.map(ReferenceTarget.init)
         if case .contained(let id) = target {
-            return contained(id, near: reference)?.type.name == type
+            return contained.find(id, near: reference)?.type.name == type
         }
         return (target?.type ?? reference.json["type"]?.string ?? type) == type
     }
 
-    private static func contained(_ id: String, near item: FHIRPathValue) -> FHIRNode? {
-        for node in item.node?.lineage.reversed() ?? [] where node.type.kind == .resource {
-            if let found = node.children(named: "contained").first(where: {
-                $0.json["id"]?.string == id
-            }) {
-                return found.node
-            }
-        }
-        return nil
-    }
-
-    private static func add(_ item: FHIRPathValue, as kind: Kind, to values: inout [ElementValue]) {
+    private static func add(
+        _ item: FHIRPathValue, as kind: Kind, to values: inout [ElementValue],
+        _ contained: inout ContainedResources
+    ) {
         let (json, type) = (item.json, item.node?.type.code ?? "")
         switch kind {
         case .string: addStrings(json, to: &values)
         case .token: addTokens(item, type, to: &values)
-        case .reference: addReferences(item, to: &values)
+        case .reference: addReferences(item, to: &values, &contained)
         case .uri:
             if let text = json.string { values.append(url(text, isCanonical: type == "canonical")) }
         case .date: if let span = timeSpan(json, type) { values.append(.date(span)) }
@@ -161,7 +158,10 @@ extension Parameter {
         }
     }
 
-    private static func addReferences(_ item: FHIRPathValue, to values: inout [ElementValue]) {
+    private static func addReferences(
+        _ item: FHIRPathValue, to values: inout [ElementValue],
+        _ contained: inout ContainedResources
+    ) {
         let json = item.json
         if let node = item.node, node.type.kind == .resource {
             values.append(.embedded(node))
@@ -183,7 +183,7 @@ extension Parameter {
         case .absolute(let base, let type, let id, let version):
             values.append(.url("\(base)\(type)/\(id)", version: version))
         case .contained(let id):
-            if let node = contained(id, near: item) { values.append(.embedded(node)) }
+            if let node = contained.find(id, near: item) { values.append(.embedded(node)) }
         case .conditional, .opaque, .malformed: values.append(url(text, isCanonical: true))
         }
     }
@@ -231,6 +231,23 @@ extension Parameter {
         let span = NumberSpan(
             low: decimal(json["low"]?["value"]), high: decimal(json["high"]?["value"]))
         return span.low == nil && span.high == nil ? nil : span
+    }
+}
+
+/// Finds the target of `#id`. The contained resources are listed on first use, so many references stay cheap.
+private struct ContainedResources {
+    private var byID: [String: FHIRNode]?
+
+    mutating func find(_ id: String, near item: FHIRPathValue) -> FHIRNode? {
+        if byID == nil {
+            byID = [:]
+            for resource in item.node?.lineage ?? [] where resource.type.kind == .resource {
+                for child in resource.children(named: "contained") {
+                    if let id = child.json["id"]?.string { byID?[id] = child.node }
+                }
+            }
+        }
+        return byID?[id]
     }
 }
 

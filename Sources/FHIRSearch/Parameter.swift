@@ -37,7 +37,7 @@ package final class Parameter: Sendable {
     }
 
     /// Defined by a stored SearchParameter, not by R4.
-    var isCustom: Bool { id.count > 2 }
+    package var isCustom: Bool { id.count > 2 }
 
     /// One operand of a parameter's union.
     struct Path: Sendable {

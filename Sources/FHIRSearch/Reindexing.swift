@@ -38,7 +38,9 @@ package enum Reindexing {
             let resource = ResourceKey(record.key).flatMap {
                 Resource.parse(record.value, as: $0, revision: record.modRevision)
             }
-            let terms = current.terms(of: resource, key: record.key)
+            var terms = current.terms(of: resource, key: record.key)
+            // Searches then read it and report the damage, instead of taking it for absent.
+            if resource == nil, !record.matchesChecksum { terms.terms = nil }
             bytes +=
                 record.key.count + record.value.count
                 + (terms.terms ?? []).reduce(0) { $0 + $1.count }

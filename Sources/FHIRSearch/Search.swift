@@ -170,7 +170,7 @@ package struct Search {
                 keyPrefix: Bytes("\(type)/".utf8),
                 clauses: criteria.compactMap { $0.filters?.map(\.range) },
                 since: view.revision)
-        }
+        } + view.dependencies
     }
 
     /// Whether a resource that is not stored would match the filters.

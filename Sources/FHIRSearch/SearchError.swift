@@ -62,6 +62,8 @@ package struct SearchLimits: Sendable {
     /// Resources that `_include` and `_revinclude` add to one page, and their stored bytes.
     package var includesMax = 5_000
     package var includedBytesMax = 32 << 20
+    /// Stored bytes of the parsed resources that a search keeps instead of reading them twice.
+    package var retainedBytesMax = 4 << 20
 
     package init() {}
 }

@@ -6,11 +6,12 @@ import RecordStore
 package struct Hit {
     package var position: VersionPosition
     package var key: Bytes
+    package var name: String { String(decoding: key, as: UTF8.self) }
     var entry: DerivedEntry?
     var loaded: Resource?
 
-    init(_ resource: Resource) {
-        (position, key, loaded) = (resource.position, resource.record.key, resource)
+    init(_ resource: Resource, in view: SearchView) {
+        (position, key, loaded) = (resource.position, resource.record.key, view.retained(resource))
     }
 
     init(_ entry: DerivedEntry, at position: VersionPosition) {
@@ -19,8 +20,11 @@ package struct Hit {
 
     package func resource(in view: SearchView) throws -> Resource {
         guard let resource = try loaded ?? view.resource(key), resource.position == position else {
-            throw RecordReadFailure.store(
-                .inconsistent("table derived names a version that is not a live resource"))
+            // Every replica has the same index, so reporting this as corruption would only make them all rebuild.
+            throw SearchError(
+                .damaged,
+                "The search index names revision \(position.revision), which is not a resource. POST $reindex repairs it"
+            )
         }
         return resource
     }
@@ -60,9 +64,6 @@ extension SearchView {
     package func findAll(_ type: String, _ criteria: [Criterion]) throws -> [Hit] {
         var hits: [Hit] = []
         let stoppedAt = try visit(type, criteria, streams: false) { hit in
-            var hit = hit
-            // A sort may hold many hits, so they must not keep their resources in memory.
-            if hits.count > limits.probeRows { hit.loaded = nil }
             hits.append(hit)
             return true
         }
@@ -95,7 +96,9 @@ extension SearchView {
                 try charge(1)
             }
             return try count
-                + unindexed(prefix: Bytes("\(type)/".utf8)).count { try matches($0, criteria) }
+                + unindexed(prefix: Bytes("\(type)/".utf8)).count {
+                    try matches($0.resource(in: self), criteria)
+                }
         }
         let stoppedAt = try visit(type, criteria) { _ in
             count += 1
@@ -130,7 +133,7 @@ extension SearchView {
         let prefix = Bytes("\(type)/".utf8)
         let keys = criteria.compactMap(\.keys).min { $0.count < $1.count }
         let examined =
-            try keys?.filter { $0.starts(with: prefix) }.compactMap { try resource($0) }
+            try keys?.filter { $0.starts(with: prefix) }.compactMap(hit(key:))
             ?? unindexed(prefix: prefix)
         var others = examined.filter { window.contains($0.position) }.sorted {
             precedes($0.position, $1.position)
@@ -139,7 +142,9 @@ extension SearchView {
         func passOthers(before position: VersionPosition?) throws -> Bool {
             while let other = others.first, position.map({ precedes(other.position, $0) }) ?? true {
                 others.removeFirst()
-                if try matches(other, criteria), try !body(Hit(other)) { return false }
+                if try matches(other.resource(in: self), criteria), try !body(other) {
+                    return false
+                }
             }
             return true
         }
@@ -173,7 +178,7 @@ extension SearchView {
         var hit = Hit(entry, at: position)
         guard !undecided.isEmpty else { return hit }
         let resource = try hit.resource(in: self)
-        hit.loaded = resource
+        hit.loaded = retained(resource)
         return try matches(resource, undecided) ? hit : nil
     }
 

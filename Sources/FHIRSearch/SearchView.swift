@@ -32,8 +32,12 @@ package final class SearchView {
     var indexed: Set<UInt64>?
     package private(set) var work = 0
 
+    /// Conditions on the other resources that the criteria parsed so far depend on.
+    var dependencies: [DerivedGuard] = []
+
+    private var retainedBytes = 0
     private var replaced: [Bytes]?
-    private var unindexedByPrefix: [Bytes: [Resource]] = [:]
+    private var unindexedByPrefix: [Bytes: [Hit]] = [:]
     private var customByCode: [String: [Parameter]] = [:]
 
     /// - Parameters:
@@ -63,6 +67,13 @@ package final class SearchView {
     package func ignoreIndex() { indexed = nil }
 
     var positions: Range<VersionPosition> { .first(of: .none) ..< .first(of: revision.next) }
+
+    /// Notes that a result depends on the resources under a prefix that match a criterion.
+    func depend(on prefix: String, _ criterion: Criterion? = nil) {
+        let clauses = criterion?.filters.map { [$0.map(\.range)] } ?? []
+        dependencies.append(
+            DerivedGuard(keyPrefix: Bytes(prefix.utf8), clauses: clauses, since: revision))
+    }
 
     // MARK: Work
 
@@ -97,8 +108,16 @@ package final class SearchView {
         return Resource(found.record, position: found.position)
     }
 
+    func hit(key: Bytes) throws -> Hit? { try resource(key).map { Hit($0, in: self) } }
+
+    /// The resource, if it may stay in memory to be used again; otherwise it is read again then.
+    func retained(_ resource: Resource) -> Resource? {
+        retainedBytes += resource.record.value.count
+        return retainedBytes <= limits.retainedBytesMax ? resource : nil
+    }
+
     /// The resources under a key prefix that the index does not describe at this revision.
-    func unindexed(prefix: Bytes) throws -> [Resource] {
+    func unindexed(prefix: Bytes) throws -> [Hit] {
         if let known = unindexedByPrefix[prefix] { return known }
         let limit = limits.unindexedMax
         let live =
@@ -107,9 +126,9 @@ package final class SearchView {
             : try reader.keys(in: prefix.isEmpty ? .everything : .prefix(prefix), limit: limit + 1)
         guard live.count <= limit else { throw indexing }
         let keys = Set(live).union(try replacedKeys().lazy.filter { $0.starts(with: prefix) })
-        let resources = try keys.compactMap { try resource($0) }
-        unindexedByPrefix[prefix] = resources
-        return resources
+        let hits = try keys.compactMap(hit(key:))
+        unindexedByPrefix[prefix] = hits
+        return hits
     }
 
     private var indexing: SearchError {

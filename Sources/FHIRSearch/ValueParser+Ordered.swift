@@ -126,7 +126,10 @@ extension ValueParser {
             return NumberTest(prefix: prefix, low: value, high: value)
         }
         // Half a unit of the last digit; for `ap`, 10% of the value if that is more.
-        var margin = ExactDecimal(negative: false, magnitude: 5, exponent: value.exponent - 1)
+        // R4's table gives 1e2 the range from 95 to 105, as if it had two digits.
+        let hasOneDigit = value.magnitude < 10 && rest.contains { $0 == "e" || $0 == "E" }
+        var margin = ExactDecimal(
+            negative: false, magnitude: 5, exponent: value.exponent - (hasOneDigit ? 2 : 1))
         if prefix == .ap,
             let tenth = ExactDecimal(
                 negative: false, magnitude: value.magnitude, exponent: value.exponent - 1)

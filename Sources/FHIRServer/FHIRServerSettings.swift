@@ -72,6 +72,8 @@ package struct FHIRLimits: Sendable {
     package var searchSecondsMax = 10
     /// Search parameters of one search; more are 400.
     package var searchClausesMax = 20
+    /// Parameters of one search, unknown ones and those for the result included.
+    package var queryItemsMax = 1_000
     package var search = SearchLimits()
     /// Changes that one page of a type's or the system's history looks through.
     package var historyChangesMax = 1_000_000

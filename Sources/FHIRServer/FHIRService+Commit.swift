@@ -107,11 +107,11 @@ extension FHIRService {
                 let referrers = try view.referrers(
                     of: key, limit: written.count + deleted.count + 1)
                 if let other = referrers.first(where: {
-                    !written.contains($0.record.key) && !deleted.contains($0.record.key)
+                    !written.contains($0.key) && !deleted.contains($0.key)
                 }) {
                     throw FHIRFailure(
                         409, .businessRule,
-                        "\(String(decoding: key, as: UTF8.self)) cannot be deleted: \(other.key.type)/\(other.key.id) refers to it"
+                        "\(String(decoding: key, as: UTF8.self)) cannot be deleted: \(other.name) refers to it"
                     )
                 }
             }

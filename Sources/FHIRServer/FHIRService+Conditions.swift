@@ -135,7 +135,8 @@ extension FHIRRequest {
 
 extension QueryItem {
     var isCreateCriterion: Bool {
-        !Self.formatNames.contains(name) && SearchParameter.isDefinedInR4(name)
+        !Self.formatNames.contains(name) && !ResultShape.names.contains(name)
+            && SearchParameter.isDefinedInR4(name)
     }
 }
 

@@ -4,6 +4,7 @@ import JSON
 import RecordModel
 
 extension FHIRService {
+    private static let labelsMax = 100
     private static let labelNames = ["profile", "security", "tag"]
 
     /// `$meta`: an instance's `meta`, or the profiles, security labels and tags in use.
@@ -41,6 +42,11 @@ extension FHIRService {
             throw FHIRFailure(
                 400, .required,
                 "$\(call.name) takes one parameter 'meta' with arrays of profile, security or tag")
+        }
+        guard given.members.allSatisfy({ $0.value.array?.count ?? 0 <= Self.labelsMax }) else {
+            throw FHIRFailure(
+                400, .tooCostly, "$\(call.name) takes at most \(Self.labelsMax) labels of each kind"
+            )
         }
         func isSame(_ a: JSONValue, _ b: JSONValue) -> Bool {
             a.string != nil ? a == b : a["system"] == b["system"] && a["code"] == b["code"]

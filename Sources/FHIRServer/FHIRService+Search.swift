@@ -11,6 +11,11 @@ extension FHIRService {
         -> FHIRAnswer
     {
         let items = request.parameters
+        guard items.count <= limits.queryItemsMax else {
+            throw FHIRFailure(
+                400, .tooCostly,
+                "A search may have at most \(limits.queryItemsMax) parameters of all kinds")
+        }
         let paging = try Paging(items, limits)
         // While the index is being built, the records' own terms answer the searches that they can.
         let others = items.filter { !Paging.names.contains($0.name) }
@@ -34,12 +39,35 @@ extension FHIRService {
             } catch
                 where error.status == 503 && fallback != nil && paging.token == nil
                 && !settings.caches.isIndexReady
-            {}
+            {
+                // A parameter that a SearchParameter defines must not be ignored as unknown.
+                let type = scope.type ?? ""
+                let hasCustom = try await withView { view in
+                    try others.contains {
+                        try view.parameter(
+                            String($0.name.prefix { $0 != ":" && $0 != "." }), of: type)?.isCustom
+                            == true
+                    }
+                }
+                if hasCustom { throw error }
+            }
         }
         guard let fallback else { preconditionFailure("a search was neither run nor refused") }
         var answer = try await termSearch(fallback.type, request)
         answer.warning = fallback.ignored.warning
+        if let warning = answer.warning, var bundle = answer.body?.object {
+            bundle["entry"] = .array((bundle["entry"]?.array ?? []) + [Self.outcomeEntry(warning)])
+            answer.body = .object(bundle)
+        }
         return answer
+    }
+
+    private static func outcomeEntry(_ warning: String) -> JSONValue {
+        [
+            "fullUrl": .string("urn:uuid:" + randomResourceID()),
+            "resource": BundleEntry.outcome(warning: warning, .notSupported),
+            "search": ["mode": "outcome"],
+        ]
     }
 
     /// - Parameter items: the parameters to apply; afterwards, the unknown ones.
@@ -108,9 +136,10 @@ extension FHIRService {
             var unknown = selecting
             let search = try parse(view, &unknown)
             let warning = try IgnoredParameters(unknown, request.prefer).warning
+            let ignored = Set(unknown)
             let shape = try ResultShape(items, types: search.types)
             let query = CRC32C.checksum(
-                Bytes(PercentCoding.encode(selecting.filter { !unknown.contains($0) }).utf8))
+                Bytes(PercentCoding.encode(selecting.filter { !ignored.contains($0) }).utf8))
             guard start == nil || start?.query == query else { throw PageToken.failure }
 
             let isCountOnly = shape.isCountOnly || paging.count == 0
@@ -149,16 +178,12 @@ extension FHIRService {
                 }
             }
             if let warning {
-                entries.append([
-                    "fullUrl": .string("urn:uuid:" + randomResourceID()),
-                    "resource": BundleEntry.outcome(warning: warning, .notSupported),
-                    "search": ["mode": "outcome"],
-                ])
+                entries.append(Self.outcomeEntry(warning))
             }
             var bundle = JSONObject(["resourceType": "Bundle", "type": "searchset"])
             if let count { bundle["total"] = .number(String(count)) }
             let used = items.filter {
-                $0.name != "_count" && $0.name != "_page" && !unknown.contains($0)
+                $0.name != "_count" && $0.name != "_page" && !ignored.contains($0)
             }
             bundle["link"] = paging.links(request.base + path, used, next: next)
             if !entries.isEmpty { bundle["entry"] = .array(entries) }

@@ -101,6 +101,7 @@ extension FHIRService {
             var target = ReferenceResolver.Target(identity: step.identity)
             if case .json(let sent) = entries[step.entry].request.body {
                 target.sentVersion = sent["meta"]?["versionId"]?.string
+                target.isCanonical = sent["url"]?.string == fullURL
             }
             if case .keep(let record) = step.action { target.version = "\(record.modRevision)" }
             plan.resolver.add(fullURL: fullURL, target)

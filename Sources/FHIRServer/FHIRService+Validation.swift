@@ -100,13 +100,13 @@ extension FHIRService {
                 let stored = try call.instance(in: view)
                 if settings.checksReferences,
                     let other = try view.referrers(of: stored.record.key, limit: 2).first(where: {
-                        $0.key != stored.key
+                        $0.key != stored.record.key
                     })
                 {
                     issues.append(
                         ValidationIssue(
                             .error, .processing, at: stored.key.type,
-                            "\(other.key.type)/\(other.key.id) refers to it."))
+                            "\(other.name) refers to it."))
                 }
                 return FHIRAnswer(status: 200, body: ValidationResult(issues).operationOutcome)
             }

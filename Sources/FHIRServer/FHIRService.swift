@@ -107,6 +107,9 @@ struct FHIRService: Sendable {
             }
             answer.body = KeptResource.rendered(
                 tree, version: applied.revision, timestamp: applied.timestamp)
+            if let shape = try? ResultShape(request.query, types: [resource.type]) {
+                answer.body = answer.body.map { shape.apply(to: $0) }
+            }
         }
         return answer
     }

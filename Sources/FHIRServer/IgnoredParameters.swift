@@ -50,15 +50,20 @@ extension FHIRRequest {
                 400, .notSupported,
                 "A search entry takes its parameters in request.url, not in a resource")
         }
+        // A write's response is shaped too, so the parameters are checked before anything is written.
+        if [.put, .patch].contains(method) || route == .type(route.typeName) && method == .post {
+            _ = try ResultShape(query, types: [route.typeName])
+        }
         let unused: [QueryItem]
         switch (route, method) {
-        case (.type, .post): unused = query.filter { !$0.isCreateCriterion }
+        case (.type, .post):
+            unused = query.filter { !$0.isCreateCriterion && !ResultShape.names.contains($0.name) }
         // The statement is the same for all parameters, and `mode` is not the search parameter.
         case (.metadata, _), (.type, _), (.base, .get), (.search, _), (.compartment, _),
             (.operation, _):
             unused = []
         case (.history, _): unused = query.filter { !HistoryFilter.names.contains($0.name) }
-        case (.instance, .get), (.version, _):
+        case (.instance, .get), (.instance, .put), (.instance, .patch), (.version, _):
             unused = query.filter { !ResultShape.names.contains($0.name) }
         default: unused = query
         }

@@ -36,6 +36,12 @@ struct KeptResource: Sendable {
     init(_ resource: JSONValue, type: String, id: String, method: FHIRRequest.Method)
         throws(FHIRFailure)
     {
+        guard ResourceID.isValid(id) else {
+            throw FHIRFailure(
+                400, .value,
+                "Not a FHIR id: 1 to \(ResourceID.charactersMax) of A-Z a-z 0-9 - . are allowed",
+                expression: "id")
+        }
         self.type = type
         self.id = id
         tree = try Self.checked(resource, type: type)

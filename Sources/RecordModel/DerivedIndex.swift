@@ -45,7 +45,7 @@ package struct DerivedTerms: Hashable, Sendable {
 /// A condition of a transaction: no record under a prefix that may satisfy every clause has been written since a
 /// revision. A record without derived terms counts as satisfying them.
 package struct DerivedGuard: Hashable, Sendable {
-    /// Changes read plus ranges compared, for all guards of a transaction. Beyond it the condition does not hold.
+    /// Changes, terms and ranges examined, for all guards of a transaction. Beyond it the condition does not hold.
     package static let workMax = 100_000
 
     package var keyPrefix: Bytes

@@ -129,24 +129,30 @@ extension ShardView {
         else { return false }
         let cursor = try tables.cursor(
             RawRange(lower: layout.revisions(since.next, 0), upper: layout.revisionsRange.upper))
+        let byPrefix = Dictionary(grouping: guards, by: \.keyPrefix)
+        let lengths = Set(byPrefix.keys.map(\.count)).sorted()
         var work = 0
         while let row = cursor.key {
             let key = try StoredChange(decoding: cursor.value, under: row).key
             try cursor.advance()
-            work += guards.count
-            let concerned = guards.filter { key.starts(with: $0.keyPrefix) }
-            if !concerned.isEmpty, let newest = try newest(key) {
-                let terms = try derivedEntry(at: newest.position)?.terms
-                for query in concerned where newest.record.modRevision > query.since {
-                    guard let terms else { return false }
-                    work += query.clauses.reduce(0) { $0 + $1.count }
-                    let matches = query.clauses.allSatisfy { ranges in
-                        ranges.contains { terms.contains(where: $0.contains) }
-                    }
-                    if matches { return false }
-                }
+            let concerned = lengths.filter { $0 <= key.count }.flatMap {
+                byPrefix[Bytes(key.prefix($0))] ?? []
             }
-            if work > DerivedGuard.workMax { return false }
+            work += 1 + lengths.count / 8 + concerned.count
+            guard work <= DerivedGuard.workMax else { return false }
+            guard !concerned.isEmpty, let newest = try newest(key) else { continue }
+            let terms = try derivedEntry(at: newest.position)?.terms.sorted { $0.precedes($1) }
+            work += terms?.count ?? 0
+            for query in concerned where newest.record.modRevision > query.since {
+                work += query.clauses.reduce(0) { $0 + $1.count }
+                guard let terms, work <= DerivedGuard.workMax else { return false }
+                let matches = query.clauses.allSatisfy { ranges in
+                    ranges.contains {
+                        terms.dropFirst(terms.lowerBound($0.lower)).first.map($0.contains) ?? false
+                    }
+                }
+                if matches { return false }
+            }
         }
         return true
     }

@@ -133,6 +133,42 @@ import Testing
         }
     }
 
+    @Test func aChainedConditionSeesANewTarget() async throws {
+        try await withIndexedFHIR { fhir in
+            try await fhir.store(Self.observations(0..<1))
+            let put = PutRequest(
+                key: Bytes("Patient/a".utf8),
+                value: patient("a", identifier: ("urn:n", "1")).serialized())
+            fhir.service.interfere { _ = try? $0.apply(TxnRequest(success: [.put(put)])) }
+            let existing = try await fhir.get("Observation/o0").body
+            #expect(
+                try await fhir.post(
+                    "Observation", existing, ["If-None-Exist": "patient.identifier=1"]
+                ).status == 200)
+        }
+    }
+
+    @Test func damageAndCustomParametersAreNotLostWhileIndexing() async throws {
+        var settings = FHIRServerSettings()
+        settings.limits.search.unindexedMax = 2
+        try await withFHIR(settings) { fhir in
+            try await fhir.store(
+                Self.observations(0..<3)
+                    + "\nSearchParameter/s 'url':'urn:s','name':'Label','status':'active','description':'d','code':'label','base':['Observation'],'type':'string','expression':'Observation.code.text'"
+            )
+            #expect(try await fhir.ids("Observation?label=y") == "503")
+            #expect(try await fhir.ids("Observation?lable=y") == "o0 o1 o2 outcome")
+            try fhir.service.apply(
+                TxnRequest(success: [
+                    .put(
+                        PutRequest(
+                            key: Bytes("Patient/p".utf8), value: Bytes("{".utf8), checksum: 1))
+                ]))
+            try await fhir.index()
+            #expect(try await fhir.ids("Patient?active=true") == "500")
+        }
+    }
+
     @Test func aConditionalCreateSeesAWriteThatOvertakesIt() async throws {
         try await withIndexedFHIR { fhir in
             let text =

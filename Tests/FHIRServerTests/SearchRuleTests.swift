@@ -101,6 +101,7 @@ import Testing
         RiskAssessment?probability=0.10 -> low
         RiskAssessment?probability=0.100 ->
         RiskAssessment?probability=1e-1 -> low
+        Observation?component-value-quantity=1e2 ->
         RiskAssessment?probability=gt0.1 -> low high
         RiskAssessment?probability=gt70 -> high
         RiskAssessment?probability=sa70 ->

@@ -144,6 +144,35 @@ import Testing
         }
     }
 
+    @Test func onlyResourceKeysAreWritten() async throws {
+        try await withIndexedFHIR({ $0.validation = .off }) { fhir in
+            let knowledge = try parse("{'resourceType':'MedicationKnowledge','id':'a'}")
+            #expect(try await fhir.put("Medication%E2%84%AAnowledge/a", knowledge).status == 404)
+            for id in ["_history", "", "$meta"] {
+                let patient = try parse("{'resourceType':'Patient','id':'\(id)'}")
+                #expect(try await fhir.put("Patient?identifier=none", patient).status == 400)
+            }
+            #expect(try await fhir.ids("?_type=Patient,MedicationKnowledge") == "")
+        }
+    }
+
+    @Test func aTransactionKeepsCanonicalNamesAndAWriteTakesElements() async throws {
+        try await withIndexedFHIR { fhir in
+            let url = "https://s.example/CodeSystem/c"
+            let system =
+                "{'fullUrl':'\(url)','resource':{'resourceType':'CodeSystem','url':'\(url)','status':'active','content':'not-present'},'request':{'method':'POST','url':'CodeSystem'}}"
+            let user =
+                "{'resource':{'resourceType':'Patient','extension':[{'url':'urn:e','valueUri':'\(url)'}]},'request':{'method':'POST','url':'Patient'}}"
+            #expect(try await fhir.post("", transaction(system, user)).status == 200)
+            #expect(
+                try await fhir.get("Patient/new-2").body["extension"]?.array?.first?["valueUri"]
+                    == .string(url))
+            let reply = try await fhir.post("Patient?_elements=gender", patient(gender: "male"))
+            #expect(
+                reply.status == 201 && reply.body["gender"] == "male" && reply.body["name"] == nil)
+        }
+    }
+
     @Test func anUnescapedPlusInCriteriaCreatesOnce() async throws {
         try await withIndexedFHIR { fhir in
             let resource = try parse(
