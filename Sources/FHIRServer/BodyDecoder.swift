@@ -14,12 +14,17 @@ struct BodyDecoder {
         case binary(ResourceFormat?, id: String?)
     }
 
+    /// About the memory of one parsed value, however short its text is.
+    private static let valueBytes = 64
+
     private let kind: Kind
+    private let valuesMax: Int
     private let isGzip: Bool
     private let fields: HTTPFields
 
     /// Checks `Content-Type` and `Content-Encoding`, so that a refused body need not be received.
-    init(_ fields: HTTPFields, _ request: FHIRRequest) throws(FHIRFailure) {
+    init(_ fields: HTTPFields, _ request: FHIRRequest, memory: MemoryBudget) throws(FHIRFailure) {
+        valuesMax = memory.limitBytes / Self.valueBytes
         self.fields = fields
         let codings = HeaderElement.list(fields[.contentEncoding]).map(\.name)
             .filter { $0 != "identity" }
@@ -87,15 +92,27 @@ struct BodyDecoder {
         }
     }
 
+    /// A body's weight at the admission gate, which expects a parsed body to take four times its
+    /// weight. A body of many short values weighs more than its size.
+    static func weight(of body: ByteBuffer) -> Int {
+        let values = body.withUnsafeReadableBytes { bytes in
+            bytes.count {
+                $0 == UInt8(ascii: ",") || $0 == UInt8(ascii: "[") || $0 == UInt8(ascii: "{")
+                    || $0 == UInt8(ascii: "<")
+            }
+        }
+        return max(body.readableBytes, values * valueBytes / 4)
+    }
+
     func decode(_ bytes: ByteBufferView) throws(FHIRFailure) -> FHIRRequest.Body {
         switch kind {
         case .form: return .form(try RequestTarget.items(String(decoding: bytes, as: UTF8.self)))
-        case .jsonPatch: return .jsonPatch(try Self.parse(bytes, as: .json))
-        case .resource(let format): return .json(try Self.parse(bytes, as: format))
+        case .jsonPatch: return .jsonPatch(try parse(bytes, as: .json))
+        case .resource(let format): return .json(try parse(bytes, as: format))
         case .binary(let format, let id):
             if let format {
                 do {
-                    let value = try Self.parse(bytes, as: format)
+                    let value = try parse(bytes, as: format)
                     if value["resourceType"] == "Binary" { return .json(value) }
                 } catch {
                     if RawBinary.startsLikeResource(bytes) { throw error }
@@ -105,7 +122,7 @@ struct BodyDecoder {
         }
     }
 
-    private static func parse(
+    private func parse(
         _ bytes: ByteBufferView, as format: ResourceFormat
     ) throws(FHIRFailure) -> JSONValue {
         switch format {
@@ -113,8 +130,14 @@ struct BodyDecoder {
             // RFC 8259 §8.1 lets a parser skip a byte order mark.
             let text = bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? bytes.dropFirst(3) : bytes
             do {
-                return try JSONParser.parse(text)
+                return try JSONParser.parse(text, valuesMax: valuesMax)
             } catch {
+                if case .tooManyValues = error.reason {
+                    throw FHIRFailure(
+                        413, .tooCostly,
+                        "The body has more than \(valuesMax) JSON values, the most that fit in --request-memory-bytes"
+                    )
+                }
                 throw FHIRFailure(400, .structure, "Not JSON: \(error)")
             }
         case .xml:

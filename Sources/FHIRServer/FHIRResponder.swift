@@ -111,19 +111,19 @@ struct FHIRResponder: HTTPResponder {
         if method == .put || method == .patch
             || method == .post && (head.hasBody || !route.allowsEmptyBody)
         {
-            let decoder = try BodyDecoder(head.fields, request)
+            let decoder = try BodyDecoder(head.fields, request, memory: memory)
             // Before admission, so that a client that sends slowly keeps no other request waiting.
             let bytes = try decoder.inflate(
                 try await upload.receive(limits: limits, memory: memory),
                 bytesMax: limits.bodyBytesMax, reservation: processing)
             body = (bytes, decoder)
         }
-        let bodyBytes = body?.bytes.readableBytes ?? 0
-        processing.forceResize(to: bodyBytes)
+        processing.forceResize(to: body?.bytes.readableBytes ?? 0)
+        let weight = body.map { BodyDecoder.weight(of: $0.bytes) } ?? 0
 
         let channel = upload.channel
         var response: Response?
-        _ = await gate.withAdmission(weight: max(limits.requestBytesMin, bodyBytes)) {
+        _ = await gate.withAdmission(weight: max(limits.requestBytesMin, weight)) {
             do throws(FHIRFailure) {
                 var request = request
                 if let body { request.body = try body.decoder.decode(body.bytes.readableBytesView) }

@@ -249,6 +249,9 @@ def check_configured(checks, server):
         reply = server.send(201, "PUT", "Patient/odd", {"resourceType": "Patient", "id": "odd", "x": 1}, accept=XML)
         assert reply.json()["x"] == 1 and "no XML form" in reply.headers["Warning"], reply
         assert "no XML form" in server.get("Patient/odd", 406, accept=XML).xml("issue/diagnostics")
+    with checks.check("a small body whose parsed form exceeds the memory budget is refused"):
+        reply = server.send(413, "POST", "Basic", b"[" + b"0," * (1 << 20) + b"0]")
+        assert b"--request-memory-bytes" in reply.body, reply
     with checks.check("an invalid stored Binary does not reach the headers"):
         server.store("Binary/odd", contentType="text/plain\r\nX-Extra: 1", data="aGk=",
                      securityContext={"reference": "a\nb"})
@@ -274,8 +277,9 @@ def main():
                 got = subprocess.run([spined, flag, value], capture_output=True, text=True, timeout=SECONDS,
                                      check=False, cwd=folder)
                 assert got.returncode != 0 and "http[s]://host" in got.stderr, got
-        with serving(Path(folder) / "configured", spined, "--fhir-validation", "off", "--fhir-base-url",
-                     "https://spine.example/r4/", "--fhir-cors-origins", f"http://localhost:3000,{APP}:443") as server:
+        with serving(Path(folder) / "configured", spined, "--fhir-validation", "off", "--request-memory-bytes",
+                     str(64 << 20), "--fhir-base-url", "https://spine.example/r4/",
+                     "--fhir-cors-origins", f"http://localhost:3000,{APP}:443") as server:
             check_configured(checks, server)
     checks.finish()
 
