@@ -222,6 +222,7 @@ let package = Package(
         .target(
             name: "FHIRServer",
             dependencies: [
+                "FHIRXML", nioPosix,
                 "FHIRCore", "FHIRPatch", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
                 "FHIRTerminology", "FHIRValidation", "JSON", "Primitives", "RecordModel",
                 "RecordStore", "ResourceLimits", "Threading", "TransportSecurity", hummingbird,

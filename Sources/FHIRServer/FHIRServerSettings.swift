@@ -20,6 +20,7 @@ package struct FHIRServerSettings: Sendable {
     package var memory = MemoryBudget()
     /// Nil: a limiter for `limits.connectionsMax`.
     package var limiter: ConnectionLimiter?
+    package var subscriptions = SubscriptionSettings()
     package var validation = ValidationMode.strict
     /// Reject dangling local references, and the deletion of a resource that is referred to.
     package var checksReferences = false

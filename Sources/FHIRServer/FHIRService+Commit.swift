@@ -40,7 +40,7 @@ extension FHIRService {
         while true {
             var checked = writes
             if settings.checksReferences { try await checkReferences(&checked) }
-            let applied = try await apply(checked)
+            let applied = try await apply(checked, base: request.base)
             attempts += 1
             // The failed condition may be one of the reference checks, which the caller does not know about.
             if applied.result.succeeded || !settings.checksReferences
@@ -51,11 +51,11 @@ extension FHIRService {
         }
     }
 
-    private func apply(_ writes: WriteSet) async throws(FHIRFailure) -> AppliedTxn {
+    private func apply(_ writes: WriteSet, base: String) async throws(FHIRFailure) -> AppliedTxn {
         let txn = TxnRequest(
             compares: writes.compares,
             success: writes.deletions.map { .deleteRange(DeleteRangeRequest(range: .key($0))) }
-                + writes.resources.map { .put($0.put) },
+                + writes.resources.map { .put($0.put) } + writes.cursorOperations(base: base),
             guards: writes.guards.compactMap(\.query))
         let guards = writes.guards.flatMap(\.derived)
         guard let definition = settings.caches.definition, records.status.supportsDerivedIndex

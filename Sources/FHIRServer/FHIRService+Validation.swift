@@ -32,6 +32,7 @@ extension FHIRService {
     {
         // These configure the server, so they are checked in every mode.
         for resource in resources { try checkUsable(resource) }
+        try await checkSubscriptions(resources, request)
         guard settings.validation != .off else { return resources.map { _ in [] } }
         let wantsWarnings = request.prefer.returning == .operationOutcome
         var findings: [Findings] = []

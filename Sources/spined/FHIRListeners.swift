@@ -11,11 +11,21 @@ struct FHIRListeners {
     private let servers: [FHIRHTTPServer]
     /// Runs even without a listener, because any member may lead the keyspace.
     private let indexer: Task<Void, Never>
+    private let subscriptions: Task<Void, Never>
 
     static func start(
         node: Node, store: any Store, urls: [HostPort], settings common: FHIRServerSettings,
         security: ServerSecurity?, logger: Logger
     ) async throws -> FHIRListeners {
+        let dispatcher: SubscriptionDispatcher
+        do {
+            dispatcher = SubscriptionDispatcher(
+                records: StoreRecordService(store: store), settings: common,
+                client: try HTTPHookClient(settings: common.subscriptions, logger: logger),
+                logger: logger)
+        } catch {
+            throw ConfigurationError("--fhir-subscription-trusted-ca-file: \(error)")
+        }
         var servers: [FHIRHTTPServer] = []
         for url in urls {
             var settings = common
@@ -37,11 +47,14 @@ struct FHIRListeners {
         }
         let indexer = FHIRIndexer(
             records: StoreRecordService(store: store), settings: common, logger: logger)
-        return FHIRListeners(servers: servers, indexer: Task { await indexer.run() })
+        return FHIRListeners(
+            servers: servers, indexer: Task { await indexer.run() },
+            subscriptions: Task { await dispatcher.run() })
     }
 
     func stop() async {
         indexer.cancel()
+        subscriptions.cancel()
         for server in servers { await server.stop() }
     }
 }

@@ -24,6 +24,16 @@ struct FHIROptions: ParsableArguments {
             throw ValidationError("expected * or http[s]://host[:port], separated by commas")
         })
     var fhirCorsOrigins: CORSPolicy?
+    @Option(
+        help:
+            "Comma-separated hosts (every port) or host:port pairs that FHIR Subscriptions may notify. (default: none)",
+        transform: EndpointHost.list)
+    var fhirSubscriptionHosts: [EndpointHost]?
+    @Option(
+        help:
+            "PEM file of the CAs that sign the certificates of Subscription endpoints. (default: the system's)"
+    )
+    var fhirSubscriptionTrustedCaFile: String?
     @Flag(
         help:
             "Reject FHIR references to resources that do not exist, and the deletion of a resource that is referred to."
@@ -40,9 +50,23 @@ struct FHIROptions: ParsableArguments {
         settings.baseURL = fhirBaseUrl
         settings.cors = fhirCorsOrigins ?? CORSPolicy()
         settings.validation = fhirValidation
+        settings.subscriptions.hosts = fhirSubscriptionHosts ?? []
+        settings.subscriptions.trustedCAFile = fhirSubscriptionTrustedCaFile
         settings.checksReferences = fhirReferentialIntegrity
         settings.isStrictByDefault = fhirHandling == .strict
         return settings
+    }
+}
+
+extension EndpointHost {
+    fileprivate static func list(_ text: String) throws -> [EndpointHost] {
+        try text.split(separator: ",").map {
+            guard let host = EndpointHost(String($0)) else {
+                throw ValidationError(
+                    "'\($0)' is not a host or host:port, such as hooks.example:443")
+            }
+            return host
+        }
     }
 }
 

@@ -1,0 +1,152 @@
+import FHIRCore
+import FHIRSearch
+import FHIRXML
+import JSON
+import NIOHTTP1
+import RecordModel
+
+/// The channel and criteria of a Subscription that this server can serve (FHIR R4 subscription.html, "REST Hook").
+struct RestHook: Sendable {
+    private static let headerBytesMax = 8_192
+    /// These frame the request or describe its body.
+    private static let reservedHeaders: Set = [
+        "connection", "content-encoding", "content-length", "content-type", "expect", "host",
+        "keep-alive", "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade",
+    ]
+    private static let payloadTypes = [
+        "application/fhir+json", "application/json", "application/fhir+xml", "application/xml",
+    ]
+
+    let type: String
+    private let filters: [QueryItem]
+    private let endpoint: Endpoint
+    private let headers: HTTPHeaders
+    /// One of `payloadTypes`; nil for notifications without a body.
+    private let payload: String?
+
+    /// - Throws: 422 with the cause. It never quotes a header's value or the URL's path, which may hold secrets.
+    init(_ subscription: JSONObject, _ settings: SubscriptionSettings) throws(FHIRFailure) {
+        let channel = subscription["channel"]
+        guard channel?["type"]?.string == "rest-hook" else {
+            throw Self.failure("channel.type", "only rest-hook is supported", .notSupported)
+        }
+        guard let endpoint = channel?["endpoint"]?.string.flatMap({ Endpoint($0) }) else {
+            throw Self.failure(
+                "channel.endpoint",
+                "it must be an http or https URL of at most \(Endpoint.bytesMax) ASCII characters, "
+                    + "without credentials or a fragment")
+        }
+        guard settings.allows(host: endpoint.host, port: endpoint.port) else {
+            throw Self.failure(
+                "channel.endpoint",
+                "\(endpoint.authority) is not allowed; the operator lists hosts with --fhir-subscription-hosts",
+                .businessRule)
+        }
+        self.endpoint = endpoint
+        headers = try Self.headers(channel?["header"])
+        payload = try Self.payload(channel?["payload"])
+        if subscription["end"] != nil, Self.end(of: subscription) == nil {
+            throw Self.failure("end", "it must be an instant such as 2030-03-01T09:30:00Z")
+        }
+        let criteria = subscription["criteria"]?.string ?? ""
+        type = String(criteria.prefix { $0 != "?" })
+        guard ResourceType.all.contains(type) else {
+            throw Self.failure(
+                "criteria", "it must begin with a resource type, as in Observation?code=1975-2")
+        }
+        do {
+            filters = try RequestTarget.items(criteria.drop { $0 != "?" }.dropFirst())
+        } catch {
+            throw Self.failure("criteria", error.diagnostics)
+        }
+    }
+
+    /// `Subscription.end`, in microseconds since 1970.
+    static func end(of subscription: JSONObject) -> Int64? {
+        subscription["end"]?.string.flatMap { DateInterval($0) }?.lower
+    }
+
+    /// - Throws: 422 if the criteria are at fault.
+    func search(in view: SearchView) throws -> Search {
+        var search = Search(view, types: [type])
+        do {
+            for item in filters where try !search.addFilter(item.name, item.value) {
+                throw Self.failure(
+                    "criteria", "'\(item.name)' is not a parameter that filters \(type)")
+            }
+        } catch let error as SearchError where error.kind != .indexing {
+            throw Self.failure("criteria", error.message)
+        }
+        return search
+    }
+
+    func notification(of resource: Resource) throws(FHIRFailure) -> HookRequest {
+        guard let payload else {
+            return HookRequest(method: .POST, endpoint: endpoint, headers: headers, body: [])
+        }
+        let path = "\(resource.key.type)/\(resource.key.id)"
+        let body: [UInt8]
+        do {
+            body =
+                payload.hasSuffix("xml")
+                ? try FHIRXML.write(resource.rendered, pretty: false)
+                : resource.rendered.serialized()
+        } catch {
+            throw Self.failure(
+                "channel.payload",
+                "\(path)/_history/\(resource.record.modRevision) is invalid and has no XML form; "
+                    + "change the payload to JSON")
+        }
+        var headers = headers
+        headers.add(name: "Content-Type", value: "\(payload); charset=utf-8")
+        return HookRequest(
+            method: .PUT, endpoint: endpoint.appending(path), headers: headers, body: body)
+    }
+
+    private static func headers(_ element: JSONValue?) throws(FHIRFailure) -> HTTPHeaders {
+        var headers = HTTPHeaders()
+        guard let element else { return headers }
+        guard let lines = element.array, element.serialized().count <= headerBytesMax else {
+            throw failure(
+                "channel.header", "it must be an array of at most \(headerBytesMax) bytes")
+        }
+        for (number, line) in lines.enumerated() {
+            let text = line.string ?? ""
+            let name = text.prefix { $0 != ":" }
+            // RFC 9110 sections 5.1 and 5.5.
+            guard text.utf8.allSatisfy({ (0x20...0x7E).contains($0) || $0 == 0x09 }),
+                !name.isEmpty, name.count < text.count,
+                name.allSatisfy({ $0.isLetter || $0.isNumber || "!#$%&'*+-.^_`|~".contains($0) })
+            else {
+                throw failure(
+                    "channel.header[\(number)]", "it must be 'Name: value' in printable ASCII")
+            }
+            guard !reservedHeaders.contains(name.lowercased()) else {
+                throw failure("channel.header[\(number)]", "\(name) is reserved for the server")
+            }
+            let value = text.dropFirst(name.count + 1).drop(while: \.isWhitespace)
+            headers.add(name: String(name), value: String(value))
+        }
+        return headers
+    }
+
+    private static func payload(_ element: JSONValue?) throws(FHIRFailure) -> String? {
+        guard let element else { return nil }
+        let parts = (element.string ?? "").lowercased().filter { $0 != " " }.split(separator: ";")
+        guard let type = parts.first.map(String.init), payloadTypes.contains(type),
+            parts.dropFirst().allSatisfy({ $0 == "charset=utf-8" || $0 == "fhirversion=4.0" })
+        else {
+            throw failure(
+                "channel.payload", "it must be one of \(payloadTypes.joined(separator: ", "))",
+                .notSupported)
+        }
+        return type
+    }
+
+    private static func failure(
+        _ element: String, _ reason: String, _ code: FHIRFailure.IssueCode = .value
+    ) -> FHIRFailure {
+        FHIRFailure(
+            422, code, "Subscription.\(element): \(reason)", expression: "Subscription.\(element)")
+    }
+}

@@ -1,0 +1,81 @@
+import FHIRSearch
+import Logging
+
+/// Runs one task for each Subscription that is on, while this node leads the keyspace. So a slow endpoint delays only
+/// its own notifications.
+package struct SubscriptionDispatcher: Sendable {
+    private static let interval: Duration = .milliseconds(200)
+    private static let workerInterval: Duration = .milliseconds(50)
+    private static let retryInterval: Duration = .seconds(1)
+
+    private let service: FHIRService
+    private let client: any HookClient
+    private let logger: Logger
+
+    package init(
+        records: any RecordService, settings: FHIRServerSettings, client: any HookClient,
+        logger: Logger
+    ) {
+        service = FHIRService(records: records, settings: settings, newID: randomResourceID)
+        self.client = client
+        self.logger = logger
+    }
+
+    /// Until the task is cancelled.
+    package func run() async {
+        var workers: [String: Task<Void, Never>] = [:]
+        var listedAt: RecordServiceStatus?
+        repeat {
+            let status = service.records.status
+            guard status != listedAt, let ids = status.isLeader ? await list() : [] else {
+                continue
+            }
+            listedAt = status
+            for id in workers.keys where !ids.contains(id) {
+                workers.removeValue(forKey: id)?.cancel()
+            }
+            for id in ids where workers[id] == nil { workers[id] = Task { await serve(id) } }
+        } while (try? await Task.sleep(for: Self.interval)) != nil
+        for worker in workers.values { worker.cancel() }
+        for worker in workers.values { await worker.value }
+    }
+
+    /// - Returns: nil if the store is unavailable.
+    private func list() async -> Set<String>? {
+        try? await service.withView(linearizable: false) {
+            try SubscriptionCursor.ids(in: $0.reader)
+        }
+    }
+
+    private func serve(_ id: String) async {
+        var worker = SubscriptionWorker(
+            id: id, records: service.records, settings: service.settings, client: client,
+            logger: logger)
+        while !Task.isCancelled {
+            let status = service.records.status
+            do {
+                guard status.isLeader else {
+                    await wait(whileStatusIs: status, until: nil)
+                    continue
+                }
+                if case .wait(let deadline) = try await worker.step() {
+                    await wait(whileStatusIs: status, until: deadline)
+                }
+            } catch {
+                logger.debug(
+                    "FHIR Subscription delivery will be retried",
+                    metadata: ["id": "\(id)", "cause": "\(error.diagnostics)"])
+                try? await Task.sleep(for: Self.retryInterval)
+            }
+        }
+    }
+
+    private func wait(
+        whileStatusIs status: RecordServiceStatus, until deadline: ContinuousClock.Instant?
+    ) async {
+        while (try? await Task.sleep(for: Self.workerInterval)) != nil {
+            if service.records.status != status { return }
+            if let deadline, deadline <= .now { return }
+        }
+    }
+}

@@ -1,0 +1,260 @@
+import FHIRCore
+import FHIRSearch
+import Glibc
+import JSON
+import Logging
+import Primitives
+import RecordModel
+import RecordStore
+
+/// Delivers the notifications of one Subscription, one at a time and in the order of the change log.
+///
+/// Each step begins with a linearizable read. So a deposed leader, and a Subscription that was switched off, send at
+/// most the one notification that was in flight.
+package struct SubscriptionWorker: Sendable {
+    package enum Next: Equatable, Sendable {
+        case proceed
+        /// Until the keyspace changes, or until the instant if there is one.
+        case wait(until: ContinuousClock.Instant?)
+    }
+
+    /// It is ahead of the stored cursor between two saves.
+    private struct Progress {
+        /// The cursor's `createRevision`, which changes when the Subscription is switched off and on.
+        var epoch: Revision
+        var position: VersionPosition
+    }
+
+    private struct Backoff {
+        var failures: Int
+        var until: ContinuousClock.Instant
+        /// A client's update of this version of the Subscription ends the back-off.
+        var version: Revision
+    }
+
+    private struct Reading {
+        var cursorRecord: Record
+        var cursor: SubscriptionCursor?
+        var subscription: Resource?
+        var revision: Revision
+        var historyFloor: Revision
+        /// nil while the worker backs off.
+        var scan: Result<SubscriptionScan, FHIRFailure>?
+    }
+
+    private let id: String
+    private let service: FHIRService
+    private let client: any HookClient
+    private let logger: Logger
+    private var progress: Progress?
+    private var backoff: Backoff?
+    private var saveAt: ContinuousClock.Instant?
+
+    private var settings: SubscriptionSettings { service.settings.subscriptions }
+
+    package init(
+        id: String, records: any RecordService, settings: FHIRServerSettings,
+        client: any HookClient, logger: Logger
+    ) {
+        self.id = id
+        service = FHIRService(records: records, settings: settings, newID: randomResourceID)
+        self.client = client
+        self.logger = logger
+    }
+
+    /// Sends at most one notification.
+    ///
+    /// - Throws: when the store is unavailable. The step can be repeated.
+    package mutating func step(now clock: @Sendable () -> ContinuousClock.Instant = { .now })
+        async throws(FHIRFailure) -> Next
+    {
+        guard let reading = try await read(at: clock()) else { return .wait(until: nil) }
+        guard let subscription = reading.subscription,
+            ["requested", "active", "error"].contains(subscription.tree["status"]?.string)
+        else {
+            // A key-value client or an earlier release removed it or switched it off.
+            if reading.cursor != nil {
+                try await changeCursor(reading, .deleteRange(SubscriptionCursor.deletion(id)))
+            }
+            return .wait(until: nil)
+        }
+        let remaining = RestHook.end(of: subscription.tree).map {
+            Duration.microseconds($0) - .seconds(time(nil))
+        }
+        if let remaining, remaining <= .zero {
+            try await setStatus("off", of: subscription)
+            return .proceed
+        }
+        if backoff?.version != subscription.record.modRevision { backoff = nil }
+
+        var isBusy = false
+        switch reading.scan {
+        case nil: break
+        case .failure(let failure)?:
+            try await failed(failure.diagnostics, subscription, isCertain: true, at: clock())
+        case .success(let scan)?:
+            progress = Progress(epoch: reading.cursorRecord.createRevision, position: scan.position)
+            // A stored cursor below the floor would tell the next leader that changes were lost.
+            let isBelowFloor = reading.cursor.map { $0.position.revision < reading.historyFloor }
+            if scan.hasSkipped || isBelowFloor == true {
+                save(by: clock() + settings.skippingSaveInterval)
+            }
+            isBusy = try await deliver(scan, subscription, clock)
+        }
+        if let due = saveAt, due <= clock() { try await saveCursor(reading) }
+        if isBusy { return .proceed }
+        // An hour at most, because the wall clock may be set meanwhile.
+        let end = remaining.map { clock() + min($0, .seconds(3_600)) }
+        return .wait(until: [backoff?.until, saveAt, end].compactMap(\.self).min())
+    }
+
+    /// - Returns: nil if there is no cursor.
+    private func read(at now: ContinuousClock.Instant) async throws(FHIRFailure) -> Reading? {
+        try await service.withView { [self] view -> Reading? in
+            guard let record = try view.reader.record(SubscriptionCursor.key(id), at: nil) else {
+                return nil
+            }
+            var reading = Reading(
+                cursorRecord: record, cursor: SubscriptionCursor(record),
+                subscription: try view.resource(KeptResource.key("Subscription", id)),
+                revision: view.revision, historyFloor: view.reader.historyFloor)
+            guard let subscription = reading.subscription else { return reading }
+            if let backoff, backoff.version == subscription.record.modRevision, now < backoff.until
+            {
+                return reading
+            }
+            do {
+                guard let cursor = reading.cursor else {
+                    throw FHIRFailure(
+                        500, .exception,
+                        "The record $subscription/\(id) was overwritten. Set the status to off and then to requested"
+                    )
+                }
+                var start = cursor.position
+                if let progress, progress.epoch == record.createRevision {
+                    start = max(start, progress.position)
+                }
+                view.base = cursor.base
+                let hook = try RestHook(subscription.tree, settings)
+                reading.scan = .success(try SubscriptionScan(hook, from: start, in: view))
+            } catch let failure as FHIRFailure {
+                reading.scan = .failure(failure)
+            } catch let failure as RecordReadFailure {
+                throw failure
+            } catch {
+                reading.scan = .failure(FHIRFailure(wrapping: error))
+            }
+            return reading
+        }
+    }
+
+    /// - Returns: whether there may be more to do at once.
+    private mutating func deliver(
+        _ scan: SubscriptionScan, _ subscription: Resource,
+        _ clock: @Sendable () -> ContinuousClock.Instant
+    ) async throws(FHIRFailure) -> Bool {
+        if let request = scan.request {
+            if subscription.tree["status"]?.string == "requested" {
+                try await setStatus("active", of: subscription)
+                return true
+            }
+            if let cause = await send(request) {
+                if !Task.isCancelled {
+                    try await failed(cause, subscription, isCertain: false, at: clock())
+                }
+                return false
+            }
+            progress?.position = scan.position.successor
+            save(by: clock() + settings.saveInterval)
+        } else if !scan.isAtEnd {
+            return true
+        }
+        backoff = nil
+        try await setStatus("active", of: subscription)
+        return !scan.isAtEnd
+    }
+
+    /// - Returns: the cause, if the endpoint did not accept the notification.
+    private func send(_ request: HookRequest) async -> String? {
+        do {
+            let status = try await client.send(request)
+            if (200..<300).contains(status) { return nil }
+            return "The endpoint responded with status \(status)"
+                + ((300..<400).contains(status) ? "; redirects are not followed" : "")
+        } catch {
+            return "The request to the endpoint failed: \(error.cause)"
+        }
+    }
+
+    /// - Parameter isCertain: the next attempt will fail too unless something is changed.
+    private mutating func failed(
+        _ cause: String, _ subscription: Resource, isCertain: Bool, at now: ContinuousClock.Instant
+    ) async throws(FHIRFailure) {
+        let failures = (backoff?.failures ?? 0) + 1
+        backoff = Backoff(
+            failures: failures, until: now + settings.delay(afterFailures: failures),
+            version: subscription.record.modRevision)
+        if isCertain || failures >= settings.attemptsBeforeError {
+            try await setStatus("error", error: cause, of: subscription)
+        }
+    }
+
+    /// Writes a new version if it differs, unless a client has changed the Subscription meanwhile.
+    private mutating func setStatus(
+        _ status: String, error: String? = nil, of subscription: Resource
+    ) async throws(FHIRFailure) {
+        var tree = subscription.tree
+        tree["status"] = .string(status)
+        if let error {
+            tree.set("error", to: .string(error), after: "criteria")
+        } else if status == "active" {
+            tree["error"] = nil
+        }
+        guard tree != subscription.tree else { return }
+        let resource = try KeptResource(.object(tree), type: "Subscription", id: id, method: .put)
+        var txn = TxnRequest(
+            compares: Precondition.version(subscription.record.modRevision).compares(resource.key),
+            success: [.put(resource.put)])
+        if status == "off" { txn.success.append(.deleteRange(SubscriptionCursor.deletion(id))) }
+        let applied = try await service.execute(txn)
+        guard applied.result.succeeded else { return }
+        backoff?.version = applied.revision
+        // The cause may quote the criteria, so it is not logged.
+        logger.log(
+            level: error == nil ? .info : .warning, "FHIR Subscription status changed",
+            metadata: ["id": "\(id)", "status": "\(status)"])
+    }
+
+    private mutating func save(by deadline: ContinuousClock.Instant) {
+        saveAt = min(saveAt ?? deadline, deadline)
+    }
+
+    private mutating func saveCursor(_ reading: Reading) async throws(FHIRFailure) {
+        if let progress, let cursor = reading.cursor,
+            progress.epoch == reading.cursorRecord.createRevision,
+            progress.position > cursor.position
+        {
+            let put = SubscriptionCursor.put(id, base: cursor.base, position: progress.position)
+            guard try await changeCursor(reading, .put(put)) else { return }
+        }
+        saveAt = nil
+    }
+
+    /// - Returns: false if the cursor has changed since it was read.
+    @discardableResult
+    private func changeCursor(_ reading: Reading, _ operation: Operation)
+        async throws(FHIRFailure) -> Bool
+    {
+        let record = reading.cursorRecord
+        var compares = Precondition.version(record.modRevision).compares(record.key)
+        if case .deleteRange = operation {
+            // A client that switches the Subscription on again keeps a cursor that exists.
+            let key = KeptResource.key("Subscription", id)
+            compares.append(
+                Compare(
+                    range: .key(key), relation: .less, target: .modRevision(reading.revision.next)))
+        }
+        return try await service.execute(TxnRequest(compares: compares, success: [operation]))
+            .result.succeeded
+    }
+}

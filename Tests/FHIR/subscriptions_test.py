@@ -1,0 +1,177 @@
+"""Rest-hook Subscriptions on three nodes, with receivers that this script starts on loopback."""
+
+import argparse
+import json
+import ssl
+import sys
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
+from lib import etcd, fhir, processes
+from lib.certificates import Authority
+from lib.checks import Checks
+from lib.cluster import HOST, LocalCluster
+
+SECONDS = 60
+
+
+class Handler(BaseHTTPRequestHandler):
+    def do_PUT(self):
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        status, headers = self.server.status, self.server.headers
+        self.server.requests.append((self.command, self.path, self.headers, body, status))
+        self.server.responding.wait(SECONDS)
+        self.send_response(status)
+        for name, value in headers.items():
+            self.send_header(name, value)
+        self.end_headers()
+
+    do_POST = do_GET = do_PUT
+
+    def log_message(self, *_):
+        pass
+
+
+class Receiver(ThreadingHTTPServer):
+    def __init__(self, certificate=None, status=200, headers=None):
+        super().__init__((HOST, 0), Handler)
+        self.requests, self.status, self.headers = [], status, headers or {}
+        self.responding = threading.Event()
+        self.responding.set()
+        if certificate:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(*certificate)
+            self.socket = context.wrap_socket(self.socket, server_side=True)
+        self.address = f"{HOST}:{self.server_port}"
+        self.url = f"{'https' if certificate else 'http'}://{self.address}/in"
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def handle_error(self, request, client_address):
+        """A node that is killed, or has read enough, resets its connection."""
+
+    def accepted(self):
+        return [json.loads(body)["id"] for *_, body, status in list(self.requests) if status == 200]
+
+
+def subscribe(server, name, receiver, family):
+    return server.put(f"Subscription/{name}", {
+        "resourceType": "Subscription", "id": name, "status": "requested", "reason": "test",
+        "criteria": f"Patient?family={family}",
+        "channel": {"type": "rest-hook", "endpoint": receiver.url, "payload": fhir.MEDIA_TYPE,
+                    "header": ["Authorization: Bearer token"]}})
+
+
+def write(server, name, family):
+    patient = {"resourceType": "Patient", "id": name, "name": [{"family": family}]}
+    return server.put(f"Patient/{name}", patient).status in (200, 201)
+
+
+def wait_for_status(server, name, status):
+    def reached():
+        resource = json.loads(server.get(f"Subscription/{name}").body)
+        return resource if resource.get("status") == status else None
+    return processes.wait_until(f"{name} is {status}", reached, SECONDS)
+
+
+def wait_for_delivery(receiver, name):
+    processes.wait_until(f"delivery of {name}", lambda: name in receiver.accepted(), SECONDS)
+
+
+def check_delivery(checks, server, receivers):
+    good, slow, failing = receivers["good"], receivers["slow"], receivers["failing"]
+    names = [f"a{i}" for i in range(20)]
+    with checks.check("a port that is not allowed is rejected"):
+        response = subscribe(server, "other", receivers["other"], "abara")
+        assert response.status == 422 and b"--fhir-subscription-hosts" in response.body, response
+    with checks.check("notifications arrive in order while other endpoints hang or fail"):
+        slow.responding.clear()
+        for name, receiver in receivers.items():
+            assert name == "other" or subscribe(server, name, receiver, "abara").status == 201
+        for name in names:
+            assert write(server, name, "Abara") and write(server, f"not-{name}", "Okafor")
+        wait_for_delivery(good, names[-1])
+        assert good.accepted() == names, good.accepted()
+        method, path, headers, *_ = good.requests[0]
+        assert (method, path, headers["Authorization"]) == ("PUT", "/in/Patient/a0", "Bearer token")
+        assert set(slow.accepted()) <= {"a0"}, slow.accepted()
+        slow.responding.set()
+        wait_for_delivery(slow, names[-1])
+    with checks.check("a failing endpoint gives status error, and then gets everything"):
+        assert "status 500" in wait_for_status(server, "failing", "error")["error"]
+        failing.status = 200
+        wait_for_delivery(failing, names[-1])
+        assert failing.accepted() == names, failing.accepted()
+        assert "error" not in wait_for_status(server, "failing", "active")
+    with checks.check("a redirect is not followed"):
+        assert "redirect" in wait_for_status(server, "redirect", "error")["error"]
+        assert not receivers["other"].requests
+    with checks.check("a response's head is limited"):
+        assert "exceeds" in wait_for_status(server, "verbose", "error")["error"]
+    with checks.check("https needs a trusted certificate for the endpoint's host"):
+        wait_for_delivery(receivers["trusted"], names[-1])
+        for name in ("untrusted", "misnamed"):
+            error = wait_for_status(server, name, "error")["error"]
+            assert "certificate" in error and not receivers[name].requests, error
+    for name in receivers:
+        server.request("DELETE", f"Subscription/{name}")
+
+
+def check_failover(checks, cluster, receiver):
+    with checks.check("nothing is lost or reordered when the leader is killed during writes"):
+        leader = processes.wait_until(
+            "a leader", lambda: etcd.leader_of(cluster.nodes, keyspace="fhir"), SECONDS)
+        server = fhir.Server(next(node for node in cluster.nodes if node is not leader).fhir)
+        receiver.requests.clear()
+        assert subscribe(server, "failover", receiver, "bello").status == 201
+        names = [f"b{i}" for i in range(60)]
+        killer = threading.Thread(target=cluster.kill, args=([leader],))
+        for name in names:
+            if name == "b20":
+                # The leader dies with one notification unacknowledged and others waiting.
+                wait_for_delivery(receiver, "b19")
+                receiver.status = 503
+            if name == "b30":
+                killer.start()
+            if name == "b40":
+                killer.join()
+                receiver.status = 200
+            processes.wait_until(f"write of {name}", lambda n=name: write(server, n, "Bello"), SECONDS)
+        wait_for_delivery(receiver, names[-1])
+        assert list(dict.fromkeys(receiver.accepted())) == names, receiver.accepted()
+        server.close()
+
+
+def main():
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--bin", type=Path, required=True)
+    binaries = parser.parse_args().bin.resolve()
+    processes.exit_on_signals()
+    checks = Checks("FHIR Subscriptions")
+    with processes.scratch() as scratch:
+        folder = Path(scratch)
+        authority, other = Authority(folder / "trusted"), Receiver()
+        receivers = {
+            "good": Receiver(), "slow": Receiver(), "failing": Receiver(status=500),
+            "redirect": Receiver(status=307, headers={"Location": other.url}),
+            "verbose": Receiver(headers={f"X-{i}": "x" * 4000 for i in range(18)}),
+            "trusted": Receiver(authority.issue("hook")),
+            "misnamed": Receiver(authority.issue("misnamed", "subjectAltName=DNS:hooks.example")),
+            "untrusted": Receiver(Authority(folder / "untrusted").issue("hook"))}
+        cluster = LocalCluster(folder / "cluster", binaries / "spined", flags=[
+            "--fhir-subscription-hosts", ",".join(r.address for r in receivers.values()),
+            "--fhir-subscription-trusted-ca-file", authority.certificate])
+        cluster.start()
+        cluster.wait_serving()
+        server = fhir.Server(cluster.nodes[0].fhir)
+        check_delivery(checks, server, {**receivers, "other": other})
+        server.close()
+        check_failover(checks, cluster, receivers["good"])
+        with checks.check("the nodes stop on SIGTERM"):
+            assert cluster.stop() == []
+    checks.finish()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,353 @@
+import FHIRServer
+import HTTPTypes
+import JSON
+import Logging
+import NIOHTTP1
+import Primitives
+import RecordModel
+import RecordStore
+import Synchronization
+import Testing
+
+/// Records every request and opens no connection. Fault model: it responds with the status that was last set.
+private final class MockReceiver: HookClient {
+    private let state = Mutex((status: 200, requests: [HookRequest]()))
+
+    func respond(with status: Int) { state.withLock { $0.status = status } }
+
+    func take() -> [HookRequest] {
+        state.withLock { state in
+            defer { state.requests = [] }
+            return state.requests
+        }
+    }
+
+    /// The last path segment of each request since the last call.
+    func takeIDs() -> String {
+        take().map { $0.endpoint.target.split(separator: "/").last ?? "" }.joined(separator: " ")
+    }
+
+    func send(_ request: HookRequest) async throws(HookError) -> Int {
+        state.withLock {
+            $0.requests.append(request)
+            return $0.status
+        }
+    }
+}
+
+/// The worker of Subscription `s` on a leader, with a clock that the test advances.
+private struct Leader {
+    let receiver = MockReceiver()
+    var now = ContinuousClock.now
+    private var worker: SubscriptionWorker
+
+    init(_ fhir: FHIRClient, settings: FHIRServerSettings? = nil) {
+        worker = SubscriptionWorker(
+            id: "s", records: fhir.service, settings: settings ?? fhir.settings, client: receiver,
+            logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+    }
+
+    /// Steps until the worker waits.
+    ///
+    /// - Returns: for how long; nil if only a change wakes it.
+    @discardableResult
+    mutating func run(after delay: Duration = .zero) async throws -> Duration? {
+        now += delay
+        let now = now
+        for _ in 0..<1_000 {
+            if case .wait(let until) = try await worker.step(now: { now }) {
+                return until.map { $0 - now }
+            }
+        }
+        throw HookError("the worker never waits")
+    }
+}
+
+private func subscription(
+    _ id: String = "s", status: String = "requested", criteria: String = "Patient?gender=female",
+    channel changes: KeyValuePairs<String, JSONValue?> = [:], end: String? = nil
+) -> JSONValue {
+    var channel = JSONObject([
+        "type": "rest-hook", "endpoint": "https://hooks.example/in",
+        "payload": "application/fhir+json",
+    ])
+    for (name, value) in changes { channel[name] = value }
+    var resource = JSONObject([
+        "resourceType": "Subscription", "id": .string(id), "status": .string(status),
+        "reason": "test", "criteria": .string(criteria), "channel": .object(channel),
+    ])
+    resource["end"] = end.map { .string($0) }
+    return .object(resource)
+}
+
+extension FHIRClient {
+    fileprivate func subscribe(_ resource: JSONValue = subscription()) async throws {
+        let reply = try await put("Subscription/\(resource["id"]?.string ?? "")", resource)
+        try #require(reply.status / 100 == 2, "\(reply.issue)")
+    }
+
+    fileprivate func storeMatches(_ ids: String...) async throws {
+        try await store(ids.map { "Patient/\($0) 'gender':'female'" }.joined(separator: "\n"))
+    }
+
+    /// The status of Subscription `s`, and its error if it has one.
+    fileprivate func subscriptionState() async throws -> String {
+        let body = try await get("Subscription/s").body
+        return [body["status"]?.string, body["error"]?.string].compactMap(\.self)
+            .joined(separator: ": ")
+    }
+
+    fileprivate func hasCursor() async throws -> Bool {
+        try await service.record(Bytes("$subscription/s".utf8), at: nil) != nil
+    }
+}
+
+private func withHooks(_ test: @Sendable (FHIRClient) async throws -> Void) async throws {
+    try await withIndexedFHIR(
+        {
+            $0.validation = .off
+            $0.subscriptions.countMax = 2
+            $0.subscriptions.hosts = ["Hooks.example", "one.example:8443", "[2001:db8::1]:80"]
+                .compactMap { EndpointHost($0) }
+        }, test)
+}
+
+@Suite struct SubscriptionTests {
+    @Test func matchingVersionsAreDeliveredInOrderFromTheSubscriptionOn() async throws {
+        try await withHooks { fhir in
+            try await fhir.storeMatches("before")
+            try await fhir.subscribe(
+                subscription(channel: ["header": ["Authorization: Bearer a:b"]]))
+            try await fhir.storeMatches("b", "a")
+            try await fhir.store("Patient/b 'gender':'male'\nPractitioner/c 'gender':'female'")
+            try await fhir.store("Patient/a 'gender':'female','active':true")
+            #expect(try await fhir.delete("Patient/a").status == 204)
+            var leader = Leader(fhir)
+            try await leader.run()
+            let requests = leader.receiver.take()
+            try #require(
+                requests.map(\.endpoint.target) == ["b", "a", "a"].map { "/in/Patient/\($0)" })
+            let bodies = try requests.map { try JSONParser.parse($0.body) }
+            #expect(bodies.map { $0["active"] != nil } == [false, false, true])
+            #expect(bodies.allSatisfy { $0["meta"]?["versionId"] != nil })
+            #expect(requests[0].method == .PUT && requests[0].endpoint.port == 443)
+            #expect(requests[0].headers["authorization"] == ["Bearer a:b"])
+            #expect(try await fhir.subscriptionState() == "active")
+            #expect(try await fhir.ids("Subscription?status=active") == "s")
+        }
+    }
+
+    @Test func thePayloadChoosesAnEmptyPostOrXML() async throws {
+        try await withHooks { fhir in
+            var leader = Leader(fhir)
+            try await fhir.subscribe(subscription(channel: ["payload": .none]))
+            try await fhir.storeMatches("a")
+            try await leader.run()
+            let empty = try #require(leader.receiver.take().first)
+            #expect(empty.method == .POST && empty.endpoint.target == "/in" && empty.body.isEmpty)
+            try await fhir.subscribe(
+                subscription(channel: [
+                    "payload": "application/fhir+xml", "endpoint": "http://one.example:8443/?k=v",
+                ]))
+            try await fhir.storeMatches("b")
+            try await leader.run()
+            let xml = try #require(leader.receiver.take().first)
+            #expect(xml.endpoint.target == "/Patient/b?k=v")
+            #expect(xml.headers["content-type"] == ["application/fhir+xml; charset=utf-8"])
+            #expect(String(decoding: xml.body, as: UTF8.self).contains("<gender value=\"female\""))
+        }
+    }
+
+    @Test func aSubscriptionThatCannotBeServedIsRejected() async throws {
+        var cases: [(JSONValue, String)] = [
+            (subscription(channel: ["type": "email"]), "only rest-hook"),
+            (subscription(channel: ["payload": "text/plain"]), "channel.payload"),
+            (subscription(channel: ["header": ["A: b\r\nC: d"]]), "printable ASCII"),
+            (subscription(channel: ["header": ["no colon"]]), "Name: value"),
+            (subscription(channel: ["header": ["Host : x"]]), "Name: value"),
+            (
+                subscription(channel: ["header": ["A: b", "hOST: x"]]),
+                "header[1]: hOST is reserved"
+            ),
+            (subscription(channel: ["header": ["Transfer-Encoding: chunked"]]), "reserved"),
+            (subscription(criteria: "Patients?gender=male"), "resource type"),
+            (subscription(criteria: "Patient?gendre=male"), "'gendre'"),
+            (subscription(criteria: "Patient?_count=1"), "'_count'"),
+            (subscription(criteria: "Patient?_include=Patient:link"), "'_include'"),
+            (subscription(status: "active", criteria: "Patient?birthdate=soon"), "birthdate"),
+            (subscription(end: "soon"), "Subscription.end"),
+        ]
+        for url in ["https://hooks.example.other.example/", "https://one.example/"] {
+            cases.append((subscription(channel: ["endpoint": .string(url)]), "is not allowed"))
+        }
+        for url in [
+            "ftp://hooks.example/", "https://hooks.example@other.example/", "hooks.example",
+            "https://hooks.example/a b", "https://hooks.example/#a", "https://hooks.example:0/",
+        ] {
+            cases.append((subscription(channel: ["endpoint": .string(url)]), "http or https URL"))
+        }
+        try await withHooks { [cases] fhir in
+            for (resource, cause) in cases {
+                let reply = try await fhir.put("Subscription/s", resource)
+                #expect(
+                    reply.status == 422 && reply.issue.diagnostics?.contains(cause) == true,
+                    "\(cause): \(reply.issue)")
+            }
+            #expect(try await fhir.get("Subscription/s").status == 404)
+            try await fhir.subscribe(subscription(status: "off", channel: ["type": "email"]))
+            try await fhir.subscribe(
+                subscription("a", channel: ["endpoint": "http://[2001:db8::1]"]))
+            try await fhir.subscribe(subscription("b"))
+            try await fhir.subscribe(subscription("b"))
+            let third = try await fhir.put("Subscription/s", subscription())
+            #expect(third.status == 422 && third.issue.diagnostics?.contains("At most 2") == true)
+        }
+        try await withIndexedFHIR { fhir in
+            let byDefault = try await fhir.put("Subscription/s", subscription())
+            #expect(byDefault.issue.diagnostics?.contains("--fhir-subscription-hosts") == true)
+        }
+    }
+
+    @Test func failuresBackOffUpToACapAndLoseNothing() async throws {
+        try await withHooks { fhir in
+            try await fhir.subscribe()
+            try await fhir.storeMatches("a", "b")
+            var settings = fhir.settings
+            settings.subscriptions.retryDelayMax = .seconds(3)
+            var leader = Leader(fhir, settings: settings)
+            leader.receiver.respond(with: 503)
+            var delay = Duration.zero
+            for (attempt, milliseconds) in [250, 500, 1_000, 2_000, 3_000, 3_000].enumerated() {
+                delay = try #require(try await leader.run(after: delay))
+                #expect(delay == .milliseconds(milliseconds))
+                try await leader.run()
+                #expect(leader.receiver.takeIDs() == "a")
+                #expect(
+                    try await fhir.subscriptionState()
+                        == (attempt < 4
+                            ? "active" : "error: The endpoint responded with status 503"))
+            }
+            leader.receiver.respond(with: 204)
+            try await leader.run(after: delay)
+            #expect(leader.receiver.takeIDs() == "a b")
+            #expect(try await fhir.subscriptionState() == "active")
+        }
+    }
+
+    @Test func aNewLeaderResumesAtTheSavedCursor() async throws {
+        try await withHooks { fhir in
+            try await fhir.subscribe()
+            var first = Leader(fhir)
+            try await fhir.storeMatches("a")
+            try await first.run()
+            try await first.run(after: .seconds(1))
+            try await fhir.storeMatches("b")
+            try await first.run()
+            #expect(first.receiver.takeIDs() == "a b")
+            try await fhir.storeMatches("c")
+            // An update of the Subscription keeps the cursor.
+            try await fhir.subscribe()
+            var second = Leader(fhir)
+            try await second.run()
+            #expect(second.receiver.takeIDs() == "b c")
+        }
+    }
+
+    @Test func cursorWritesAreBatchedAndEndWhenIdle() async throws {
+        try await withHooks { fhir in
+            try await fhir.subscribe(subscription(status: "active"))
+            try await fhir.storeMatches("a", "b", "c")
+            var leader = Leader(fhir)
+            let before = fhir.service.executed
+            #expect(try await leader.run() == .seconds(1))
+            for _ in 0..<3 { #expect(try await leader.run(after: .seconds(600)) == nil) }
+            #expect(fhir.service.executed == before + 1)
+            try await fhir.store("Patient/d 'gender':'male'")
+            #expect(try await leader.run() == .seconds(60))
+            for _ in 0..<3 { #expect(try await leader.run(after: .seconds(600)) == nil) }
+            #expect(fhir.service.executed == before + 3)
+        }
+    }
+
+    @Test func offEndAndDeletionStopIt() async throws {
+        try await withHooks { fhir in
+            var leader = Leader(fhir)
+            try await fhir.subscribe()
+            try await leader.run()
+            try await fhir.subscribe(subscription(status: "off"))
+            try await fhir.storeMatches("while-off")
+            try await fhir.subscribe(subscription(end: "2999-01-01T00:00:00Z"))
+            try await fhir.storeMatches("a")
+            try await leader.run()
+            try await fhir.subscribe(subscription(end: "2001-01-01T00:00:00Z"))
+            try await fhir.storeMatches("after-end")
+            try await leader.run()
+            #expect(leader.receiver.takeIDs() == "a")
+            #expect(try await fhir.subscriptionState() == "off")
+            #expect(try await !fhir.hasCursor())
+
+            try await fhir.subscribe()
+            #expect(try await fhir.hasCursor())
+            #expect(try await fhir.delete("Subscription/s").status == 204)
+            #expect(try await !fhir.hasCursor())
+
+            try await fhir.subscribe()
+            let deletion = DeleteRangeRequest(range: .key(Bytes("Subscription/s".utf8)))
+            try fhir.service.apply(TxnRequest(success: [.deleteRange(deletion)]))
+            try await leader.run()
+            #expect(try await !fhir.hasCursor())
+        }
+    }
+
+    @Test func aClusterThatDoesNotAllowTheHostSendsNothing() async throws {
+        try await withHooks { fhir in
+            try await fhir.subscribe()
+            try await fhir.storeMatches("a")
+            var drill = Leader(fhir, settings: FHIRServerSettings())
+            try await drill.run()
+            #expect(drill.receiver.take().isEmpty)
+            #expect(
+                try await fhir.subscriptionState().hasPrefix("error: Subscription.channel.endpoint")
+            )
+            var allowed = Leader(fhir)
+            try await allowed.run()
+            #expect(allowed.receiver.takeIDs() == "a")
+            #expect(try await fhir.subscriptionState() == "active")
+        }
+    }
+
+    @Test func erasedChangesAreReportedAndNotSkipped() async throws {
+        try await withHooks { fhir in
+            try await fhir.subscribe()
+            try await fhir.storeMatches("a", "a", "a", "b", "b")
+            try fhir.service.apply(.retention(.set(.revisions(2), erasesHistory: true)), nil)
+            var leader = Leader(fhir)
+            try await leader.run()
+            try await leader.run(after: .seconds(600))
+            #expect(leader.receiver.take().isEmpty)
+            #expect(try await fhir.subscriptionState().hasPrefix("error: Retention erased"))
+        }
+    }
+
+    @Test func aTransactionIsDeliveredEntryByEntryPastLongRunsOfOtherResources() async throws {
+        try await withHooks { fhir in
+            try await fhir.subscribe()
+            let entries = (0..<450).map { number -> JSONValue in
+                let id = "p\(1_000 + number)"
+                return [
+                    "resource": patient(
+                        id, gender: [0, 201, 202].contains(number) ? "female" : "male"),
+                    "request": ["method": "PUT", "url": .string("Patient/\(id)")],
+                ]
+            }
+            let bundle: JSONValue = [
+                "resourceType": "Bundle", "type": "transaction", "entry": .array(entries),
+            ]
+            #expect(try await fhir.post("", bundle).status == 200)
+            try await fhir.storeMatches("last")
+            var leader = Leader(fhir)
+            try await leader.run()
+            #expect(leader.receiver.takeIDs() == "p1000 p1201 p1202 last")
+        }
+    }
+}
