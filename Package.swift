@@ -213,6 +213,14 @@ let package = Package(
             ],
             swiftSettings: strict),
         .target(
+            name: "FHIRTools",
+            dependencies: [
+                "FHIRCore", "FHIRProfiles", "FHIRSchema", "FHIRTerminology", "FHIRValidation",
+                "FHIRXML", "Gzip", "JSON", "SnapshotArchive", "Threading", "TransportSecurity",
+                deque, nioCore, nioHTTP1, nioPosix, log,
+            ],
+            swiftSettings: strict),
+        .target(
             name: "SpineClient",
             dependencies: [
                 "Primitives", "RecordModel", "WireProtocol", "RPC", "TransportSecurity", nioCore,
@@ -256,7 +264,7 @@ let package = Package(
             name: "spinectl",
             dependencies: [
                 "SpineClient", "SnapshotArchive", "RecordModel", "Primitives", "WireProtocol",
-                arguments,
+                "FHIRTools", "Threading", arguments,
             ],
             swiftSettings: strict),
 
@@ -335,6 +343,7 @@ let package = Package(
         test("FHIRPatchTests", ["FHIRPatch", "FHIRXML", "JSON"]),
         test("FHIRTerminologyTests", ["FHIRSchema", "FHIRTerminology", "JSON"]),
         test("FHIRProfilesTests", ["FHIRProfiles", "FHIRTerminology", "FHIRValidation", "JSON"]),
+        test("FHIRToolsTests", ["FHIRTools", "JSON", "Primitives"]),
         test("XMLReadingTests", ["XMLReading"]),
         test("FHIRCoreTests", ["FHIRCore", "JSON"]),
         test(

@@ -3,10 +3,11 @@
 enum ArgumentOrder {
     private static let sharedOptions: Set<String> = [
         "--endpoints", "--keyspace", "--timeout", "--output", "-o", "--cacert", "--cert", "--key",
+        "--url",
     ]
     /// Verbs whose own verbs follow.
     private static let families: Set<String> = [
-        "snapshot", "member", "zones", "alarm", "retention", "hold", "upgrade",
+        "snapshot", "member", "zones", "alarm", "retention", "hold", "upgrade", "fhir",
     ]
 
     static func verbFirst(_ arguments: [String]) -> [String] {
@@ -23,7 +24,8 @@ enum ArgumentOrder {
         guard !leading.isEmpty, let verb = rest.first, !verb.hasPrefix("-") else {
             return arguments
         }
-        let words = rest.prefix(families.contains(verb) ? 2 : 1).prefix { !$0.hasPrefix("-") }
+        let depth = rest.starts(with: ["fhir", "package"]) ? 3 : families.contains(verb) ? 2 : 1
+        let words = rest.prefix(depth).prefix { !$0.hasPrefix("-") }
         return words + leading + rest.dropFirst(words.count)
     }
 

@@ -16,7 +16,7 @@ struct Spinectl: AsyncParsableCommand {
             PutCommand.self, GetCommand.self, DeleteCommand.self, TxnCommand.self,
             QueryCommand.self, HistoryCommand.self, StatusCommand.self, MembersCommand.self,
             MemberCommand.self, ZonesCommand.self, AlarmCommand.self, RetentionCommand.self,
-            HoldCommand.self, SnapshotCommand.self, UpgradeCommand.self,
+            HoldCommand.self, SnapshotCommand.self, UpgradeCommand.self, FHIRCommand.self,
         ])
 
     static func main() async {

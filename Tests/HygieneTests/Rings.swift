@@ -59,7 +59,7 @@ enum Rings {
         "ServiceSupport": [], "EtcdAPI": ["ServiceSupport"], "RecordsAPI": ["ServiceSupport"],
         "AdminAPI": ["ServiceSupport"], "FHIRAPI": ["FHIRServer"],
     ]
-    static let shell: Set<String> = ["NodeRuntime", "SpineClient", "FHIRServer"]
+    static let shell: Set<String> = ["NodeRuntime", "SpineClient", "FHIRServer", "FHIRTools"]
     /// What tests of other packages link: above the shell, like executables.
     static let testing: Set<String> = ["SpineTesting"]
     static let executables: Set<String> = ["spined", "spinectl", "simulate"]

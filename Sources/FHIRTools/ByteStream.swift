@@ -1,0 +1,127 @@
+import Glibc
+import Gzip
+
+/// Buffered, blocking reads from a stream of chunks.
+final class ByteStream {
+    private let source: () throws -> [UInt8]
+    private var buffer: [UInt8] = []
+    private var position = 0
+    private var isAtEnd = false
+    private var followsCarriageReturn = false
+
+    /// - Parameter source: returns the next chunk, or an empty one at the end.
+    init(_ source: @escaping () throws -> [UInt8]) { self.source = source }
+
+    convenience init(file: OpenFile) { self.init { try file.read() } }
+
+    /// The next `count` bytes, or fewer at the end, without consuming them.
+    func peek(_ count: Int) throws -> [UInt8] {
+        while buffer.count - position < count, !isAtEnd {
+            let chunk = try source()
+            isAtEnd = chunk.isEmpty
+            buffer.removeFirst(position)
+            buffer += chunk
+            position = 0
+        }
+        return Array(buffer[position...].prefix(count))
+    }
+
+    /// `count` bytes, or fewer at the end.
+    func read(_ count: Int) throws -> [UInt8] {
+        let bytes = try peek(count)
+        position += bytes.count
+        return bytes
+    }
+
+    /// The buffered bytes; empty at the end.
+    func chunk() throws -> [UInt8] {
+        _ = try peek(1)
+        return try read(buffer.count - position)
+    }
+
+    /// The next line without its LF, CRLF or CR; nil at the end. A line over the limit is consumed
+    /// whole and cut to `bytesMax + 1` bytes.
+    func line(bytesMax: Int) throws -> [UInt8]? {
+        if followsCarriageReturn, try peek(1) == [0x0A] { position += 1 }
+        followsCarriageReturn = false
+        var line: [UInt8] = []
+        while try position < buffer.count || !peek(1).isEmpty {
+            var end = position
+            buffer.withUnsafeBufferPointer { bytes in
+                while end < bytes.count, bytes[end] != 0x0A, bytes[end] != 0x0D { end += 1 }
+            }
+            line += buffer[position..<end].prefix(bytesMax + 1 - line.count)
+            position = end
+            guard end < buffer.count else { continue }
+            followsCarriageReturn = buffer[end] == 0x0D
+            position += 1
+            return line
+        }
+        return line.isEmpty ? nil : line
+    }
+
+    /// Decompresses the stream if it starts with gzip's magic number.
+    func decompressed() throws -> ByteStream {
+        guard try peek(2) == [0x1F, 0x8B] else { return self }
+        let stream = try GzipStream()
+        return ByteStream { try stream.read(from: self.chunk) }
+    }
+
+    /// Converts UTF-16 to UTF-8. JSON and XML start with an ASCII character, so a zero byte shows
+    /// UTF-16 that has no byte order mark.
+    func utf8() throws -> ByteStream {
+        let start = try peek(2)
+        guard start.count == 2, start != [0, 0] else { return self }
+        let isLittleEndian = start == [0xFF, 0xFE] || start[1] == 0
+        guard isLittleEndian || start == [0xFE, 0xFF] || start[0] == 0 else { return self }
+        let high = isLittleEndian ? 1 : 0
+        return ByteStream {
+            var bytes = try self.read(32 << 10)
+            if bytes.count >= 2, bytes[bytes.count - 2 + high] & 0xFC == 0xD8 {
+                bytes += try self.read(2)
+            }
+            let units = stride(from: 0, to: bytes.count - 1, by: 2).map {
+                UInt16(bytes[$0 + high]) << 8 | UInt16(bytes[$0 + 1 - high])
+            }
+            guard bytes.count.isMultiple(of: 2), !units.contains(0),
+                let text = String(validating: units, as: UTF16.self)
+            else { throw ToolError("the text is neither UTF-8 nor valid UTF-16") }
+            return Array(text.utf8)
+        }
+    }
+}
+
+/// Owns a file descriptor.
+final class OpenFile: Sendable {
+    let descriptor: Int32
+
+    init(descriptor: Int32) { self.descriptor = descriptor }
+
+    /// - Parameter path: `-` is standard input.
+    convenience init(reading path: String) throws {
+        let descriptor = path == "-" ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC)
+        guard descriptor >= 0 else { throw ToolError.system("cannot open the file") }
+        self.init(descriptor: descriptor)
+    }
+
+    deinit { close(descriptor) }
+
+    func read() throws -> [UInt8] {
+        var bytes = [UInt8](repeating: 0, count: 64 << 10)
+        while true {
+            let count = Glibc.read(descriptor, &bytes, 64 << 10)
+            if count >= 0 { return Array(bytes[..<count]) }
+            if errno != EINTR { throw ToolError.system("cannot read the file") }
+        }
+    }
+
+    /// - Parameter name: of the file, for errors.
+    func write(_ bytes: [UInt8], name: String) throws {
+        var rest = bytes[...]
+        while !rest.isEmpty {
+            let count = rest.withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
+            if count < 0, errno != EINTR { throw ToolError.system("cannot write \(name)") }
+            rest = rest.dropFirst(max(count, 0))
+        }
+    }
+}

@@ -1,0 +1,176 @@
+import FHIRXML
+import Foundation
+import JSON
+
+/// One NDJSON line, or a whole JSON or XML file.
+struct Document {
+    var origin: Origin
+    var value: JSONValue
+    /// The source of JSON that spans several lines; otherwise empty.
+    var text: [UInt8] = []
+}
+
+/// Splits a file into documents. The content decides the compression, encoding and format.
+struct DocumentReader {
+    enum Item {
+        case document(Document)
+        case notice(Notice)
+    }
+
+    /// A longer line or document is reported and passed over.
+    var bytesMax = 64 << 20
+    /// Bounds the memory of a parsed document.
+    private static let valuesMax = 8_000_000
+
+    let file: String
+    let emit: (Item) throws -> Void
+
+    /// Reports unreadable input as notices, and throws only the errors of `emit`.
+    func read(_ open: () throws -> ByteStream) throws {
+        let lines: Lines
+        do {
+            lines = Lines(reader: try open().decompressed().utf8(), bytesMax: bytesMax)
+        } catch {
+            return try fail(nil, "\(error)")
+        }
+        do {
+            try split(lines)
+        } catch let failure as Lines.Failure {
+            try fail(lines.number + 1, "\(failure.cause); the rest of the file was not read")
+        }
+    }
+
+    private func split(_ lines: Lines) throws {
+        guard let first = try lines.nextWithContent() else {
+            return try emit(.notice(Notice(.skipped, Origin(file: file), "the file is empty")))
+        }
+        if first.text.starts(with: [0x50, 0x4B, 3, 4]) {
+            return try fail(nil, "this is a zip archive; unpack it first")
+        }
+        let opening = first.text.first { !$0.isJSONSpace }
+        let isXML = opening == UInt8(ascii: "<")
+        var next: Lines.Line?
+        if !isXML, let value = parseLine(first.text) {
+            try emit(document(value, line: first.number))
+            next = try lines.nextWithContent()
+        } else {
+            // Either the start of a longer document, or NDJSON with a bad first line.
+            next = try lines.nextWithContent()
+            let isNamedNDJSON = ["ndjson", "jsonl"].contains(InputFiles.format(of: file))
+            let isBracket = first.text.count { !$0.isJSONSpace } == 1
+            let isResourceNext = next.flatMap { parseLine($0.text) }?["resourceType"] != nil
+            guard !isXML, !isBracket, isNamedNDJSON || isResourceNext else {
+                return try readWhole(first, next, lines, isXML: isXML)
+            }
+            try parse(first.text, line: first.number)
+        }
+        while let line = next {
+            try parse(line.text, line: line.number)
+            next = try lines.nextWithContent()
+        }
+    }
+
+    private func readWhole(
+        _ first: Lines.Line, _ second: Lines.Line?, _ lines: Lines, isXML: Bool
+    ) throws {
+        var (text, number, next) = (first.text, first.number, second)
+        while let line = next, text.count <= bytesMax {
+            text += repeatElement(0x0A, count: min(line.number - number, bytesMax))
+            text += line.text
+            number = line.number
+            next = try lines.next()
+        }
+        guard isXML, text.count <= bytesMax else {
+            return try parse(text, line: first.number, keepsText: true)
+        }
+        let value: JSONValue
+        do {
+            value = try FHIRXML.read(Self.declaringUTF8(text))
+        } catch {
+            let origin = Origin(file: file, line: first.number + (error.line ?? 1) - 1)
+            return try emit(.notice(Notice(.error, origin, location: error.path, error.message)))
+        }
+        try emit(document(value, line: first.number))
+    }
+
+    /// The text was converted to UTF-8, so a declaration of UTF-16 no longer applies.
+    private static func declaringUTF8(_ xml: [UInt8]) -> [UInt8] {
+        var xml = Array(xml.drop(while: \.isJSONSpace))
+        guard xml.starts(with: "<?xml".utf8) else { return xml }
+        let declaration = xml.prefix { $0 != UInt8(ascii: ">") }
+        let text = String(decoding: declaration, as: UTF8.self).replacingOccurrences(
+            of: "utf-16(le|be)?", with: "UTF-8", options: [.regularExpression, .caseInsensitive])
+        xml.replaceSubrange(0..<declaration.count, with: text.utf8)
+        return xml
+    }
+
+    private func parseLine(_ text: [UInt8]) -> JSONValue? {
+        text.count > bytesMax ? nil : try? JSONParser.parse(text, valuesMax: Self.valuesMax)
+    }
+
+    private func parse(_ text: [UInt8], line: Int, keepsText: Bool = false) throws {
+        guard text.count <= bytesMax else {
+            return try fail(line, "a line or document is limited to \(bytesMax) bytes")
+        }
+        let value: JSONValue
+        do {
+            value = try JSONParser.parse(text, valuesMax: Self.valuesMax)
+        } catch {
+            let before = text.prefix(error.offset).count { $0 == 0x0A }
+            return try fail(line + before, "invalid JSON: \(error)")
+        }
+        try emit(document(value, line: line, text: keepsText ? text : []))
+    }
+
+    private func document(_ value: JSONValue, line: Int, text: [UInt8] = []) -> Item {
+        let origin = Origin(file: file, line: line)
+        guard value.array == nil else {
+            let message = "a JSON array is not a resource; use a Bundle, or one resource a line"
+            return .notice(Notice(.error, origin, message))
+        }
+        return .document(Document(origin: origin, value: value, text: text))
+    }
+
+    private func fail(_ line: Int?, _ message: String) throws {
+        try emit(.notice(Notice(.error, Origin(file: file, line: line), message)))
+    }
+}
+
+/// Numbered lines without byte order marks, which concatenated files have on later lines too.
+private final class Lines {
+    typealias Line = (number: Int, text: [UInt8])
+    struct Failure: Error { var cause: any Error }
+
+    private let reader: ByteStream
+    private let bytesMax: Int
+    private(set) var number = 0
+
+    init(reader: ByteStream, bytesMax: Int) {
+        self.reader = reader
+        self.bytesMax = bytesMax
+    }
+
+    func next() throws -> Line? {
+        do {
+            guard var text = try reader.line(bytesMax: bytesMax) else { return nil }
+            number += 1
+            while text.count <= bytesMax, text.starts(with: [0xEF, 0xBB, 0xBF]) {
+                text.removeFirst(3)
+            }
+            return (number, text)
+        } catch {
+            throw Failure(cause: error)
+        }
+    }
+
+    func nextWithContent() throws -> Line? {
+        while let line = try next() {
+            if line.text.count > bytesMax || !line.text.allSatisfy(\.isJSONSpace) { return line }
+        }
+        return nil
+    }
+}
+
+extension UInt8 {
+    var isJSONSpace: Bool { self == 0x20 || self == 0x09 || self == 0x0A || self == 0x0D }
+}

@@ -1,0 +1,165 @@
+import JSON
+import NIOHTTP1
+import Synchronization
+import Threading
+
+/// Loads files into a server. One thread reads and groups the input, and several send it.
+package final class Importer: Sendable {
+    /// How a pass treats a reference to a resource that is not stored yet.
+    private enum Pass {
+        /// Defers the whole group, which saves splitting it.
+        case first
+        /// Splits the group, and defers only the units with such a reference.
+        case retry
+        /// Rejects these units.
+        case last
+    }
+
+    /// A group ends before it exceeds this size, unless it has only one unit.
+    private static let groupBytesMax = 1 << 20
+
+    private let servers: Servers
+    private let concurrency: Int
+    private let groupSize: Int
+    private let notify: NoticeHandler
+    private let progress: @Sendable (Int) -> Void
+    private let count = Mutex(0)
+    private let deferred = Mutex(DeferredUnits())
+
+    /// The entries that the server has accepted so far.
+    package var imported: Int { count.withLock { $0 } }
+
+    /// - Parameter progress: called with `imported` after each accepted request.
+    package init(
+        servers: Servers, concurrency: Int, groupSize: Int, notify: @escaping NoticeHandler,
+        progress: @escaping @Sendable (Int) -> Void
+    ) {
+        self.servers = servers
+        self.concurrency = concurrency
+        self.groupSize = groupSize
+        self.notify = notify
+        self.progress = progress
+    }
+
+    /// Blocks. Rejected input goes to `notify`; an error means that the import stopped early.
+    package func run(_ paths: [String]) throws {
+        try run(.first) { add in
+            try InputFiles.read(paths, notify: notify) { [notify] document in
+                try ImportUnit.units(of: document, notify: notify).forEach(add)
+            }
+        }
+        var pass = Pass.retry
+        while true {
+            let units = deferred.withLock { units in
+                defer { units = DeferredUnits() }
+                return units
+            }
+            if units.isEmpty { return }
+            let before = imported
+            try run(pass) { add in try units.forEach(add) }
+            if imported == before { pass = .last }
+        }
+    }
+
+    private func run(
+        _ pass: Pass, _ produce: (@escaping (ImportUnit) throws -> Void) throws -> Void
+    )
+        throws
+    {
+        let queue = ImportQueue()
+        let senders = (0..<concurrency).map { _ in
+            DedicatedThread(name: "import") { [self] in
+                let client = FHIRClient(servers)
+                while let group = queue.pop() {
+                    do { try send(group, pass, client) } catch { queue.failed(error) }
+                    queue.finished(group)
+                }
+            }
+        }
+        var group: [ImportUnit] = []
+        var targets: Set<String> = []
+        var bytes = 0
+        do {
+            try produce { [groupSize] unit in
+                if let last = group.last,
+                    last.isTransaction || unit.isTransaction || group.count == groupSize
+                        || bytes + unit.entries.count > Self.groupBytesMax
+                        || !targets.isDisjoint(with: unit.targets)
+                {
+                    try queue.push(group)
+                    (group, targets, bytes) = ([], [], 0)
+                }
+                group.append(unit)
+                targets.formUnion(unit.targets)
+                bytes += unit.entries.count
+            }
+            if !group.isEmpty { try queue.push(group) }
+        } catch {
+            queue.failed(error)
+        }
+        queue.close()
+        for sender in senders { sender.join() }
+        try queue.checkFailure()
+    }
+
+    private func send(_ all: [ImportUnit], _ pass: Pass, _ client: FHIRClient) throws {
+        let group = try deferred.withLock { deferred in
+            var ready: [ImportUnit] = []
+            for unit in all {
+                if deferred.mayPrecede(unit) {
+                    try deferred.append(unit)
+                } else {
+                    ready.append(unit)
+                }
+            }
+            return ready
+        }
+        guard let first = group.first else { return }
+        var body = Array(#"{"resourceType":"Bundle","type":"transaction","entry":["#.utf8)
+        for unit in group {
+            body += unit.entries
+            body.append(UInt8(ascii: ","))
+        }
+        body.removeLast()
+        body += "]}".utf8
+        let response = try client.send(.POST, "", headers: ["Prefer": "return=minimal"], body: body)
+        if response.isSuccess {
+            guard response.json?["type"] == "transaction-response" else {
+                throw ToolError("the response is not a transaction-response Bundle; check --url")
+            }
+            let entries = group.reduce(0) { $0 + $1.targets.count }
+            return count.withLock {
+                $0 += entries
+                progress($0)
+            }
+        }
+        let issues = response.issues
+        guard
+            response.isRejection || response.status < 500 && issues.contains(where: Self.isOfEntry)
+        else { throw ToolError("the server refused the import: \(response.cause)") }
+        let isUnresolved = response.status != 404 && issues.contains { $0["code"] == "not-found" }
+        if isUnresolved, pass == .first || pass == .retry && group.count == 1 {
+            try deferred.withLock { for unit in group { try $0.append(unit) } }
+        } else if group.count > 1 {
+            try send(Array(group[..<(group.count / 2)]), pass, client)
+            try send(Array(group[(group.count / 2)...]), pass, client)
+        } else {
+            notify(Self.rejection(of: first, response))
+        }
+    }
+
+    private static func isOfEntry(_ issue: JSONValue) -> Bool {
+        issue["expression"]?.array?.first?.string?.hasPrefix("Bundle.entry[") == true
+    }
+
+    /// Positions in the generated transaction mean nothing to the user, so they are removed.
+    private static func rejection(of unit: ImportUnit, _ response: FHIRClient.Response) -> Notice {
+        guard !unit.isTransaction else {
+            return Notice(.error, unit.origin, "the transaction was not stored: \(response.cause)")
+        }
+        let type = unit.targets[0].prefix { $0.isLetter }
+        let cause = response.cause.replacing("Bundle.entry[0].resource", with: type)
+            .replacing("Bundle.entry[0]: ", with: "").replacing("Entry 0: ", with: "")
+        return Notice(.error, unit.origin, cause)
+    }
+}

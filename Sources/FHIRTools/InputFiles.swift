@@ -1,0 +1,71 @@
+import Foundation
+
+/// Expands the paths of a command line.
+enum InputFiles {
+    /// The lower-case extension, after removing `.gz`.
+    static func format(of path: String) -> String {
+        var parts = name(of: path).lowercased().split(separator: ".").dropFirst()
+        if parts.last == "gz" { parts.removeLast() }
+        return parts.last.map(String.init) ?? ""
+    }
+
+    static func name(of path: String) -> String {
+        path.split(separator: "/").last.map(String.init) ?? path
+    }
+
+    static func isDirectory(_ path: String) -> Bool { kind(of: path) == S_IFDIR }
+
+    private static func kind(of path: String) -> mode_t? {
+        var status = stat()
+        return path != "-" && stat(path, &status) == 0 ? status.st_mode & S_IFMT : nil
+    }
+
+    /// Calls `body` for each document of the files, and of the directories in name order.
+    ///
+    /// - Parameter exclude: the reason to skip a directory entry, given its name.
+    static func read(
+        _ paths: [String], notify: @escaping NoticeHandler,
+        exclude: (String) -> String? = { _ in nil }, _ body: @escaping (Document) throws -> Void
+    ) throws {
+        for path in paths where path != "-" && kind(of: path) == nil {
+            throw ToolError.system("cannot read \(path)")
+        }
+        var visited: Set<String> = []
+        func skip(_ path: String, _ reason: String) {
+            notify(Notice(.skipped, Origin(file: path), reason))
+        }
+        func visit(_ path: String) throws {
+            guard isDirectory(path) else {
+                let reader = DocumentReader(file: path) { item in
+                    switch item {
+                    case .document(let document): try body(document)
+                    case .notice(let notice): notify(notice)
+                    }
+                }
+                return try reader.read { ByteStream(file: try OpenFile(reading: path)) }
+            }
+            guard visited.insert(URL(fileURLWithPath: path).resolvingSymlinksInPath().path).inserted
+            else { return skip(path, "the directory was already read") }
+            guard let names = try? FileManager.default.contentsOfDirectory(atPath: path) else {
+                return notify(Notice(.error, Origin(file: path), "cannot list the directory"))
+            }
+            for name in names.sorted() {
+                let child = path.hasSuffix("/") ? path + name : "\(path)/\(name)"
+                if name.hasPrefix(".") {
+                    skip(child, "hidden file")
+                } else if let reason = exclude(name) {
+                    skip(child, reason)
+                } else if isDirectory(child) {
+                    try visit(child)
+                } else if !["json", "ndjson", "jsonl", "xml"].contains(format(of: name)) {
+                    skip(child, "not a .json, .ndjson, .jsonl or .xml file")
+                } else if let kind = kind(of: child), kind != S_IFREG {
+                    skip(child, "not a regular file")
+                } else {
+                    try visit(child)
+                }
+            }
+        }
+        for path in paths { try visit(path) }
+    }
+}

@@ -1,0 +1,77 @@
+import Foundation
+import Logging
+import TransportSecurity
+
+/// The base URLs of one cluster, and how to connect to them.
+package struct Servers: Sendable {
+    package struct Base: Sendable {
+        /// Without a final slash.
+        let url: String
+        let isSecure: Bool
+        let host: String
+        let port: Int
+        let authority: String
+        let path: String
+
+        init(_ text: String) throws {
+            guard let parts = URLComponents(string: text), let scheme = parts.scheme?.lowercased(),
+                scheme == "http" || scheme == "https", let name = parts.percentEncodedHost,
+                !name.isEmpty, parts.user == nil, parts.query == nil, parts.fragment == nil,
+                1...65535 ~= parts.port ?? 1
+            else { throw ToolError("--url takes base URLs such as http://localhost:8080/fhir") }
+            isSecure = scheme == "https"
+            host = name.filter { $0 != "[" && $0 != "]" }
+            port = parts.port ?? (isSecure ? 443 : 80)
+            authority = name + (parts.port.map { ":\($0)" } ?? "")
+            path = parts.percentEncodedPath.split(separator: "/").map { "/\($0)" }.joined()
+            url = "\(scheme)://\(authority)\(path)"
+        }
+    }
+
+    let bases: [Base]
+    let security: ClientSecurity?
+    /// Seconds to wait for a response, and to keep retrying a request.
+    let timeout: Double
+
+    /// Parses a comma-separated list.
+    package static func bases(_ list: String) throws -> [Base] {
+        try list.split(separator: ",", omittingEmptySubsequences: false).map {
+            try Base($0.trimmingCharacters(in: .whitespacesAndNewlines))
+        }
+    }
+
+    /// The TLS arguments are paths of PEM files, or empty.
+    package init(urls: String, timeout: Double, cacert: String, cert: String, key: String) throws {
+        bases = try Self.bases(urls)
+        self.timeout = timeout
+        if !cacert.isEmpty || !cert.isEmpty, let plain = bases.first(where: { !$0.isSecure }) {
+            throw ToolError("--cacert and --cert need https URLs, but --url has \(plain.url)")
+        }
+        guard bases.contains(where: \.isSecure) else {
+            security = nil
+            return
+        }
+        security = try ClientSecurity(
+            authorities: cacert.isEmpty ? nil : cacert,
+            certificate: cert.isEmpty ? nil : CertificateFiles(certificate: cert, key: key),
+            protocols: ["http/1.1"],
+            logger: Logger(label: "spinectl") { _ in SwiftLogNoOpLogHandler() })
+    }
+
+    /// The part of a URL from the server that follows the base. Other hosts are never contacted.
+    func relative(_ url: String) throws -> String {
+        guard url.utf8.allSatisfy({ $0 > 0x20 && $0 < 0x7F }),
+            let base = bases.first(where: { url.hasPrefix($0.url + "/") })
+        else { throw ToolError("the server refers to \(url); add its base to --url to follow it") }
+        return String(url.dropFirst(base.url.count + 1))
+    }
+}
+
+/// Percent-encodes a path segment or query value.
+func escaped(_ text: String) -> String {
+    text.utf8.map { byte in
+        let character = Character(Unicode.Scalar(byte))
+        return character.isASCII && (character.isLetter || character.isNumber)
+            || "-._~".contains(character) ? String(character) : String(format: "%%%02X", byte)
+    }.joined()
+}

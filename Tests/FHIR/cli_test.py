@@ -1,0 +1,313 @@
+"""`spinectl fhir`: import, export, validate and package install against a real node."""
+
+import argparse
+import gzip
+import hashlib
+import http.server
+import io
+import json
+import os
+import subprocess
+import sys
+import tarfile
+import threading
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent.parent
+sys.path.insert(0, str(ROOT / "Cluster"))
+from lib import fhir, processes
+from lib.checks import Checks
+from lib.cluster import HOST, LocalCluster
+
+SECONDS = 180
+PROFILE = "https://example.org/StructureDefinition/born"
+XML = ('<?xml version="1.0" encoding="UTF-16"?>\n<Patient xmlns="http://hl7.org/fhir">\n'
+       '<id value="xml"/><name><family value="Zoë"/></name>\n</Patient>')
+
+
+class Tool:
+    def __init__(self, program, url, folder):
+        self.program, self.url, self.folder = program, url, folder
+
+    def __call__(self, *words, code=0, stdin=""):
+        """Returns the JSON output, with standard error under "stderr"."""
+        got = subprocess.run([self.program, "-o", "json", "fhir", *words], cwd=self.folder,
+                             env={**os.environ, "SPINE_FHIR_URL": self.url}, input=stdin,
+                             capture_output=True, text=True, timeout=SECONDS, check=False)
+        assert got.returncode == code, got
+        return {**json.loads(got.stdout or "{}"), "stderr": got.stderr}
+
+    def write(self, name, content):
+        path = self.folder / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        if isinstance(content, dict):
+            content = json.dumps(content, indent=2)
+        path.write_bytes(content.encode() if isinstance(content, str) else content)
+        return name
+
+
+class Mock(http.server.ThreadingHTTPServer):
+    """Replies with `reply(method, path)`: (status, headers, body), or None to hang up."""
+
+    def __init__(self, reply):
+        class Handler(http.server.BaseHTTPRequestHandler):
+            def respond(self):
+                self.rfile.read(int(self.headers.get("Content-Length", 0)))
+                self.server.requests.append((self.command, self.path))
+                if result := reply(self.command, self.path):
+                    self.send_response(result[0])
+                    for name, value in {"Content-Length": len(result[2]), **result[1]}.items():
+                        self.send_header(name, value)
+                    self.end_headers()
+                    self.wfile.write(result[2])
+
+            do_GET = do_POST = do_DELETE = respond
+
+            def log_message(self, *_):
+                pass
+
+        super().__init__((HOST, 0), Handler)
+        self.requests = []
+        self.url = f"http://{HOST}:{self.server_port}/fhir"
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+
+def patient(name, **more):
+    return {"resourceType": "Patient", "id": name, **more}
+
+
+def ndjson(resources):
+    return "".join(json.dumps(resource) + "\n" for resource in resources)
+
+
+def bundle(kind, *entries):
+    return {"resourceType": "Bundle", "type": kind, "entry": list(entries)}
+
+
+def post(resource, full_url=None, **request):
+    return {**({"fullUrl": full_url} if full_url else {}), "resource": resource,
+            "request": {"method": "POST", "url": resource["resourceType"], **request}}
+
+
+def observation(code, subject):
+    return {"resourceType": "Observation", "status": "final", "code": {"coding": [{"code": code}]},
+            "subject": {"reference": subject}}
+
+
+def read(server, path):
+    answer = server.get(path)
+    assert answer.status == 200, answer
+    return json.loads(answer.body)
+
+
+def search(server, query):
+    return [entry["resource"] for entry in read(server, f"{query}&_count=1000").get("entry", [])]
+
+
+def errors(result):
+    return sorted((notice["file"], notice.get("line")) for notice in result["notices"]
+                  if notice["severity"] == "error")
+
+
+def profile(version, element):
+    return {"resourceType": "StructureDefinition", "id": "born", "url": PROFILE, "name": "Born",
+            "version": version, "status": "active", "kind": "resource", "abstract": False,
+            "type": "Patient", "derivation": "constraint",
+            "baseDefinition": "http://hl7.org/fhir/StructureDefinition/Patient",
+            "differential": {"element": [{"id": element, "path": element, "min": 1}]}}
+
+
+def archive(files, form=tarfile.PAX_FORMAT):
+    data = io.BytesIO()
+    with tarfile.open(fileobj=data, mode="w:gz", format=form) as tar:
+        for name, value in files.items():
+            info, content = tarfile.TarInfo(f"package/{name}"), json.dumps(value).encode()
+            info.size = len(content)
+            tar.addfile(info, io.BytesIO(content))
+    return data.getvalue()
+
+
+def check_import(checks, tool, server):
+    with checks.check("only bad lines fail, each with its line and cause"):
+        lines = [json.dumps(patient(f"n{i}", gender="other")) for i in range(60)]
+        lines[0], lines[41] = "{broken", json.dumps(patient("a/b"))
+        lines[17] = json.dumps(patient("n17", birthDate="01/02/1984"))
+        got = tool("import", tool.write("n.ndjson", "\n".join(lines)), "--batch-size", "16", code=1)
+        assert errors(got) == [("n.ndjson", 1), ("n.ndjson", 18), ("n.ndjson", 42)], got
+        assert "n.ndjson:18: error: HTTP 422: Patient.birthDate" in got["stderr"], got
+        assert got["imported"] == len(search(server, "Patient?gender=other")) == 57, got
+    with checks.check("the last line for an id wins, also after a deferred one"):
+        waiting = patient("same", managingOrganization={"reference": "Organization?name=late"})
+        versions = [patient("same", birthDate=str(1900 + i)) for i in range(12)]
+        late = {"resourceType": "Organization", "name": "late"}
+        tool("import", "-", stdin=ndjson([*versions[:6], waiting, late, *versions[6:]]))
+        history = read(server, "Patient/same/_history")["entry"]
+        assert [entry["resource"].get("birthDate") for entry in reversed(history)] == [
+            version.get("birthDate") for version in [*versions[:6], waiting, *versions[6:]]]
+    with checks.check("a directory of bundles and encodings imports twice without duplicates"):
+        urn = "urn:uuid:00000000-0000-4000-8000-00000000000"
+        doctor = {"resourceType": "Practitioner", "identifier": [{"value": "gp"}]}
+        person = {"resourceType": "Patient",
+                  "generalPractitioner": [{"reference": "Practitioner?identifier=gp"}]}
+        twin = post(observation("t", urn + "1"))
+        tool.write("d/a.json", bundle("transaction", post(person, urn + "1"), twin, twin))
+        tool.write("d/b.JSON", "\ufeff" + json.dumps(bundle(
+            "collection", {"fullUrl": urn + "2", "resource": patient("kept")},
+            {"resource": observation("c", urn + "2")}), indent=1).replace("\n", "\r\n"))
+        tool.write("d/c.xml", XML.encode("utf-16"))
+        tool.write("d/e.NDJSON.GZ", b"".join(
+            gzip.compress(ndjson([observation("g", f"Patient/{i}")]).encode()) for i in range(2)))
+        tool.write("d/z/z.json", bundle("batch", post(doctor, ifNoneExist="identifier=gp")))
+        tool.write("d/README.md", "text")
+        tool.write("d/.DS_Store", b"\0\0")
+        for _ in range(2):
+            got = tool("import", "d", "--concurrency", "1")
+            assert (got["imported"], got["skipped"]) == (9, 2), got
+            [gp] = search(server, "Practitioner?identifier=gp")
+            [stored] = search(server, f"Patient?general-practitioner=Practitioner/{gp['id']}")
+            assert stored["id"] == hashlib.sha256(f'"{urn}1"'.encode()).hexdigest()[:32]
+            assert len(search(server, f"Observation?subject=Patient/{stored['id']}")) == 2
+            assert len(search(server, "Observation?code=c&subject=Patient/kept")) == 1
+            assert len(search(server, "Observation?code=t,c,g")) == 5
+        assert read(server, "Patient/xml")["name"] == [{"family": "Zoë"}]
+    with checks.check("an unresolved reference, cut gzip, missing or empty input is an error"):
+        lines = ndjson([patient("fine"), observation("u", "Patient?identifier=nobody")])
+        got = tool("import", "-", stdin=lines, code=1)
+        assert errors(got) == [("-", 2)] and got["imported"] == 1, got
+        cut = tool.write("cut.gz", gzip.compress(ndjson([patient("cut")]).encode())[:-4])
+        assert "unexpected end of gzip" in tool("import", cut, code=1)["stderr"]
+        assert "No such file" in tool("import", "missing.json", code=1)["stderr"]
+        assert "no resources" in tool("import", "-", code=1)["stderr"]
+        assert "--url" in tool("import", "-", "--url", "nonsense", code=64)["stderr"]
+    with checks.check("503, 504 and a lost connection move on to the next URL"):
+        mocks = [Mock(lambda *_, reply=reply: reply) for reply in ((503, {}, b""), (504, {}, b""), None)]
+        one = ndjson([patient("moved")])
+        tool("import", "-", "--url", ",".join([*(mock.url for mock in mocks), tool.url]), stdin=one)
+        assert [len(mock.requests) for mock in mocks] == [1, 1, 1]
+        assert read(server, "Patient/moved")["id"] == "moved"
+        for mock, code in ((mocks[0], 1), (mocks[2], 3)):
+            got = tool("import", "-", "--url", mock.url, "--timeout", "1", stdin=one, code=code)
+            assert not got["complete"] and got["imported"] == 0, got
+
+
+def check_export(checks, tool, server):
+    def exported(result):
+        return sorted(f"{r['resourceType']}/{r['id']}" for file in result["files"]
+                      for r in map(json.loads, (tool.folder / file["path"]).read_text().splitlines()))
+
+    with checks.check("export writes the selected resources and refuses to overwrite"):
+        got = tool("export", "out", "--type", "Patient,Practitioner")
+        assert exported(got) == sorted(f"{kind}/{r['id']}" for kind in ("Patient", "Practitioner")
+                                       for r in search(server, f"{kind}?_elements=id"))
+        assert "already holds" in tool("export", "out", code=1)["stderr"]
+        group = {"resourceType": "Group", "id": "g", "type": "person", "actual": True,
+                 "member": [{"entity": {"reference": "Patient/kept"}}]}
+        assert server.put("Group/g", group).status == 201
+        assert exported(tool("export", "group", "--group", "g", "--type", "Patient")) == ["Patient/kept"]
+        assert exported(tool("export", "since", "--since", "2999-01-01T00:00:00+01:00")) == []
+        assert "Practitioner" not in {f["type"] for f in tool("export", "all", "--patients")["files"]}
+    with checks.check("a cut download restarts, a short one leaves no file, and the job is deleted"):
+        content, count = ndjson([patient("a"), patient("b")]).encode(), 2
+
+        def reply(method, path):
+            if "$export" in path or method == "DELETE":
+                return 202, {"Content-Location": f"{mock.url}/job"}, b""
+            if path.endswith("/job"):
+                return 200, {}, json.dumps({"transactionTime": "2025", "output": [
+                    {"type": "Patient", "url": f"{mock.url}/file", "count": count}]}).encode()
+            is_first = mock.requests.count((method, path)) == 1
+            return 200, {"Content-Length": len(content)}, content[:50] if is_first else content
+
+        mock = Mock(reply)
+        tool("export", "cut", "--url", mock.url)
+        assert [path.read_bytes() for path in (tool.folder / "cut").iterdir()] == [content]
+        count = 3
+        assert "manifest says 3" in tool("export", "short", "--url", mock.url, code=1)["stderr"]
+        assert not list((tool.folder / "short").iterdir())
+        assert mock.requests.count(("DELETE", "/fhir/job")) == 2
+
+
+def check_packages(checks, tool, server):
+    manifest = {"dependencies": {"hl7.fhir.r4.core": "4.0.1", "other": "1.0.0"}}
+    first = {"package.json": manifest, "x" * 150 + ".json": profile("1", "Patient.birthDate"),
+             "example/p.json": {"resourceType": "ValueSet", "url": "urn:x:y", "status": "draft"}}
+    tool.write("one.tgz", archive(first))
+    with checks.check("validate gives file, line, location and cause, and applies profiles"):
+        tool.write("bad.json", patient("b", birthDate="01/02/1984"))
+        got = tool("validate", "bad.json", tool.write("good.json", patient("g")), code=1)
+        assert errors(got) == [("bad.json", 4)] and got["checked"] == 2, got
+        assert "Patient.birthDate" in [notice["location"] for notice in got["notices"]], got
+        tool("validate", "good.json")
+        tool.write("in.json", bundle("collection", {"resource": patient("g")}))
+        for name in ("good.json", "in.json"):
+            got = tool("validate", name, "--profile", PROFILE, "--package", "one.tgz", code=1)
+            assert "birthDate" in json.dumps(got["notices"]), got
+        assert "--package" in tool("validate", "good.json", "--profile", PROFILE, code=1)["stderr"]
+    with checks.check("install is repeatable, and keeps versions and unrelated resources apart"):
+        unrelated = {**profile("1", "Patient.name"), "url": "https://example.org/unrelated"}
+        assert server.put("StructureDefinition/born", unrelated).status == 201
+        got = tool("package", "install", "one.tgz")
+        assert (got["created"], got["skipped"], got["dependencies"]) == (1, 1, ["other#1.0.0"]), got
+        got = tool("package", "install", tool.write("gnu.tgz", archive(first, tarfile.GNU_FORMAT)))
+        assert (got["created"], got["updated"], got["unchanged"]) == (0, 0, 1), got
+        tool.write("two/born.json", profile("2", "Patient.gender"))
+        tool.write("two/orphan.json", {**profile("1", "Patient.name"), "url": "urn:x:orphan",
+                                       "baseDefinition": "urn:x:missing"})
+        got = tool("package", "install", "two", code=1)
+        assert errors(got) == [("two/orphan.json", 1)] and got["created"] == 1, got
+        stored = search(server, f"StructureDefinition?url={PROFILE}")
+        assert sorted(r["version"] for r in stored if "snapshot" in r) == ["1", "2"]
+        assert read(server, "StructureDefinition/born")["url"] == unrelated["url"]
+        for version, status in (("1", 422), ("2", 201)):
+            claim = patient("claim", gender="male", meta={"profile": [f"{PROFILE}|{version}"]})
+            assert server.put("Patient/claim", claim).status == status
+    with checks.check("naming systems with the same name stay apart, and a change is an update"):
+        system = {"resourceType": "NamingSystem", "name": "Ids", "kind": "identifier", "date": "2025"}
+        for value, status, expected in (("a", "draft", "created"), ("b", "draft", "created"),
+                                        ("a", "active", "updated")):
+            tool.write("ids/n.json", {**system, "status": status, "uniqueId": [{"type": "other", "value": value}]})
+            assert tool("package", "install", "ids")[expected] == 1
+        assert sorted(r["status"] for r in search(server, "NamingSystem?name=Ids")) == ["active", "draft"]
+    with checks.check("a truncated package installs nothing"):
+        cut = archive({"v.json": profile("3", "Patient.name")})[:-6]
+        assert "gzip" in tool("package", "install", tool.write("cut.tgz", cut), code=1)["stderr"]
+        assert search(server, f"StructureDefinition?url={PROFILE}&version=3") == []
+
+
+def check_tls(checks, tool, binaries):
+    cluster = LocalCluster(tool.folder / "secure", binaries / "spined", nodes=1, secure=True)
+    cluster.make_certificates()
+    cluster.start()
+    cluster.wait_serving()
+    with checks.check("TLS needs the authority and a client certificate"):
+        words, tls = ["import", "-", "--url", cluster.nodes[0].fhir], cluster.certificates
+        one = ndjson([patient("tls")])
+        assert "certificate" in tool(*words, stdin=one, code=1)["stderr"]
+        assert tool(*words, "--cacert", tls / "ca.pem", "--cert", tls / "client.pem", "--key",
+                    tls / "client-key.pem", stdin=one)["imported"] == 1
+    cluster.kill()
+
+
+def main():
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--bin", type=Path, required=True)
+    binaries = parser.parse_args().bin.resolve()
+    processes.exit_on_signals()
+    checks = Checks("spinectl fhir")
+    with processes.scratch() as folder:
+        cluster = LocalCluster(Path(folder) / "cluster", binaries / "spined", nodes=1)
+        cluster.start()
+        cluster.wait_serving()
+        server = fhir.Server(cluster.nodes[0].fhir)
+        tool = Tool(binaries / "spinectl", cluster.nodes[0].fhir, Path(folder))
+        check_import(checks, tool, server)
+        check_export(checks, tool, server)
+        check_packages(checks, tool, server)
+        server.close()
+        cluster.kill()
+        check_tls(checks, tool, binaries)
+    checks.finish()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,133 @@
+import JSON
+import Primitives
+import Testing
+
+@testable import FHIRTools
+
+/// Delivers the bytes in chunks of random size.
+private func reader(_ bytes: [UInt8], seed: UInt64) -> ByteStream {
+    var generator = SeededGenerator(seed: seed)
+    var rest = bytes[...]
+    return ByteStream {
+        let chunk = rest.prefix(Int.random(in: 1...40, using: &generator))
+        rest = rest.dropFirst(chunk.count)
+        return Array(chunk)
+    }
+}
+
+private func read(_ bytes: [UInt8], seed: UInt64 = 0, bytesMax: Int = 1 << 20) throws -> (
+    documents: [Document], notices: [Notice]
+) {
+    var documents: [Document] = []
+    var notices: [Notice] = []
+    let splitter = DocumentReader(bytesMax: bytesMax, file: "input") { item in
+        switch item {
+        case .document(let document): documents.append(document)
+        case .notice(let notice): notices.append(notice)
+        }
+    }
+    try splitter.read { reader(bytes, seed: seed) }
+    return (documents, notices)
+}
+
+private func patient(_ family: String) -> JSONValue {
+    ["resourceType": "Patient", "name": [["family": .string(family)]]]
+}
+
+private func text(_ value: JSONValue) -> String {
+    String(decoding: value.serialized(), as: UTF8.self)
+}
+
+private func tar(name: String, content: [UInt8], kind: Unicode.Scalar = "0") -> [UInt8] {
+    var header = [UInt8](repeating: 0, count: 512)
+    func put(_ text: String, at offset: Int) {
+        header.replaceSubrange(offset..<offset + text.utf8.count, with: text.utf8)
+    }
+    put(name, at: 0)
+    put(String(content.count, radix: 8), at: 124)
+    header[156] = UInt8(ascii: kind)
+    put(String(header.reduce(8 * 32) { $0 + Int($1) }, radix: 8), at: 148)
+    return header + content + [UInt8](repeating: 0, count: -content.count & 511)
+}
+
+struct ReaderTests {
+    @Test func encodingsLineEndsAndChunksDoNotChangeTheResources() throws {
+        for seed: UInt64 in 0..<200 {
+            var generator = SeededGenerator(seed: seed)
+            func flip() -> Bool { Bool.random(using: &generator) }
+            let end = ["\n", "\r\n", "\r"][Int(seed % 3)]
+            var lines: [String] = []
+            var (values, numbers): ([JSONValue], [Int?]) = ([], [])
+            for index in 0..<Int.random(in: 1...6, using: &generator) {
+                while flip() { lines.append(flip() ? "" : " \t") }
+                values.append(patient("Zoë 𠮷\u{2028}\(index)"))
+                lines.append(text(values[index]))
+                numbers.append(lines.count)
+            }
+            let file =
+                (flip() ? "\u{FEFF}" : "") + lines.joined(separator: end) + (flip() ? end : "")
+            let little: [UInt8] = file.utf16.flatMap { [UInt8($0 & 0xFF), UInt8($0 >> 8)] }
+            let big: [UInt8] = file.utf16.flatMap { [UInt8($0 >> 8), UInt8($0 & 0xFF)] }
+            for bytes in [Array(file.utf8), little, big] {
+                let found = try read(bytes, seed: seed)
+                #expect(found.documents.map(\.value) == values, "seed \(seed)")
+                #expect(found.documents.map(\.origin.line) == numbers, "seed \(seed)")
+                #expect(found.notices.isEmpty, "seed \(seed)")
+            }
+        }
+    }
+
+    @Test func aLongOrBrokenLineCostsOnlyThatLine() throws {
+        let good = text(patient("a"))
+        for bad in [text(patient(String(repeating: "x", count: 200))), "{\"a\":", "title"] {
+            for position in 0..<3 {
+                var lines = [good, good]
+                lines.insert(bad, at: position)
+                let found = try read(Array(lines.joined(separator: "\n").utf8), bytesMax: 100)
+                #expect(found.documents.count == 2)
+                #expect(found.notices.map(\.line) == [position + 1])
+            }
+        }
+    }
+
+    @Test func anElementIsFoundOnItsLine() throws {
+        let file = """
+
+            {
+              "text": "a \\" ] , : }", "resourceType": "Patient",
+              "name": [
+                {"given": []},
+                {"use": "old",
+                 "family": 1}
+              ]
+            }
+            """
+        let document = try #require(try read(Array(file.utf8)).documents.first)
+        let locations = ["", ".name", ".name[0].given[0]", ".name[1].family", ".name[2]", ".x"]
+        let lines = locations.map { document.origin(of: "Patient" + $0).line }
+        #expect(lines == [2, 4, 5, 7, 4, 2])
+    }
+
+    @Test func aTruncatedOrDamagedArchiveIsAnError() throws {
+        let name = String(repeating: "n", count: 300)
+        let archive =
+            tar(name: "long", content: Array(name.utf8), kind: "L")
+            + tar(name: "cut", content: [1, 2, 3]) + [UInt8](repeating: 0, count: 512)
+        func names(_ bytes: [UInt8], totalBytesMax: Int = 1 << 20) throws -> [String] {
+            var found: [String] = []
+            try TarReader(totalBytesMax: totalBytesMax, input: reader(bytes, seed: 1))
+                .forEach { name, _ in found.append(name) }
+            return found
+        }
+        #expect(try names(archive) == [name])
+        #expect(throws: ToolError.self) { try names(archive, totalBytesMax: 2000) }
+        var generator = SeededGenerator(seed: 1)
+        for _ in 0..<100 {
+            let cut = Array(archive.prefix(Int.random(in: 0..<archive.count, using: &generator)))
+            #expect(throws: ToolError.self) { try names(cut) }
+            var damaged = archive
+            damaged[Int.random(in: 0..<148, using: &generator)] ^= 0x10
+            #expect(throws: ToolError.self) { try names(damaged) }
+        }
+    }
+}
