@@ -63,7 +63,10 @@ struct ResponseEncoder {
             headers[.contentType] = stream.contentType
             if acceptsGzip { headers[.contentEncoding] = "gzip" }
             var response = Response(status: .init(code: answer.status), headers: headers)
-            if !isHead {
+            if isHead {
+                // NIO writes the last chunk even after HEAD, where it would precede the next response.
+                response.headers[.connection] = "close"
+            } else {
                 response.body = stream.body(isGzip: acceptsGzip, memory: memory, channel: channel)
             }
             response.headers[.contentLength] = nil
