@@ -230,12 +230,10 @@ let package = Package(
         .target(
             name: "FHIRServer",
             dependencies: [
-                "FHIRXML", nioPosix,
                 "FHIRCore", "FHIRPatch", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
-                "FHIRTerminology", "FHIRValidation", "JSON", "Primitives", "RecordModel",
-                "RecordStore", "ResourceLimits", "Threading", "TransportSecurity", hummingbird,
-                lifecycle, nioCore, nioHTTP1, log,
-                "FHIRXML", "Gzip",
+                "FHIRTerminology", "FHIRValidation", "FHIRXML", "Gzip", "JSON", "Primitives",
+                "RecordModel", "RecordStore", "ResourceLimits", "Threading", "TransportSecurity",
+                hummingbird, lifecycle, nioCore, nioHTTP1, nioPosix, log,
             ],
             swiftSettings: strict),
 

@@ -18,6 +18,9 @@ grpc             test  first   Tests/Clients/grpc_test.py
 records          test  first   Tests/Clients/records_test.py
 client           test  first   Tests/Clients/client_test.py
 fhir-keys        test  first   Tests/Clients/fhir_keys_test.py
+fhir-http        test  first   Tests/FHIR/http_test.py
+fhir-clients     test  first   Tests/FHIR/clients_test.py
+fhir-cli         test  second  Tests/FHIR/cli_test.py
 docs             test  second  Tests/Docs/docs_test.py
 stored-data      test  second  Tests/Compatibility/stored_data_test.py
 swift-api        test  second  Tests/Compatibility/swift_api_test.py
@@ -43,6 +46,9 @@ messages         full  first   Tests/Clients/messages_test.py
 scripts          full  first   Tests/Clients/scripts_test.py
 benchmarks       full  first   Tests/Clients/bench_test.py
 watches          full  first   Tests/Clients/watch_test.py
+fhir-export      full  first   Tests/FHIR/export_test.py
+fhir-reindex     full  first   Tests/FHIR/reindex_test.py
+fhir-hooks       full  second  Tests/FHIR/subscriptions_test.py
 members          full  second  Tests/Clients/member_test.py
 replacement      full  second  Tests/Durability/replacement_test.py
 failures         full  second  Tests/Durability/failures_test.py

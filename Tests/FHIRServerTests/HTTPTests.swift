@@ -14,8 +14,8 @@ import Testing
     @Test(arguments: [
         ("application/fhir+json", 200), ("application/json", 200), ("*/*", 200),
         ("application/*", 200), ("text/html, application/fhir+json;q=0.9", 200),
-        ("application/fhir+xml", 406), ("text/xml", 406),
-        ("application/fhir+xml, */*;q=0.1", 200),
+        ("application/fhir+turtle", 406), ("text/turtle", 406),
+        ("text/turtle, */*;q=0.1", 200),
     ])
     func acceptIsHeeded(_ accept: String, _ status: Int) async throws {
         try await withFHIR { fhir in
@@ -33,7 +33,7 @@ import Testing
             #expect(try await fhir.get("Patient/p?_format=json", xml).status == 200)
             #expect(
                 try await fhir.get("Patient/p?_format=application/fhir+json", xml).status == 200)
-            #expect(try await fhir.get("Patient/p?_format=xml").status == 406)
+            #expect(try await fhir.get("Patient/p?_format=ttl").status == 406)
             let pretty = try await fhir.get("Patient/p?_pretty=true")
             #expect(
                 String(decoding: pretty.text, as: UTF8.self).hasPrefix(
@@ -45,7 +45,7 @@ import Testing
     @Test(arguments: [
         ("application/fhir+json", 201), ("application/json; charset=utf-8", 201),
         ("application/fhir+json; charset=\"UTF-8\"", 201),
-        ("application/json; charset=latin1", 415), ("application/fhir+xml", 415),
+        ("application/json; charset=latin1", 415), ("application/fhir+turtle", 415),
         ("text/plain", 415), ("application/x-www-form-urlencoded", 415),
     ])
     func contentTypeIsHeeded(_ type: String, _ status: Int) async throws {
