@@ -1,6 +1,6 @@
-"""Builds and runs the libFuzzer target for the HTTP/2 connection and the HPACK decoder.
+"""Builds and runs a libFuzzer target: the HTTP/2 connection and HPACK decoder, or the FHIR parsers.
 
-Only the RPC module and the harness are instrumented. They are linked against the dependencies of
+Only the modules under test and the harness are instrumented. They are linked against the rest of
 an existing debug build, so NIO and BoringSSL are not compiled again and that build is not changed.
 """
 
@@ -11,6 +11,8 @@ import shlex
 import subprocess
 import sys
 from pathlib import Path
+
+import fuzz_fhir
 
 ROOT = Path(__file__).resolve().parent.parent
 SOURCE_FOLDERS = ("Sources/RPC", "Tests/RPCTests/Fuzzing", "Tests/Fuzz")
@@ -47,9 +49,11 @@ def build(debug: Path, fuzzer: Path) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="Cluster/run fuzz", description=__doc__)
     parser.add_argument("--bin", type=Path, required=True, help=argparse.SUPPRESS)
+    parser.add_argument("--target", choices=("http2", "fhir"), default="http2", help="what to fuzz")
     parser.add_argument("--minutes", type=float, default=10, help="run time; 0 only builds")
     parser.add_argument("--dir", type=Path, default=ROOT / ".build" / "fuzz",
-                        help="directory for the fuzzer, its corpus and failing inputs")
+                        help="directory for the fuzzer, its corpus and failing inputs; "
+                        "the fhir target uses its subdirectory fhir")
     parser.add_argument("--replay", type=Path, metavar="FILE", help="run one saved input")
     options = parser.parse_args()
     if not 0 <= options.minutes <= 1e6:
@@ -57,10 +61,16 @@ def main() -> int:
     if options.replay and not options.replay.is_file():
         parser.error(f"--replay: {options.replay} is not a file")
     folder = options.dir.resolve()
-    fuzzer = folder / "http2-fuzzer"
+    if options.target == "fhir":
+        folder /= "fhir"
+    fuzzer = folder / f"{options.target}-fuzzer"
     try:
         (folder / "corpus").mkdir(parents=True, exist_ok=True)
-        build(options.bin, fuzzer)
+        if options.target == "fhir":
+            fuzz_fhir.write_seeds(folder / "corpus")
+            fuzz_fhir.build(options.bin, fuzzer)
+        else:
+            build(options.bin, fuzzer)
     except subprocess.CalledProcessError as error:
         sys.exit(f"Cannot build the fuzzer: {error.cmd[0]} exited with {error.returncode}")
     except OSError as error:

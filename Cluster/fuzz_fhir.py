@@ -1,0 +1,105 @@
+"""Builds the libFuzzer program for the FHIR parsers and writes its first inputs.
+
+Each instrumented module is compiled on its own against the interfaces of an existing debug build,
+and replaces that build's objects in the link. The debug build is not changed.
+"""
+
+import itertools
+import json
+import shlex
+import subprocess
+from collections.abc import Iterable
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+INSTRUMENTED = ("JSON", "XMLReading", "FHIRCore", "FHIRPath", "FHIRValidation", "FHIRXML",
+                "FHIRPatch", "FHIRSearch")
+HARNESS = (
+    "Tests/FuzzFHIR/LibFuzzerEntry.swift",
+    "Tests/FHIRPathTests/Fuzzing/FHIRPathFuzzer.swift",
+    "Tests/FHIRValidationTests/FuzzValidator.swift",
+    "Tests/FHIRXMLTests/FuzzFHIRXML.swift",
+    "Tests/FHIRXMLTests/Support.swift",
+    "Tests/FHIRPatchTests/FuzzPatch.swift",
+    "Tests/XMLReadingTests/FuzzXMLReader.swift",
+    "Tests/FHIRServerTests/FuzzSearch.swift",
+)
+
+PATIENT = ('{"resourceType":"Patient","id":"a","active":true,"birthDate":"1984-01",'
+           '"name":[{"given":["Ada",null],"_given":[null,{"id":"g"}]}],'
+           '"extension":[{"url":"urn:e","valueDecimal":1.50}]}')
+NARRATIVE = ('<text><status value="generated"/>'
+             '<div xmlns="http://www.w3.org/1999/xhtml"><b>A</b> &amp; b</div></text>')
+# The position of a target is the first byte of its inputs.
+SEEDS = {
+    "path": ["\0name.where(given.exists()).given.first() & 'x'", "\0@2024-02-29 + 1 year",
+             "\0(4.5 'mg').toQuantity('g')", "\1abcdef", "\2abcdefghijklmnop"],
+    "validator": [PATIENT, '{"resourceType":"Bundle","type":"collection","entry":[{"resource":'
+                  + PATIENT + "}]}"],
+    "xml": [PATIENT, '<Patient xmlns="http://hl7.org/fhir"><id value="a"/>' + NARRATIVE
+            + '<name id="n"><given value="Ada"/></name><multipleBirthInteger value="2"/></Patient>'],
+    "patch": ['[[{"op":"move","from":"/name/0","path":"/name/-"},'
+              '{"op":"test","path":"/active","value":true}],' + PATIENT + "]",
+              '[{"resourceType":"Parameters","parameter":[{"name":"operation","part":['
+              '{"name":"type","valueCode":"replace"},{"name":"path","valueString":"Patient.active"},'
+              '{"name":"value","valueBoolean":false}]}]},' + PATIENT + "]"],
+    "reader": ['<?xml version="1.0"?><a xmlns:p="urn:p" p:b="&#65;"><!--c--><p:d/><![CDATA[e]]></a>'],
+    "search": [
+        "Patient?name:contains=a&birthdate=ge1951-02&_sort=-family",
+        "Patient?identifier:of-type=urn:k|MR|1&_revinclude=Observation:subject",
+        "Patient?_has:Observation:subject:code=urn:lab|K,BP&gender:not=male",
+        'Patient?_content=(ada OR "ben") NOT cy',
+        "Observation?value-quantity=ap4.1|http://unitsofmeasure.org|mmol/L",
+        "Observation?component-code-value-quantity=sys$gt1e2",
+        "Observation?subject:Patient.organization.name=beck&_include:iterate=*",
+        "Observation?date=lt2024-06-01T10:00:00+01:00&_lastUpdated=gt2024",
+        "RiskAssessment?probability=0.10",
+        "Location?near=53.8|-1.55|10|km",
+        "Questionnaire?url:below=http://q.example/forms",
+    ],
+}
+
+
+def write_seeds(corpus: Path) -> None:
+    for selector, (target, inputs) in enumerate(SEEDS.items()):
+        for number, text in enumerate(inputs):
+            (corpus / f"seed-{target}-{number}").write_bytes(bytes([selector]) + text.encode())
+
+
+def is_current(product: Path, inputs: Iterable[Path]) -> bool:
+    return product.exists() and all(p.stat().st_mtime < product.stat().st_mtime for p in inputs)
+
+
+def build(debug: Path, fuzzer: Path) -> None:
+    description = json.loads((debug / "description.json").read_text())
+    commands = {c["moduleName"]: c for c in description["swiftCommands"].values()}
+    # FHIRSearch depends on every C module that the others need.
+    imports = [word for flag, value in itertools.pairwise(commands["FHIRSearch"]["otherArguments"])
+               if flag in ("-Xcc", "-package-name", "-module-cache-path") for word in (flag, value)]
+    compiler = ["swiftc", "-sanitize=fuzzer", "-parse-as-library", "-wmo", "-Onone",
+                "-gline-tables-only", "-swift-version", "6", "-I", str(debug / "Modules"), *imports]
+
+    instrumented = []
+    for module in INSTRUMENTED:
+        product = fuzzer.with_name(f"{module}.o")
+        instrumented.append(product)
+        # SwiftPM rewrites a module's objects when its sources or the interfaces it uses change.
+        if not is_current(product, map(Path, commands[module]["objects"])):
+            print(f"Instrumenting {module}", flush=True)
+            subprocess.run([*compiler, "-c", "-enable-testing", "-module-name", module,
+                            *commands[module]["sources"], "-o", str(product)], check=True)
+
+    link_list = debug / "spined.product" / "Objects.LinkFileList"
+    replaced = {f"{module}.build" for module in (*INSTRUMENTED, "spined")}
+    objects = [path for path in map(Path, shlex.split(link_list.read_text()))
+               if replaced.isdisjoint(path.parts)]
+    sources = [ROOT / path for path in HARNESS]
+    if is_current(fuzzer, [*sources, *instrumented, *objects]):
+        return
+    print("Building the fuzzer", flush=True)
+    # From an archive the linker takes only the objects that are needed.
+    archive = fuzzer.with_name("dependencies.a")
+    archive.unlink(missing_ok=True)
+    subprocess.run(["ar", "qcsT", str(archive), *map(str, objects)], check=True)
+    subprocess.run([*compiler, "-module-name", "FHIRFuzzer", *map(str, sources + instrumented),
+                    "-Xlinker", str(archive), "-lstdc++", "-o", str(fuzzer)], check=True)
