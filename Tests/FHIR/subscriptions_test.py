@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, fhir, processes
+from lib import etcd, fhir, processes, records
 from lib.certificates import Authority
 from lib.checks import Checks
 from lib.cluster import HOST, LocalCluster
@@ -129,10 +129,15 @@ def check_failover(checks, cluster, receiver):
         killer = threading.Thread(target=cluster.kill, args=([leader],))
         for name in names:
             if name == "b20":
-                # The leader dies with one notification unacknowledged and others waiting.
+                # The leader dies with a saved cursor, one notification refused and others waiting.
                 wait_for_delivery(receiver, "b19")
+                client = records.Client(leader.endpoint, keyspace="fhir")
+                processes.wait_until("a saved cursor", lambda c=client: b"revision" in c.record(
+                    b"$subscription/failover", SECONDS)["value"], SECONDS)
+                client.close()
                 receiver.status = 503
             if name == "b30":
+                processes.wait_until("a refusal", lambda: receiver.requests[-1][-1] == 503, SECONDS)
                 killer.start()
             if name == "b40":
                 killer.join()
