@@ -59,3 +59,17 @@ install_packages() {
     rm -r "$log"
     return "$code"
 }
+
+# Installs PostgreSQL's programs without the system cluster that the package would create and start.
+install_postgresql() {
+    ! compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || return 0
+    local setting=/etc/postgresql-common/createcluster.d/spine-record-store.conf code=0 become=()
+    [ "$(id -u)" -eq 0 ] || become=(sudo -n)
+    if ! echo 'create_main_cluster = false' | "${become[@]}" install -D -m 644 /dev/stdin "$setting"; then
+        echo "Missing package. Run: sudo apt-get install postgresql (this also starts a system server)" >&2
+        return 1
+    fi
+    install_packages postgresql || code=1
+    "${become[@]}" rm "$setting"
+    return "$code"
+}
