@@ -7,6 +7,7 @@ an existing debug build, so NIO and BoringSSL are not compiled again and that bu
 import argparse
 import itertools
 import json
+import os
 import shlex
 import subprocess
 import sys
@@ -83,7 +84,10 @@ def main() -> int:
         words = [f"-max_total_time={max(1, round(options.minutes * 60))}", "-max_len=1024",
                  "-timeout=60", "-print_final_stats=1", f"-artifact_prefix={folder}/",
                  str(folder / "corpus")]
-    return 0 if subprocess.run([str(fuzzer), *words], check=False).returncode == 0 else 1
+    # Swift's crash handler would end the process before libFuzzer saves the failing input.
+    environment = {**os.environ, "SWIFT_BACKTRACE": "enable=no"}
+    result = subprocess.run([str(fuzzer), *words], env=environment, check=False)
+    return 0 if result.returncode == 0 else 1
 
 
 if __name__ == "__main__":
