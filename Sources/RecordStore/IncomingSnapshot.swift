@@ -10,6 +10,8 @@ package final class IncomingSnapshot {
     private let spans: [KeySpan]
     /// Of the row that says where the snapshot stands.
     private let appliedKey: Bytes
+    /// The key of the installation mark, until it is written.
+    private var pendingMarkKey: Bytes?
     /// The span of the last row.
     private var position = 0
     private var last: Bytes = []
@@ -26,6 +28,7 @@ package final class IncomingSnapshot {
         self.layout = layout
         spans = layout.copiedSpans
         appliedKey = KeyLayout.applied(layout.group)
+        pendingMarkKey = KeyLayout.installation(layout.group)
         let replaced = layout.replacedSpans
         replacement = try storage { () throws(StorageError) in
             try engine.makeReplacement(of: replaced)
@@ -46,12 +49,18 @@ package final class IncomingSnapshot {
             place = part.next
             return
         }
+        try writeMarkIfPending()
+        isComplete = true
+    }
+
+    private func writeMarkIfPending() throws(RecordStoreError) {
+        guard let key = pendingMarkKey else { return }
         guard let state else {
             throw .inconsistent("a group snapshot that does not say where it stands")
         }
         let mark = InstallationMark(index: state.appliedIndex, term: state.appliedTerm)
-        try write(KeyLayout.installation(layout.group), mark.encode(layout.group))
-        isComplete = true
+        try write(key, mark.encode(layout.group))
+        pendingMarkKey = nil
     }
 
     private func add(_ row: GroupSnapshotPart.Row) throws(RecordStoreError) {
@@ -73,6 +82,8 @@ package final class IncomingSnapshot {
             }
             self.state = state
         }
+        // A replacement takes keys in order, and some copied tables sort after the mark.
+        if pendingMarkKey?.precedes(row.key) == true { try writeMarkIfPending() }
         try write(row.key, row.value)
     }
 

@@ -57,6 +57,18 @@ import Testing
         #expect(try shard.rows(.derived).count == 2)
     }
 
+    @Test func aGroupSnapshotCarriesTheIndex() throws {
+        let source = try begun()
+        try write(source, "a", ["x", "y"])
+        try write(source, "b", nil)
+        let target = try begun()
+        try write(target, "c", ["z"])
+        try GroupSnapshotTests.copy(source, to: target)
+        #expect(try listing(target) == "x:a y:a ?b")
+        #expect(try target.rows(.derived) == source.rows(.derived))
+        #expect(try target.store.installedSnapshot?.index == source.store.appliedIndex)
+    }
+
     @Test func staleStepsAreIgnoredAndNoStepMakesAVersion() throws {
         let shard = try Shard(.fhir)
         try shard.run(put("a", "1"))
