@@ -109,12 +109,10 @@ class Demo:
                 raise Wrong(f"{name} should be rejected for {cause!r}, but got {causes or 'stored'}")
             self.say(f"  rejected {name}: {causes[0]}")
         for name, causes in refused.items():
-            if not all(definitions.MISPLACED_EXTENSION in text for text in causes):
-                raise Wrong(f"{name} is valid, but was rejected: {causes}")
+            raise Wrong(f"{name} is valid, but was rejected: {causes}")
         self.expected |= taken
         self.note(f"{len(taken)} definitions put in {seconds:.1f} s "
-                  f"({len(taken) / seconds:.0f}/s), {len(definitions.INVALID)} rejected as invalid"
-                  + (f" and {len(refused)} for an extension outside its context" if refused else ""))
+                  f"({len(taken) / seconds:.0f}/s), {len(definitions.INVALID)} rejected as invalid")
 
     def load_bundles(self, cluster, what, bundles):
         self.say(f"Loading {len(bundles)} {what}, one transaction each")

@@ -22,9 +22,6 @@ INVALID = {
        for kind in ("CodeSystem", "ValueSet") for code in ("author", "effective", "end", "keyword", "workflow")},
     **{f"StructureDefinition-{name}.json": "sdf-4" for name in ("Definition", "Event", "FiveWs", "Request")},
 }
-# Normative ValueSets carry this extension, whose definition allows it only on a StructureDefinition. Extensions are
-# checked against loaded definitions, so the number of these rejections depends on the order of loading.
-MISPLACED_EXTENSION = "structuredefinition-normative-version is not allowed here"
 
 
 class Unavailable(Exception):

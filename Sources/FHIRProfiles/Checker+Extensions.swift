@@ -5,6 +5,12 @@ import JSON
 
 /// Extensions by their definitions (R4 "Defining Extensions").
 extension Checker {
+    /// R4's own definitions use these extensions outside the contexts that R4 gives them.
+    private static let misplacedByR4 = Set(
+        ["structuredefinition-normative-version", "structuredefinition-fhir-type", "regex"].map {
+            "http://hl7.org/fhir/StructureDefinition/" + $0
+        })
+
     /// - Parameter items: the `extension` or the `modifierExtension` values of the parent.
     func checkExtensions(_ items: [FHIRNode], of parent: FHIRNode) throws {
         var counts: [String: Int] = [:]
@@ -51,7 +57,9 @@ extension Checker {
             default: return Verdict(Self.isElement(parent, named: text))
             }
         }
-        if verdict == .no, !definition.contexts.isEmpty {
+        if verdict == .no, !definition.contexts.isEmpty,
+            !Self.misplacedByR4.contains(definition.url)
+        {
             let places = definition.contexts.compactMap { $0["expression"]?.string }
             report(
                 .structure, at: item,

@@ -143,6 +143,21 @@ import Testing
             ])
     }
 
+    @Test func anExtensionThatR4MisplacesIsAllowedAnywhere() throws {
+        let url = core + "structuredefinition-normative-version"
+        let definition = try profile(
+            url, "Extension",
+            more: "'context':[{'type':'element','expression':'StructureDefinition'}],",
+            "Extension.value[x] 'type':[{'code':'code'}]")
+        try expect(
+            [profile("urn:p", "Patient", ""), definition],
+            [
+                "'extension':[{'url':'\(url)','valueCode':'4.0.0'}]": "",
+                "'extension':[{'url':'\(url)','valueBoolean':true}]":
+                    "Patient.extension[0].value.ofType(boolean)",
+            ])
+    }
+
     @Test func extensionsFollowTheirDefinitions() throws {
         let complex = try profile(
             "urn:e", "Extension",
