@@ -18,6 +18,7 @@ grpc             test  first   Tests/Clients/grpc_test.py
 records          test  first   Tests/Clients/records_test.py
 client           test  first   Tests/Clients/client_test.py
 fhir-keys        test  first   Tests/Clients/fhir_keys_test.py
+fhir-cases       test  first   Tests/FHIR/cases_test.py
 fhir-http        test  first   Tests/FHIR/http_test.py
 fhir-clients     test  first   Tests/FHIR/clients_test.py
 fhir-cli         test  second  Tests/FHIR/cli_test.py
