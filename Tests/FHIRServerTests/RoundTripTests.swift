@@ -37,6 +37,11 @@ import Testing
                     continue
                 }
                 let put = try await fhir.send(.put, "\(type)/\(id)", bytes: bytes)
+                if type == "Subscription", sent["status"] == "requested" {
+                    #expect(put.issue.diagnostics?.contains("--fhir-subscription-hosts") == true)
+                    count += 1
+                    continue
+                }
                 #expect(put.status == 201, "\(name): \(put.issue.diagnostics ?? "")")
                 let read = try await fhir.get("\(type)/\(id)")
                 #expect(withoutVersion(read.body) == withoutVersion(sent), "\(name)")
