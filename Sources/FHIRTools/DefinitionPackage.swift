@@ -45,7 +45,10 @@ struct DefinitionPackage {
         try TarReader(input: input).forEach { name, content in
             let parts = name.split(separator: "/").filter { $0 != "." }
             let file = "\(path)/\(name)"
-            guard var content, parts.count == 2, parts[0] == "package", !parts[1].hasPrefix("."),
+            guard parts.count == 2, parts[0] == "package" else {
+                return notify(Notice(.skipped, Origin(file: file), "not directly in package/"))
+            }
+            guard var content, !parts[1].hasPrefix("."),
                 ["json", "xml"].contains(InputFiles.format(of: name))
             else { return notify(Notice(.skipped, Origin(file: file), "not a definition")) }
             let reader = DocumentReader(file: file) { item in

@@ -19,10 +19,13 @@ final class FHIRClient {
         }
         var cause: String {
             let texts = issues.prefix(5).map { issue in
-                [issue["expression"]?.array?.first?.string, issue.diagnostics].compactMap { $0 }
-                    .joined(separator: ": ")
+                let text = issue.diagnostics ?? ""
+                guard let path = issue["expression"]?.array?.first?.string, !text.hasPrefix(path)
+                else { return text }
+                return "\(path): \(text)"
             }
-            return (["HTTP \(status)"] + texts).joined(separator: ": ")
+            guard texts.isEmpty else { return "HTTP \(status): \(texts.joined(separator: " "))" }
+            return "HTTP \(status)" + (status == 404 ? ": check that --url is a FHIR base" : "")
         }
         /// The failure is due to the resource that was sent, so other requests may succeed.
         var isRejection: Bool { [400, 409, 410, 412, 413, 422].contains(status) }
