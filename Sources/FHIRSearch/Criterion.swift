@@ -46,7 +46,7 @@ extension SearchView {
     func parser(_ parameter: Parameter, name: String? = nil) -> ValueParser {
         ValueParser(
             name: name ?? parameter.code, id: parameter.id, base: base, now: now,
-            targets: parameter.targets)
+            targets: parameter.targets, isBoolean: parameter.isBoolean)
     }
 
     func criterion(_ parameter: Parameter, _ test: ValueTest) -> Criterion {

@@ -12,8 +12,10 @@ extension Parameter {
     /// Why an active SearchParameter cannot be used; nil if it can, or if it is not active.
     package static func problem(withDefinition resource: JSONValue) -> String? {
         do {
-            for spec in try specs(of: resource) { _ = try Parameter(custom: spec) }
-            return nil
+            let parameters = try specs(of: resource).map { try Parameter(custom: $0) }
+            let canMatch = parameters.flatMap(\.paths).contains { $0.elementTypes?.isEmpty != true }
+            return parameters.isEmpty || canMatch
+                ? nil : "its expression names no element of its base types"
         } catch {
             return (error as? SearchError)?.message
                 ?? "its expression is not valid FHIRPath: \(error)"

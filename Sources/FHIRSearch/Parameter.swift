@@ -39,11 +39,18 @@ package final class Parameter: Sendable {
     /// Defined by a stored SearchParameter, not by R4.
     package var isCustom: Bool { id.count > 2 }
 
+    /// Whether its only values are `true` and `false`.
+    var isBoolean: Bool {
+        !paths.isEmpty && paths.allSatisfy { $0.elementTypes?.map(\.name) == ["boolean"] }
+    }
+
     /// One operand of a parameter's union.
     struct Path: Sendable {
         var expression: FHIRPathExpression
         /// Replaces a final `where(resolve() is Type)`, which would drop references that have only an identifier.
         var referenceType: String?
+        /// The types of the element, if the operand is only a path of names: empty if R4 has no such element.
+        var elementTypes: [TypeDefinition]?
 
         /// R4 has one expression for all types that share a parameter. The operands for other types are dropped.
         static func compile(_ text: String, for type: String) throws(FHIRPathError) -> [Path] {
@@ -59,9 +66,28 @@ package final class Parameter: Sendable {
                     text = String(text[..<filter.lowerBound])
                 }
                 paths.append(
-                    Path(expression: try FHIRPathExpression(text), referenceType: referenceType))
+                    Path(
+                        expression: try FHIRPathExpression(text), referenceType: referenceType,
+                        elementTypes: elementTypes(at: text, in: type)))
             }
             return paths
+        }
+
+        private static func elementTypes(at path: String, in type: String) -> [TypeDefinition]? {
+            guard path.hasPrefix(type + "."),
+                path.allSatisfy({ $0.isLetter || $0.isNumber || $0 == "." }),
+                let root = Schema.r4.resourceType(named: type)
+            else { return nil }
+            var types = [root]
+            for name in path.split(separator: ".").dropFirst().map(String.init) {
+                // The schema does not list the children of a contained resource or a primitive.
+                if types.contains(where: { $0.isAbstract || $0.primitive != nil }) { return nil }
+                types = types.flatMap { owner in
+                    owner.element(named: name)?.types.map(\.type)
+                        ?? owner.property(named: name).map { [$0.type] } ?? []
+                }
+            }
+            return types
         }
 
         /// Splits at each `|` outside parentheses and quotes.

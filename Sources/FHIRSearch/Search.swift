@@ -102,8 +102,10 @@ package struct Search {
         }
     }
 
-    package func count() throws -> Int {
-        try criteria.reduce(0) { try $0 + view.count($1.type, $1.criteria) }
+    /// - Parameter types: counts only these; nil for all.
+    package func count(of types: [String]? = nil) throws -> Int {
+        try criteria.filter { types?.contains($0.type) != false }
+            .reduce(0) { try $0 + view.count($1.type, $1.criteria) }
     }
 
     /// A page ends early at `bytesMax` stored bytes, and when the work limit is reached.

@@ -33,6 +33,7 @@ struct ValueParser {
     /// For the prefix `ap`.
     var now: Int64
     var targets: [String] = []
+    var isBoolean = false
 
     func invalid(_ reason: String) -> SearchError { .invalid(name, reason) }
 
@@ -44,7 +45,11 @@ struct ValueParser {
         switch (kind, modifier) {
         case (.string, nil), (.string, "exact"), (.string, "contains"):
             return try string(SearchValue.unescape(text), modifier)
-        case (.token, nil): return try token(text)
+        case (.token, nil):
+            guard !isBoolean || ["true", "false"].contains(parts(text).last) else {
+                throw invalid("it takes true or false")
+            }
+            return try token(text)
         case (.token, "text"): return try display(SearchValue.unescape(text))
         case (.token, "of-type"): return try typedIdentifier(text)
         case (.reference, nil): return try reference(text, type: nil)

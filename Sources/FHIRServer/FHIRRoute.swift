@@ -86,14 +86,18 @@ enum FHIRRoute: Hashable, Sendable {
     private static func id(_ text: String) throws(FHIRFailure) -> String {
         if ResourceID.isValid(text) { return text }
         if text.hasPrefix("_") || text.hasPrefix("$") { throw unsupported(text) }
+        let found =
+            text.first { !ResourceID.isValid("a\($0)") }.map { "'\($0)'" }
+            ?? "\(text.unicodeScalars.count) characters"
         throw FHIRFailure(
             400, .value,
             "Not a FHIR id: 1 to \(ResourceID.charactersMax) of A-Z a-z 0-9 - . are allowed, "
-                + "this has \(text.unicodeScalars.count) characters")
+                + "this has \(found)")
     }
 
     private static func unsupported(_ name: String) -> FHIRFailure {
-        FHIRFailure(404, .notSupported, "Not supported: '\(name)'. GET metadata tells what is")
+        FHIRFailure(
+            404, .notSupported, "Not supported: '\(name)'. GET metadata lists the operations")
     }
 
     var allowedMethods: [FHIRRequest.Method] {

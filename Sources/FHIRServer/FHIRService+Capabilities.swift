@@ -7,8 +7,24 @@ extension FHIRService {
     /// When this statement's contents last changed.
     private static let statementDate = "2026-12-26"
 
+    private func terminologyCapabilities(_ request: FHIRRequest) -> JSONValue {
+        [
+            "resourceType": "TerminologyCapabilities", "status": "active",
+            "date": .string(Self.statementDate), "kind": "instance",
+            "implementation": [
+                "description": "GET CodeSystem lists the code systems that were added to R4's own",
+                "url": .string(request.base),
+            ],
+            "expansion": ["hierarchical": false, "paging": true],
+            "validateCode": ["translations": false],
+        ]
+    }
+
     /// FHIR R4 "RESTful API", capabilities. It is generated from the parameters and operations that the server uses.
     func capabilities(_ request: FHIRRequest) async throws(FHIRFailure) -> FHIRAnswer {
+        if request.query.contains(QueryItem(name: "mode", value: "terminology")) {
+            return FHIRAnswer(status: 200, body: terminologyCapabilities(request))
+        }
         // Clients ask for it before anything else, so it is served without a quorum, and even without the store.
         let custom = (try? await withView(linearizable: false) { try $0.customParameters() }) ?? []
         let general = Parameter.general.map { code, kind -> JSONValue in

@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRSchema
 import FHIRSearch
 import JSON
 
@@ -18,16 +19,26 @@ extension FHIRService {
             (resource.key.type != "Patient" || call.type == "Encounter")
                 && types?.contains(resource.key.type) != false
         }
-        return try await searchset(path: path, items, call.request, keeps: keeps) { view, items in
-            var search = Search(view, types: types ?? ResourceType.all)
+        let owner = call.type == "Encounter" ? "Encounter" : "Patient"
+        // A type outside the compartment, such as Practitioner, is reached only through its members.
+        let members = Schema.r4.compartment(code: owner)?.parameters ?? [:]
+        let isWithin = types?.allSatisfy { $0 == owner || members[$0]?.isEmpty == false }
+        let searched = (isWithin == true ? types : nil) ?? ResourceType.all
+        return try await searchset(
+            path: path, items, call.request, shownTypes: types, keeps: keeps
+        ) { view, items in
+            var search = Search(view, types: searched)
             let owners = try call.compartmentOwners(in: view)
-            try search.restrict {
-                try view.compartment(
-                    call.type == "Encounter" ? "Encounter" : "Patient", ids: owners, of: $0)
-            }
+            try search.restrict { try view.compartment(owner, ids: owners, of: $0) }
             for item in items {
                 switch item.name {
-                case "_since": _ = try search.addFilter("_lastUpdated", "ge" + item.value)
+                case "_since":
+                    do {
+                        _ = try search.addFilter("_lastUpdated", "ge" + item.value)
+                    } catch let error as SearchError {
+                        throw FHIRFailure(
+                            400, .value, error.message.replacing("_lastUpdated", with: "_since"))
+                    }
                 case "start", "end":
                     try search.narrow {
                         try view.careDate(item.value, isStart: item.name == "start", of: $0)

@@ -108,10 +108,11 @@ extension FHIRService {
     ///
     /// - Parameters:
     ///   - path: below the base, for the links.
+    ///   - shownTypes: matches of other types only lead to included resources; nil shows all.
     ///   - keeps: whether an included resource is shown.
     ///   - parse: takes the parameters that select resources, and leaves those that it does not know.
     func searchset(
-        path: String, _ items: [QueryItem], _ request: FHIRRequest,
+        path: String, _ items: [QueryItem], _ request: FHIRRequest, shownTypes: [String]? = nil,
         keeps: @escaping @Sendable (Resource) -> Bool = { _ in true },
         parse: @escaping @Sendable (SearchView, inout [QueryItem]) throws -> Search
     ) async throws(FHIRFailure) -> FHIRAnswer {
@@ -148,11 +149,14 @@ extension FHIRService {
                 ? nil
                 : try search.page(
                     from: start?.cursor, count: paging.count, bytesMax: limits.pageBytesMax)
+            let matches = (page?.matches ?? []).filter {
+                shownTypes?.contains($0.key.type) != false
+            }
             var count = start?.total
             if let page, start == nil, page.next == nil {
-                count = total == "none" ? nil : page.matches.count
+                count = total == "none" ? nil : matches.count
             } else if count == nil, isCountOnly || total == "accurate" || total == "estimate" {
-                count = try search.count()
+                count = try search.count(of: shownTypes)
             }
             let next = page?.next.map { cursor in
                 let position = PageToken.SnapshotPosition(
@@ -164,7 +168,7 @@ extension FHIRService {
             var answer = FHIRAnswer(status: 200)
             var entries: [JSONValue] = []
             for (resources, mode) in [
-                (page?.matches ?? [], "match"), (page?.included.filter(keeps) ?? [], "include"),
+                (matches, "match"), (page?.included.filter(keeps) ?? [], "include"),
             ] {
                 for resource in resources {
                     answer.bytesRead += resource.record.value.count

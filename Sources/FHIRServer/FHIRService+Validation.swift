@@ -23,6 +23,10 @@ extension Findings {
     }
 }
 
+extension ValidationIssue {
+    var isAboutClaimedProfile: Bool { location.contains(".meta.profile") }
+}
+
 extension FHIRService {
     static let validator = ResourceValidator()
 
@@ -48,19 +52,25 @@ extension FHIRService {
             return try profiled.map { try validator.validate(.object(resources[$0].tree)).issues }
         }
         for (number, issues) in zip(profiled, more) {
-            try reject(resources[number], issues)
-            findings[number] += issues.filter { wantsWarnings || $0.severity == .error }
+            try reject(resources[number], issues, byProfile: true)
+            // A mistyped profile would otherwise turn its checks off unnoticed.
+            let isAlone = resources[number].entry == nil
+            findings[number] += issues.filter {
+                wantsWarnings || $0.severity == .error || isAlone && $0.isAboutClaimedProfile
+            }
         }
         return findings
     }
 
-    private func reject(_ resource: KeptResource, _ issues: [ValidationIssue]) throws(FHIRFailure) {
+    private func reject(
+        _ resource: KeptResource, _ issues: [ValidationIssue], byProfile: Bool = false
+    ) throws(FHIRFailure) {
         guard settings.validation == .strict,
             let first = issues.first(where: { $0.severity == .error })
         else { return }
         var failure = FHIRFailure(
-            first.code == .structure ? 400 : 422, .invalid, "\(first.location): \(first.message)",
-            expression: first.location)
+            first.code == .structure && !byProfile ? 400 : 422, .invalid,
+            "\(first.location): \(first.message)", expression: first.location)
         failure.issues = issues.filter { $0.severity == .error }
         throw resource.located(failure)
     }

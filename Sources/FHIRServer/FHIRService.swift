@@ -88,6 +88,8 @@ struct FHIRService: Sendable {
         let errors = answer.findings.count { $0.severity == .error }
         if errors > 0 {
             answer.warning = "Stored with \(errors) validation errors; $validate lists them"
+        } else if answer.findings.contains(where: \.isAboutClaimedProfile) {
+            answer.warning = "A profile in meta.profile was not checked; $validate gives the cause"
         }
         switch request.prefer.returning {
         case .minimal: break

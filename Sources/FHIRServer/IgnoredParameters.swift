@@ -58,7 +58,7 @@ extension FHIRRequest {
         switch (route, method) {
         case (.type, .post):
             unused = query.filter { !$0.isCreateCriterion && !ResultShape.names.contains($0.name) }
-        // The statement is the same for all parameters, and `mode` is not the search parameter.
+        // The `mode` of `metadata` is not the search parameter.
         case (.metadata, _), (.type, _), (.base, .get), (.search, _), (.compartment, _),
             (.operation, _):
             unused = []

@@ -55,6 +55,39 @@ import Testing
         }
     }
 
+    @Test func aProfileThatIsNotLoadedIsReported() async throws {
+        try await withFHIR(FHIRServerSettings()) { fhir in
+            let claiming: JSONValue = [
+                "resourceType": "Patient", "id": "p", "meta": ["profile": ["urn:missing"]],
+            ]
+            let reply = try await fhir.put("Patient/p", claiming)
+            #expect(reply.status == 201)
+            #expect(reply.headers[.init("Warning")!]?.contains("meta.profile") == true)
+        }
+    }
+
+    @Test func errorsNameWhatWasSent() async throws {
+        try await withFHIR { fhir in
+            _ = try await fhir.put("Patient/p", patient("p"))
+            for (path, name) in [
+                ("Patient/a_b", "'_'"), ("Patient/p/$everything?_since=bad", "'_since'"),
+            ] {
+                let reply = try await fhir.get(path)
+                #expect(reply.status == 400 && reply.issue.diagnostics?.contains(name) == true)
+            }
+        }
+    }
+
+    @Test func terminologyModeHasItsOwnStatement() async throws {
+        try await withFHIR(FHIRServerSettings()) { fhir in
+            let statement = try await fhir.get("metadata?mode=terminology").body
+            #expect(statement["resourceType"] == "TerminologyCapabilities")
+            let stored = try await fhir.send(
+                .post, "TerminologyCapabilities", bytes: statement.serialized())
+            #expect(stored.status == 201, "\(stored.issue.diagnostics ?? "")")
+        }
+    }
+
     @Test func headIsGetWithoutItsBody() async throws {
         try await withFHIR { fhir in
             _ = try await fhir.put("Patient/p", patient("p"))

@@ -87,8 +87,11 @@ import Testing
             try await fhir.store(definition + "'Observation.status'")
             #expect(try await fhir.get("Observation?label=fin&_count=2").found.count == 2)
             var broken = try #require(try await fhir.get("SearchParameter/s").body.object)
-            broken["expression"] = "Observation.("
-            #expect(try await fhir.put("SearchParameter/s", .object(broken)).status == 422)
+            for expression in ["Observation.(", "Observation.code.txt", "Patient.name"] {
+                broken["expression"] = .string(expression)
+                let reply = try await fhir.put("SearchParameter/s", .object(broken))
+                #expect(reply.status == 422, "\(expression)")
+            }
             _ = try await fhir.delete("SearchParameter/s")
             #expect(
                 try await fhir.get("Observation?label=x", ["Prefer": "handling=strict"]).status

@@ -172,6 +172,8 @@ import Testing
         ?_tag=pilot -> ada
         Patient/ada/$everything -> ada closed k1 +surgery +bay
         Patient/ada/$everything?start=2023-12-01&_type=Encounter,Observation -> k1
+        Patient/ada/$everything?_type=Organization,Encounter -> closed +surgery
+        Patient?active=yes -> 400
         Patient/nobody/$everything -> 404
         """
 
