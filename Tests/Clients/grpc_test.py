@@ -388,7 +388,7 @@ def check_retention(checks, cluster):
             entries = [(e["request"]["method"], e.get("resource", {}).get("name"))
                        for e in history["entry"]]
             assert entries == [("DELETE", None), ("PUT", [{"family": "Seacole"}]),
-                               ("PUT", [{"family": "Nightingale"}])], entries
+                               ("POST", [{"family": "Nightingale"}])], entries
 
 
 def http(url):
