@@ -44,6 +44,7 @@ let lifecycleTesting: Target.Dependency = .product(
     name: "ServiceLifecycleTestKit", package: "swift-service-lifecycle")
 let unixSignals: Target.Dependency = .product(
     name: "UnixSignals", package: "swift-service-lifecycle")
+let httpClient: Target.Dependency = .product(name: "AsyncHTTPClient", package: "async-http-client")
 let metrics: Target.Dependency = .product(name: "Metrics", package: "swift-metrics")
 let metricsTesting: Target.Dependency = .product(name: "MetricsTestKit", package: "swift-metrics")
 let tracing: Target.Dependency = .product(name: "Tracing", package: "swift-distributed-tracing")
@@ -77,6 +78,7 @@ let package = Package(
         .package(
             url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: []),
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.0.0"),
+        .package(url: "https://github.com/swift-server/async-http-client", from: "1.37.0"),
         .package(url: "https://github.com/apple/swift-metrics", from: "2.13.0"),
         .package(url: "https://github.com/apple/swift-distributed-tracing", from: "1.7.3"),
     ],
@@ -140,8 +142,10 @@ let package = Package(
             dependencies: ["Primitives", "StorageEngine", "CRocksDB", "RocksDBShim"],
             swiftSettings: strict),
         .target(
+            name: "Cryptography", dependencies: ["Primitives", "COpenSSL"], swiftSettings: strict),
+        .target(
             name: "SnapshotArchive",
-            dependencies: ["Primitives", "RecordModel", "JSON", "COpenSSL", "CZstd"],
+            dependencies: ["Primitives", "RecordModel", "JSON", "Cryptography", "CZstd"],
             swiftSettings: strict),
         .target(
             name: "WireProtocol",
@@ -191,8 +195,9 @@ let package = Package(
         api(
             "AdminAPI",
             [
-                "BoltFile", "Consensus", "MultiRaft", "Primitives", "RPC", "RecordModel",
-                "RecordStore", "ServiceSupport", "SnapshotArchive", "Threading",
+                "BoltFile", "Consensus", "Cryptography", "MultiRaft",
+                "Primitives", "RPC", "RecordModel",
+                "RecordStore", "ServiceSupport", "Threading",
                 "TransportSecurity", "WireProtocol", log, nioCore, protobuf,
             ]),
         api(
@@ -262,7 +267,9 @@ let package = Package(
             name: "spinectl",
             dependencies: [
                 "SpineClient", "SnapshotArchive", "RecordModel", "Primitives", "WireProtocol",
-                "FHIRTools", "Threading", arguments,
+                "FHIRTools", "Threading", "Cryptography",
+
+                arguments, unixSignals,
             ],
             swiftSettings: strict),
 

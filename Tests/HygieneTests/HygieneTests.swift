@@ -95,7 +95,7 @@ import Testing
         ("NodeRuntime", "import CRocksDB", false),
         ("RocksDBEngine", "import CRocksDB", true),
         ("RocksDBEngine", "import COpenSSL", false),
-        ("SnapshotArchive", "import COpenSSL", true),
+        ("Cryptography", "import COpenSSL", true),
         ("SnapshotArchive", "import CZstd", true),
         ("spinectl", "import CZstd", false),
         ("NodeRuntime", "import FHIRServer", false),

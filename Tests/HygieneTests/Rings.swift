@@ -37,7 +37,7 @@ enum Rings {
         "CChecksum": "Primitives",
         "CRocksDB": "RocksDBEngine",
         "RocksDBShim": "RocksDBEngine",
-        "COpenSSL": "SnapshotArchive",
+        "COpenSSL": "Cryptography",
         "CZstd": "SnapshotArchive",
         "CZlib": "Gzip",
         "CExpat": "XMLReading",
@@ -46,20 +46,24 @@ enum Rings {
     ]
 
     static let edge: Set<String> = [
-        "RocksDBEngine", "SnapshotArchive", "WireProtocol", "PeerProtocol", "RPC",
+        "RocksDBEngine", "SnapshotArchive", "WireProtocol", "PeerProtocol", "RPC", "ObjectStorage",
     ]
     /// What the edge itself stands on.
     static let beneathEdge: Set<String> = [
-        "TransportSecurity", "ResourceLimits", "Gzip", "Threading", "XMLReading",
+        "TransportSecurity", "ResourceLimits", "Gzip", "Threading", "XMLReading", "Cryptography",
     ]
     /// The store protocol: above the edge, below the node and the APIs.
     static let store: Set<String> = ["StoreAPI"]
     /// The APIs, each with the targets outside the edge and the store protocol that it may import.
     static let apis: [String: Set<String>] = [
         "ServiceSupport": [], "EtcdAPI": ["ServiceSupport"], "RecordsAPI": ["ServiceSupport"],
-        "AdminAPI": ["ServiceSupport"], "FHIRAPI": ["FHIRServer"],
+        "AdminAPI": ["ServiceSupport", "BackupRepository"], "FHIRAPI": ["FHIRServer"],
     ]
-    static let shell: Set<String> = ["NodeRuntime", "SpineClient", "FHIRServer", "FHIRTools"]
+    static let shell: Set<String> = [
+        "NodeRuntime", "SpineClient", "FHIRServer", "FHIRTools", "BackupRepository",
+    ]
+    /// Above the shell, for executables.
+    static let tools: Set<String> = ["RecoveryTools"]
     /// What tests of other packages link: above the shell, like executables.
     static let testing: Set<String> = ["SpineTesting"]
     static let executables: Set<String> = ["spined", "spinectl", "simulate"]
@@ -71,6 +75,7 @@ enum Rings {
         "WireProtocol": ["Consensus", "MultiRaft"],
         "RPC": ["SwiftProtobuf", "Gzip", "RecordModel", "RecordStore", "Consensus"],
         "NodeRuntime": ["FHIRCore"],
+        "spined": ["RecoveryTools"],
         "SpineClient": [
             "Consensus", "MultiRaft", "PeerProtocol", "StoreAPI", "ReplicatedLog", "RecordStore",
             "StorageEngine",
@@ -82,7 +87,7 @@ enum Rings {
 
     static var all: Set<String> {
         Set(pure.keys).union(doors.keys).union(beneathEdge).union(edge).union(shell)
-            .union(testing).union(executables).union(store).union(apis.keys)
+            .union(testing).union(tools).union(executables).union(store).union(apis.keys)
     }
 
     /// Why `target` may not import `module`; `nil` when it may.
@@ -116,7 +121,7 @@ enum Rings {
             } else if shell.contains(target) {
                 edge.union(beneathEdge).union(store)
             } else {
-                edge.union(beneathEdge).union(store).union(shell).union(apis.keys)
+                edge.union(beneathEdge).union(store).union(shell).union(apis.keys).union(tools)
             }
         return below.contains(module)
             ? nil : "\(module) is not below \(target): imports go downwards only"
