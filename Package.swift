@@ -148,6 +148,14 @@ let package = Package(
             dependencies: ["Primitives", "RecordModel", "JSON", "Cryptography", "CZstd"],
             swiftSettings: strict),
         .target(
+            name: "ObjectStorage",
+            dependencies: [
+                "Cryptography", "JSON", "Primitives", "Threading", "TransportSecurity",
+                "XMLReading",
+                httpClient, nioCore, nioHTTP1,
+            ],
+            swiftSettings: strict),
+        .target(
             name: "WireProtocol",
             dependencies: ["Primitives", "RecordModel", protobuf],
             exclude: ["Protos"],
@@ -196,7 +204,7 @@ let package = Package(
             "AdminAPI",
             [
                 "BoltFile", "Consensus", "Cryptography", "MultiRaft",
-                "Primitives", "RPC", "RecordModel",
+                "ObjectStorage", "Primitives", "RPC", "RecordModel",
                 "RecordStore", "ServiceSupport", "Threading",
                 "TransportSecurity", "WireProtocol", log, nioCore, protobuf,
             ]),
@@ -267,7 +275,7 @@ let package = Package(
             name: "spinectl",
             dependencies: [
                 "SpineClient", "SnapshotArchive", "RecordModel", "Primitives", "WireProtocol",
-                "FHIRTools", "Threading", "Cryptography",
+                "FHIRTools", "Threading", "Cryptography", "ObjectStorage",
 
                 arguments, unixSignals,
             ],

@@ -40,3 +40,11 @@ package final class ClientSecurity: Sendable {
             context: contexts.current(), serverHostname: isAddress ? nil : host)
     }
 }
+
+/// Settings for an HTTP client library that trusts only the authorities in this PEM file.
+package func clientConfiguration(trusting authorities: String) -> TLSConfiguration {
+    var configuration = TLSConfiguration.makeClientConfiguration()
+    configuration.minimumTLSVersion = .tlsv12
+    configuration.trustRoots = .file(authorities)
+    return configuration
+}

@@ -1,0 +1,58 @@
+import Foundation
+
+/// The environment variables and shared files from which AWS tools take their settings.
+package struct AWSEnvironment: Sendable {
+    private let variables: [String: String]
+
+    package init(_ variables: [String: String] = ProcessInfo.processInfo.environment) {
+        self.variables = variables
+    }
+
+    /// nil if the variable is unset or empty.
+    subscript(name: String) -> String? {
+        variables[name].map { $0.trimmingCharacters(in: .whitespacesAndNewlines) }
+            .flatMap { $0.isEmpty ? nil : $0 }
+    }
+
+    var profileName: String { self["AWS_PROFILE"] ?? "default" }
+
+    /// The selected profile's settings; those of the credentials file take precedence. Reads both files.
+    func profile() -> [String: String] {
+        func section(_ variable: String, _ file: String, _ names: [String]) -> [String: String] {
+            guard let path = self[variable] ?? self["HOME"].map({ "\($0)/.aws/\(file)" }),
+                let data = FileManager.default.contents(atPath: path)
+            else { return [:] }
+            return Self.section(names, in: String(decoding: data, as: UTF8.self))
+        }
+        let names = ["profile \(profileName)"] + (profileName == "default" ? ["default"] : [])
+        return section("AWS_CONFIG_FILE", "config", names)
+            .merging(section("AWS_SHARED_CREDENTIALS_FILE", "credentials", [profileName])) { $1 }
+    }
+
+    static func section(_ names: [String], in text: String) -> [String: String] {
+        let blank = CharacterSet.whitespaces.union(["\u{FEFF}"])
+        var (settings, isWanted) = ([String: String](), false)
+        for raw in text.split(whereSeparator: \.isNewline) {
+            let line = raw.trimmingCharacters(in: blank)
+            if line.hasPrefix("[") {
+                let name = line.dropFirst().prefix { $0 != "]" }.split(separator: " ")
+                isWanted = names.contains(name.joined(separator: " "))
+            } else if isWanted, line.first != "#", line.first != ";",
+                let equals = line.firstIndex(of: "=")
+            {
+                settings[line[..<equals].trimmingCharacters(in: blank).lowercased()] =
+                    line[equals...].dropFirst().trimmingCharacters(in: blank)
+            }
+        }
+        return settings
+    }
+
+    func region() -> String? {
+        self["AWS_REGION"] ?? self["AWS_DEFAULT_REGION"] ?? profile()["region"]
+    }
+
+    /// - Parameter service: `S3` or `STS`.
+    func endpoint(of service: String) -> String? {
+        self["AWS_ENDPOINT_URL_\(service)"] ?? self["AWS_ENDPOINT_URL"] ?? profile()["endpoint_url"]
+    }
+}

@@ -1,0 +1,175 @@
+import Foundation
+import JSON
+import NIOHTTP1
+import Primitives
+import Threading
+import TransportSecurity
+import XMLReading
+
+struct AWSCredentials: Equatable, Sendable, CustomStringConvertible {
+    var accessKey: String
+    var secretKey: String
+    var sessionToken: String?
+    var expiry: UTCTime?
+
+    var description: String { "credentials of \(accessKey)" }
+}
+
+/// Finds credentials where the AWS SDKs do: the environment, a web identity token (EKS), the shared files, the
+/// container endpoint (ECS, EKS Pod Identity), and instance metadata (IMDSv2).
+actor CredentialChain {
+    /// Credentials are fetched again after this time, so that rotated files are noticed, and this long before they
+    /// expire.
+    private static let refreshSeconds: Int64 = 300
+
+    private let environment: AWSEnvironment
+    private let region: String
+    private var cached: (credentials: AWSCredentials, until: UTCTime)?
+
+    init(_ environment: AWSEnvironment, region: String) {
+        self.environment = environment
+        self.region = region
+    }
+
+    func credentials() async throws -> AWSCredentials {
+        let now = UTCTime(microseconds: wallClockMicroseconds())
+        if let cached, now < cached.until { return cached.credentials }
+        let found = try await find()
+        let until = now.adding(seconds: Self.refreshSeconds)
+        cached = (found, min(until, found.expiry?.adding(seconds: -Self.refreshSeconds) ?? until))
+        return found
+    }
+
+    func forget() { cached = nil }
+
+    private func find() async throws -> AWSCredentials {
+        if let accessKey = environment["AWS_ACCESS_KEY_ID"] {
+            guard let secretKey = environment["AWS_SECRET_ACCESS_KEY"] else {
+                throw ObjectStoreError("AWS_ACCESS_KEY_ID is set, but AWS_SECRET_ACCESS_KEY is not")
+            }
+            return AWSCredentials(
+                accessKey: accessKey, secretKey: secretKey,
+                sessionToken: environment["AWS_SESSION_TOKEN"])
+        }
+        if let found = try await webIdentity() { return found }
+        if let found = try await profile() { return found }
+        if let found = try await container() { return found }
+        if let found = await instance() { return found }
+        throw ObjectStoreError(
+            "no AWS credentials were found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or "
+                + "AWS_PROFILE, or attach a role")
+    }
+
+    private func profile() async throws -> AWSCredentials? {
+        let settings = try await offload { [environment] in environment.profile() }
+        if settings["role_arn"] == nil, let accessKey = settings["aws_access_key_id"],
+            let secretKey = settings["aws_secret_access_key"]
+        {
+            return AWSCredentials(
+                accessKey: accessKey, secretKey: secretKey,
+                sessionToken: settings["aws_session_token"])
+        }
+        let indirect = ["role_arn", "sso_session", "sso_start_url", "credential_process"]
+        if let setting = indirect.first(where: { settings[$0] != nil }) {
+            throw ObjectStoreError(
+                "AWS profile \(environment.profileName) uses \(setting), which is not supported; run "
+                    + "eval \"$(aws configure export-credentials --format env)\" first")
+        }
+        guard environment["AWS_PROFILE"] == nil || !settings.isEmpty else {
+            throw ObjectStoreError("AWS profile \(environment.profileName) was not found")
+        }
+        return nil
+    }
+
+    private func webIdentity() async throws -> AWSCredentials? {
+        guard let file = environment["AWS_WEB_IDENTITY_TOKEN_FILE"],
+            let role = environment["AWS_ROLE_ARN"]
+        else { return nil }
+        let form = RequestSigner.canonical(query: [
+            "Action": "AssumeRoleWithWebIdentity", "Version": "2011-06-15", "RoleArn": role,
+            "RoleSessionName": environment["AWS_ROLE_SESSION_NAME"] ?? "spine-backup",
+            "WebIdentityToken": try await token(in: file),
+        ])
+        let response = try await HTTPExchange(
+            method: .POST,
+            url: environment.endpoint(of: "STS") ?? "https://sts.\(region).amazonaws.com/",
+            headers: [("content-type", "application/x-www-form-urlencoded")],
+            body: Bytes(form.utf8), timeoutSeconds: 10, authorities: environment["AWS_CA_BUNDLE"]
+        ).send()
+        guard
+            let fields = response.xml?.child("AssumeRoleWithWebIdentityResult")?.child(
+                "Credentials"),
+            let found = Self.credentials(token: "SessionToken", fields.text(of:))
+        else {
+            let code = response.xml?.child("Error")?.text(of: "Code") ?? "HTTP \(response.status)"
+            throw ObjectStoreError("STS did not grant role \(role): \(code)")
+        }
+        return found
+    }
+
+    private func container() async throws -> AWSCredentials? {
+        let relative = environment["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"]
+        guard
+            let url = relative.map({ "http://169.254.170.2\($0)" })
+                ?? environment["AWS_CONTAINER_CREDENTIALS_FULL_URI"]
+        else { return nil }
+        var authorization = environment["AWS_CONTAINER_AUTHORIZATION_TOKEN"]
+        if let file = environment["AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"] {
+            authorization = try await token(in: file)
+        }
+        let response = try await HTTPExchange(
+            url: url, headers: authorization.map { [("authorization", $0)] } ?? [],
+            timeoutSeconds: 5
+        ).send()
+        guard let found = Self.credentials(json: response) else {
+            throw ObjectStoreError(
+                "the container's credential endpoint gave no credentials (HTTP \(response.status))")
+        }
+        return found
+    }
+
+    private func instance() async -> AWSCredentials? {
+        guard environment["AWS_EC2_METADATA_DISABLED"]?.lowercased() != "true" else { return nil }
+        let base = environment["AWS_EC2_METADATA_SERVICE_ENDPOINT"] ?? "http://169.254.169.254"
+        func fetch(_ method: HTTPMethod, _ path: String, _ header: (String, String)) async
+            -> HTTPExchange.Response?
+        {
+            let url = "\(base.hasSuffix("/") ? base.dropLast() : base[...])/latest/\(path)"
+            let exchange = HTTPExchange(
+                method: method, url: url, headers: [header], timeoutSeconds: 1)
+            return (try? await exchange.send()).flatMap { $0.status == 200 ? $0 : nil }
+        }
+        let lifetime = ("x-aws-ec2-metadata-token-ttl-seconds", "300")
+        guard let token = await fetch(.PUT, "api/token", lifetime)?.body else { return nil }
+        let session = ("x-aws-ec2-metadata-token", String(decoding: token, as: UTF8.self))
+        let roles = "meta-data/iam/security-credentials/"
+        guard let role = await fetch(.GET, roles, session)?.body?.prefix(while: { $0 > 0x20 })
+        else { return nil }
+        let path = roles + HTTPExchange.escaped(String(decoding: role, as: UTF8.self))
+        return await fetch(.GET, path, session).flatMap(Self.credentials(json:))
+    }
+
+    private func token(in file: String) async throws -> String {
+        guard let data = try await offload({ FileManager.default.contents(atPath: file) }) else {
+            throw ObjectStoreError("cannot read the token file \(file)")
+        }
+        return String(decoding: data, as: UTF8.self).trimmingCharacters(in: .whitespacesAndNewlines)
+    }
+
+    private static func credentials(json response: HTTPExchange.Response) -> AWSCredentials? {
+        guard response.status == 200, let json = try? JSONParser.parse(response.body ?? []) else {
+            return nil
+        }
+        return credentials(token: "Token") { json[$0]?.string }
+    }
+
+    private static func credentials(token: String, _ field: (String) -> String?) -> AWSCredentials?
+    {
+        guard let accessKey = field("AccessKeyId"), let secretKey = field("SecretAccessKey") else {
+            return nil
+        }
+        return AWSCredentials(
+            accessKey: accessKey, secretKey: secretKey, sessionToken: field(token),
+            expiry: field("Expiration").flatMap { try? UTCTime(parsing: $0) })
+    }
+}

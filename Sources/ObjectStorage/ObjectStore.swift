@@ -1,0 +1,81 @@
+import Primitives
+
+/// One version of an object, or a delete marker.
+package struct ObjectVersion: Hashable, Sendable {
+    package var key: String
+    /// nil where the store has no versions.
+    package var id: String?
+    /// By the store's clock, rounded up to the end of the unit that the store reports.
+    package var stored: UTCTime
+    package var bytes: Int
+    package var isDeleteMarker: Bool
+
+    package init(key: String, id: String?, stored: UTCTime, bytes: Int, isDeleteMarker: Bool) {
+        self.key = key
+        self.id = id
+        // S3 truncates to seconds. Rounding up keeps an object from seeming older than it is.
+        let units: [Int64] = [1_000_000, 1_000]
+        let unit = units.first(where: { Int64(stored.microseconds) % $0 == 0 }) ?? 1
+        self.stored = stored.adding(microseconds: unit - 1)
+        self.bytes = bytes
+        self.isDeleteMarker = isDeleteMarker
+    }
+}
+
+/// S3 Object Lock retention.
+package struct ObjectLock: Hashable, Sendable {
+    package enum Mode: String, Codable, Sendable {
+        /// Nobody can delete the version or shorten its retention.
+        case compliance
+        /// A principal with `s3:BypassGovernanceRetention` can.
+        case governance
+    }
+
+    package var mode: Mode
+    package var until: UTCTime
+
+    package init(mode: Mode, until: UTCTime) {
+        self.mode = mode
+        self.until = until
+    }
+}
+
+/// The store could not be reached, or refused a request.
+package struct ObjectStoreError: Error, Equatable, Sendable, CustomStringConvertible {
+    package var description: String
+
+    package init(_ description: String) { self.description = description }
+}
+
+package enum ObjectContent: Equatable, Sendable {
+    case bytes(Bytes)
+    case missing
+    case tooLarge
+}
+
+/// A flat namespace of objects that are never modified. Keys are `folder/name`.
+package protocol ObjectStore: Sendable, CustomStringConvertible {
+    /// False if a key can never have more than one version.
+    var hasVersions: Bool { get }
+
+    /// Durable when it returns.
+    ///
+    /// - Returns: false if the key has a current version, which is left alone.
+    func create(_ key: String, _ bytes: Bytes, lock: ObjectLock?) async throws -> Bool
+
+    /// Calls `body` for each key with this prefix in ascending order, with all its versions, oldest first.
+    ///
+    /// - Parameter after: only keys above this one.
+    func list(
+        prefix: String, after: String?, _ body: ([ObjectVersion]) async throws -> Void
+    ) async throws
+
+    /// - Parameter version: nil reads the current one.
+    func read(_ key: String, version: String?, limit: Int) async throws -> ObjectContent
+
+    func supportsLocks() async throws -> Bool
+    func lock(of version: ObjectVersion) async throws -> ObjectLock?
+
+    /// Removes one version for good.
+    func delete(_ version: ObjectVersion) async throws
+}

@@ -1,0 +1,153 @@
+import Cryptography
+import Foundation
+import NIOHTTP1
+import Primitives
+import Threading
+import XMLReading
+
+/// The objects under one prefix of an S3 bucket.
+package struct S3Store: ObjectStore {
+    private let location: S3Location
+    private let client: S3Client
+    private let pageSize: Int
+
+    /// Reads the shared AWS files, but contacts nobody.
+    package init(
+        _ location: S3Location, environment: AWSEnvironment = AWSEnvironment(),
+        pageSize: Int = 1_000
+    ) throws(ObjectStoreError) {
+        self.location = location
+        self.pageSize = pageSize
+        client = try S3Client(location, environment)
+    }
+
+    package var description: String { location.description }
+    package var hasVersions: Bool { true }
+
+    package func create(_ key: String, _ bytes: Bytes, lock: ObjectLock?) async throws -> Bool {
+        let digest = try await offload(isBackground: true) { try Crypto.sha256(bytes) }
+        var request = S3Client.Request(
+            method: .PUT, key: location.prefix + key, body: bytes, bodySHA256: digest)
+        request.headers["if-none-match"] = "*"
+        // S3 requires a checksum of every upload that has a retention.
+        request.headers["x-amz-checksum-sha256"] = Data(digest).base64EncodedString()
+        request.headers["x-amz-object-lock-mode"] = lock?.mode.rawValue.uppercased()
+        request.headers["x-amz-object-lock-retain-until-date"] =
+            lock?.until.adding(seconds: 1).wholeSeconds
+        let response = try await client.send(request)
+        guard [200, 412].contains(response.status) else { throw client.refusal(request, response) }
+        return response.status == 200
+    }
+
+    package func list(
+        prefix: String, after: String?, _ body: ([ObjectVersion]) async throws -> Void
+    ) async throws {
+        var request = S3Client.Request(query: [
+            "versions": "", "prefix": location.prefix + prefix, "max-keys": "\(pageSize)",
+            "encoding-type": "url",
+        ])
+        request.query["key-marker"] = after.map { location.prefix + $0 }
+        // A key's versions arrive newest first, and may continue on the next page.
+        var versions: [ObjectVersion] = []
+        while true {
+            let response = try await client.send(request)
+            guard response.status == 200 else { throw client.refusal(request, response) }
+            guard let page = response.xml, page.name.local == "ListVersionsResult" else {
+                throw client.failure(request, "the response is not a listing of versions")
+            }
+            let isEncoded = page.text(of: "EncodingType") == "url"
+            let entries = page.elements.filter {
+                ["Version", "DeleteMarker"].contains($0.name.local)
+            }
+            let listed = entries.compactMap { version($0, isEncoded: isEncoded) }
+            guard listed.count == entries.count else {
+                throw client.failure(request, "the listing has an invalid entry")
+            }
+            // Some servers list a page's delete markers apart from its versions. The sort is stable.
+            for version in listed.sorted(by: { $0.key.utf8.lexicographicallyPrecedes($1.key.utf8) })
+            {
+                if let after, version.key <= after { continue }
+                if let last = versions.last, last.key != version.key {
+                    try await body(versions.reversed())
+                    versions = []
+                }
+                versions.append(version)
+            }
+            guard page.text(of: "IsTruncated") == "true" else { break }
+            let before = request.query
+            request.query["key-marker"] = page.text(of: "NextKeyMarker").flatMap {
+                Self.key($0, isEncoded: isEncoded)
+            }
+            request.query["version-id-marker"] = page.text(of: "NextVersionIdMarker")
+                .flatMap { $0.isEmpty ? nil : $0 }
+            guard request.query["key-marker"] != nil, request.query != before else {
+                throw client.failure(request, "the listing is truncated and does not continue")
+            }
+        }
+        if !versions.isEmpty { try await body(versions.reversed()) }
+    }
+
+    private static func key(_ text: String, isEncoded: Bool) -> String? {
+        isEncoded ? text.replacingOccurrences(of: "+", with: " ").removingPercentEncoding : text
+    }
+
+    private func version(_ entry: XMLTree, isEncoded: Bool) -> ObjectVersion? {
+        guard let key = entry.text(of: "Key").flatMap({ Self.key($0, isEncoded: isEncoded) }),
+            key.utf8.starts(with: location.prefix.utf8),
+            let stored = entry.text(of: "LastModified").flatMap({ try? UTCTime(parsing: $0) })
+        else { return nil }
+        return ObjectVersion(
+            key: String(decoding: key.utf8.dropFirst(location.prefix.utf8.count), as: UTF8.self),
+            id: entry.text(of: "VersionId").flatMap { $0.isEmpty ? nil : $0 }, stored: stored,
+            bytes: entry.text(of: "Size").flatMap { Int($0) } ?? 0,
+            isDeleteMarker: entry.name.local == "DeleteMarker")
+    }
+
+    package func read(_ key: String, version: String?, limit: Int) async throws -> ObjectContent {
+        var request = S3Client.Request(key: location.prefix + key, responseBytesMax: limit)
+        request.query["versionId"] = version
+        let response = try await client.send(request)
+        if response.status == 200 { return response.body.map { .bytes($0) } ?? .tooLarge }
+        guard response.status == 404, response.xml?.text(of: "Code") != "NoSuchBucket" else {
+            throw client.refusal(request, response)
+        }
+        return .missing
+    }
+
+    package func supportsLocks() async throws -> Bool {
+        let request = S3Client.Request(query: ["object-lock": ""])
+        let response = try await client.send(request)
+        if response.status == 200 {
+            return response.xml?.text(of: "ObjectLockEnabled") == "Enabled"
+        }
+        guard
+            response.status == 501
+                || response.xml?.text(of: "Code") == "ObjectLockConfigurationNotFoundError"
+        else { throw client.refusal(request, response) }
+        return false
+    }
+
+    package func lock(of version: ObjectVersion) async throws -> ObjectLock? {
+        var request = S3Client.Request(key: location.prefix + version.key, query: ["retention": ""])
+        request.query["versionId"] = version.id
+        let response = try await client.send(request)
+        let retention = response.xml
+        if retention?.text(of: "Code") == "NoSuchObjectLockConfiguration" { return nil }
+        guard response.status == 200 else { throw client.refusal(request, response) }
+        guard
+            let mode = retention?.text(of: "Mode").flatMap({
+                ObjectLock.Mode(rawValue: $0.lowercased())
+            }),
+            let until = retention?.text(of: "RetainUntilDate").flatMap({ try? UTCTime(parsing: $0) }
+            )
+        else { return nil }
+        return ObjectLock(mode: mode, until: until)
+    }
+
+    package func delete(_ version: ObjectVersion) async throws {
+        var request = S3Client.Request(method: .DELETE, key: location.prefix + version.key)
+        request.query["versionId"] = version.id
+        let response = try await client.send(request)
+        guard [200, 204].contains(response.status) else { throw client.refusal(request, response) }
+    }
+}
