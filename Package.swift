@@ -203,7 +203,7 @@ let package = Package(
         api(
             "AdminAPI",
             [
-                "BoltFile", "Consensus", "Cryptography", "MultiRaft",
+                "BackupRepository", "BoltFile", "Consensus", "Cryptography", "MultiRaft",
                 "ObjectStorage", "Primitives", "RPC", "RecordModel",
                 "RecordStore", "ServiceSupport", "Threading",
                 "TransportSecurity", "WireProtocol", log, nioCore, protobuf,
@@ -231,6 +231,13 @@ let package = Package(
                 "FHIRCore", "FHIRProfiles", "FHIRSchema", "FHIRTerminology", "FHIRValidation",
                 "FHIRXML", "Gzip", "JSON", "SnapshotArchive", "Threading", "TransportSecurity",
                 deque, nioCore, nioHTTP1, nioPosix, log,
+            ],
+            swiftSettings: strict),
+        .target(
+            name: "BackupRepository",
+            dependencies: [
+                "Cryptography", "JSON", "ObjectStorage", "Primitives", "RecordModel",
+                "SnapshotArchive", "Threading",
             ],
             swiftSettings: strict),
         .target(
@@ -275,7 +282,7 @@ let package = Package(
             name: "spinectl",
             dependencies: [
                 "SpineClient", "SnapshotArchive", "RecordModel", "Primitives", "WireProtocol",
-                "FHIRTools", "Threading", "Cryptography", "ObjectStorage",
+                "FHIRTools", "Threading", "BackupRepository", "Cryptography", "ObjectStorage",
 
                 arguments, unixSignals,
             ],

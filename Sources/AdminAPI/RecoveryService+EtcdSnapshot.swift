@@ -1,4 +1,5 @@
 import BoltFile
+import Cryptography
 import struct Foundation.Data
 import NIOCore
 import Primitives
@@ -6,7 +7,6 @@ import RPC
 import RecordModel
 import RecordStore
 import ServiceSupport
-import SnapshotArchive
 import StoreAPI
 import WireProtocol
 

@@ -32,10 +32,16 @@ extension RecoveryService {
                 submit(body, named: "restore finish", to: try keyspace(request.keyspace), call)
             },
             MethodPath.Recovery.activateRestore: unary(
-                Spine_V1_ActivateRestoreRequest.self
+                Spine_V1_ActivateRestoreRequest.self, limits: .command()
             ) { request, call throws(EtcdError) in
+                let encoded =
+                    request.metadata.isEmpty ? KeyspaceMetadata().encoded : Bytes(request.metadata)
+                guard let metadata = try? KeyspaceMetadata(decoding: encoded[...]) else {
+                    throw .malformed("the metadata of the keyspace is invalid")
+                }
                 let command = RestoreCommand.activate(
-                    restoreID: request.restoreID, clockMicroseconds: store.clockMicroseconds)
+                    restoreID: request.restoreID, clockMicroseconds: store.clockMicroseconds,
+                    metadata: metadata)
                 run(command, named: "restore activation", in: try keyspace(request.keyspace), call)
             },
             MethodPath.Recovery.abortRestore: unary(Spine_V1_AbortRestoreRequest.self) {

@@ -18,8 +18,6 @@ import WireProtocol
 package struct RecoveryService: StoreService {
     /// What clients see is what is kept: group 0 describes this cluster, not its records.
     static let keyspaces: [KeyspaceID] = [.default, .fhir]
-    /// Bytes of rows in one message of the stream; one larger row travels alone.
-    private static let chunkBytes = 1 << 20
     /// A client that does not read for this long has its stream ended.
     private static let stallTimeout: Duration = .seconds(60)
 
@@ -61,8 +59,12 @@ package struct RecoveryService: StoreService {
 
     package var methods: [String: RPCMethod] {
         let streams: [String: RPCMethod] = [
-            MethodPath.Recovery.createSnapshot: .serverStreaming { _, call, writer in
-                createSnapshot(call, writer)
+            MethodPath.Recovery.createSnapshot: .serverStreaming { message, call, writer in
+                do throws(EtcdError) {
+                    createSnapshot(try messageLimits.decode(message), call, writer)
+                } catch {
+                    writer.finish(Self.status(error))
+                }
             },
             MethodPath.Maintenance.snapshot: .serverStreaming { _, context, writer in
                 saveSnapshot(context, writer)
@@ -75,18 +77,25 @@ package struct RecoveryService: StoreService {
 
     /// Each keyspace is cut by one view of the engine, at the revision that a linearizable read
     /// found or later; later writes do not show. The keyspaces' cuts are moments apart.
-    private func createSnapshot(_ call: RPCCallContext, _ writer: RPCStreamWriter) {
+    private func createSnapshot(
+        _ request: Spine_V1_CreateSnapshotRequest, _ call: RPCCallContext, _ writer: RPCStreamWriter
+    ) {
+        guard !(request.stale && request.confirm) else {
+            return writer.finish(Self.status(.malformed("a stale stream cannot be confirmed")))
+        }
+        let context = RequestContext(call, keyspace: .system)
         begin(writer) {
-            var readers: [RecordReader] = []
-            for keyspace in Self.keyspaces {
-                let context = RequestContext(call, keyspace: keyspace)
-                switch await store.value(.linearizable, context, { reader in reader }) {
-                case .success(let reader): readers.append(reader)
-                case .failure(let error): return .failure(error)
+            do throws(NodeError) {
+                let cut = try await ArchiveSource.Cut(
+                    store, context, mode: ReadMode(linearizable: !request.stale),
+                    isHeld: request.confirm)
+                return .success {
+                    stream(cut, request, context, to: writer)
+                    Task { [holds = cut.holds] in for hold in holds { await hold.release() } }
                 }
+            } catch {
+                return .failure(error)
             }
-            let cut = readers
-            return .success { stream(cut, to: writer) }
         }
     }
 
@@ -118,10 +127,18 @@ package struct RecoveryService: StoreService {
         }
     }
 
-    private func stream(_ readers: [RecordReader], to writer: RPCStreamWriter) {
-        for reader in readers {
+    private func stream(
+        _ cut: ArchiveSource.Cut, _ request: Spine_V1_CreateSnapshotRequest,
+        _ context: RequestContext,
+        to writer: RPCStreamWriter
+    ) {
+        for reader in cut.readers {
             do {
-                guard try stream(reader, to: writer) else { return }
+                var start = start(of: reader)
+                if request.withMetadata { start.metadata = Data(try reader.metadata().encoded) }
+                if !request.stale { start.coveredUs = cut.covered.microseconds }
+                let export = try ConfirmedExport(reader, holds: cut.holds, store, context)
+                guard try stream(export, from: start, to: writer) else { return }
             } catch {
                 return finish(writer, after: error, of: reader)
             }
@@ -138,6 +155,7 @@ package struct RecoveryService: StoreService {
             writer.finish(Self.status(EtcdError(store.failed(error, of: reader))))
         case let error as RecordStoreError:
             writer.finish(Self.status(EtcdError(store.failed(.store(error), of: reader))))
+        case let error as UnconfirmedRows: writer.finish(RPCStatus(.unavailable, "spine: \(error)"))
         default:
             writer.finish(
                 RPCStatus(
@@ -145,8 +163,7 @@ package struct RecoveryService: StoreService {
         }
     }
 
-    /// False when the client has gone.
-    private func stream(_ reader: RecordReader, to writer: RPCStreamWriter) throws -> Bool {
+    private func start(of reader: RecordReader) -> Spine_V1_SnapshotChunk.KeyspaceStart {
         var start = Spine_V1_SnapshotChunk.KeyspaceStart()
         start.keyspace = reader.keyspace.name
         start.revision = UInt64(reader.revision.rawValue)
@@ -157,15 +174,20 @@ package struct RecoveryService: StoreService {
         start.skippedRevisions = reader.skippedRevisions.wire
         start.timestampUs = reader.newestTimestamp.microseconds
         start.clusterID = store.cluster.rawValue
+        return start
+    }
+
+    /// False when the client has gone.
+    private func stream(
+        _ export: ConfirmedExport, from start: Spine_V1_SnapshotChunk.KeyspaceStart,
+        to writer: RPCStreamWriter
+    ) throws -> Bool {
         var chunk = Spine_V1_SnapshotChunk()
         chunk.keyspaceStart = start
         guard send(chunk, to: writer) else { return false }
 
-        var export = try reader.exportRows()
         var sent: UInt64 = 0
-        while true {
-            let rows = try export.nextRows(maxBytes: Self.chunkBytes)
-            if rows.isEmpty { break }
+        while let rows = try export.next() {
             var part = Spine_V1_SnapshotChunk.Rows()
             part.encodedRows = Data(rows)
             part.count = UInt32(export.count - sent)
@@ -176,6 +198,8 @@ package struct RecoveryService: StoreService {
         var end = Spine_V1_SnapshotChunk.KeyspaceEnd()
         end.rowCount = export.count
         end.digest = Data(export.digest.bytes)
+        end.agreeing = UInt32(export.agreement?.agreeing ?? 0)
+        end.voters = UInt32(export.agreement?.voters ?? 0)
         chunk.keyspaceEnd = end
         return send(chunk, to: writer)
     }

@@ -24,6 +24,10 @@ package struct StoreRecordService: RecordService {
             supportsDerivedIndex: store.clusterLevel >= .two)
     }
 
+    package func mayNotify() async -> Bool {
+        await store.isReleased(RequestContext(origin, keyspace: .fhir))
+    }
+
     package func execute(_ txn: TxnRequest) async throws(RecordServiceError) -> AppliedTxn {
         guard let applied = try await submit(Command.Body.operation(.txn(txn))) else {
             preconditionFailure("a transaction has another command's result")

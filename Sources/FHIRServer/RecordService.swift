@@ -51,6 +51,13 @@ package protocol RecordService: Sendable {
     ) async throws(RecordServiceError) -> Value
 
     var status: RecordServiceStatus { get }
+
+    /// False in a restored cluster until an operator releases it.
+    func mayNotify() async -> Bool
+}
+
+extension RecordService {
+    package func mayNotify() async -> Bool { true }
 }
 
 /// What this node knows about the keyspace without asking another.

@@ -27,6 +27,7 @@ package final class Node: Sendable {
     private let zones: ZoneMonitor
     private let snapshots: SnapshotManager
     private let integrity: IntegrityChecker
+    private let activator: RestoreActivator
 
     /// The threads, grouped in the order in which they stop.
     private let threads = (repair: ThreadGroup(), consensus: ThreadGroup(), apply: ThreadGroup())
@@ -128,6 +129,7 @@ package final class Node: Sendable {
             context: context, clock: clock, level: level, transport: transport, roster: roster,
             offerChanged: { [keeper = membership.keeper] in keeper.wake() })
         zones = ZoneMonitor(context)
+        activator = RestoreActivator(context, proposer: proposer, clock: clock)
         exporter = MetricsExporter(
             context, storage: storage, proposer: proposer, reads: reads, replicator: replicator,
             watching: watching, alarms: alarms, zones: zones, prober: prober)
@@ -200,14 +202,24 @@ package final class Node: Sendable {
         }
     }
 
-    /// Returns once a newly joined member has caught up, and at once on any other member.
+    /// Returns once a newly joined member has caught up or an offline restore is active, and at once on any other
+    /// member.
     package func caughtUp() async {
+        await activator.run()
         await membership.caughtUp(
             isEmpty: replicator.committedAtOpen.values.allSatisfy { $0 == .zero })
     }
 
     /// Makes `caughtUp` return, because the process is about to end.
-    package func stopWaiting() { membership.keeper.hurry() }
+    package func stopWaiting() {
+        activator.giveUp()
+        membership.keeper.hurry()
+    }
+
+    /// - Parameter text: returns metrics in Prometheus's text format, without blocking.
+    package func addMetrics(_ text: @escaping @Sendable () -> String) {
+        exporter.additions.withLock { $0.append(text) }
+    }
 
     /// Includes the client listeners' queues in the metrics.
     package func clientsAreServed(by servers: [RPCServer]) {

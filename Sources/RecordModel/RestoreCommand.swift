@@ -30,7 +30,9 @@ package enum RestoreCommand: Hashable, Sendable {
     /// Jumps to a revision derived from the time (`RevisionJump`), and lets the keyspace serve.
     ///
     /// - Parameter clockMicroseconds: the proposer's wall clock, since 1970.
-    case activate(restoreID: String, clockMicroseconds: UInt64)
+    case activate(
+        restoreID: String, clockMicroseconds: UInt64,
+        metadata: KeyspaceMetadata = KeyspaceMetadata())
     /// Returns the keyspace to its state before `begin`.
     case abort(restoreID: String)
 }
@@ -41,6 +43,7 @@ extension RestoreCommand {
         static let begin: UInt8 = 1
         static let activate: UInt8 = 2
         static let abort: UInt8 = 3
+        static let activateWithMetadata: UInt8 = 4
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -54,10 +57,11 @@ extension RestoreCommand {
             if let floor = point.historyFloor { writer.writeZigzag(floor.rawValue) }
             point.skippedRevisions.encode(into: &writer)
             writer.write(keepsOtherRestore)
-        case .activate(let restoreID, let clockMicroseconds):
-            writer.write(Tag.activate)
+        case .activate(let restoreID, let clockMicroseconds, let metadata):
+            writer.write(metadata.isEmpty ? Tag.activate : Tag.activateWithMetadata)
             writer.writeLengthPrefixed(restoreID.utf8)
             writer.writeVarint(clockMicroseconds)
+            if !metadata.isEmpty { writer.writeLengthPrefixed(metadata.encoded) }
         case .abort(let restoreID):
             writer.write(Tag.abort)
             writer.writeLengthPrefixed(restoreID.utf8)
@@ -83,6 +87,10 @@ extension RestoreCommand {
         case Tag.activate:
             self = .activate(
                 restoreID: restoreID, clockMicroseconds: try reader.readVarint("clock"))
+        case Tag.activateWithMetadata:
+            self = .activate(
+                restoreID: restoreID, clockMicroseconds: try reader.readVarint("clock"),
+                metadata: try KeyspaceMetadata(decoding: try reader.readLengthPrefixed("metadata")))
         case Tag.abort: self = .abort(restoreID: restoreID)
         default: throw .invalid(field: "restore", offset: offset)
         }

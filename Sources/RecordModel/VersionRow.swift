@@ -10,7 +10,7 @@ package enum VersionRow {
     package static func encode(_ version: RecordVersion, into writer: inout ByteWriter) {
         var fields = ByteWriter(reserving: 64)
         version.encodeFields(into: &fields)
-        encode(key: version.key, fields: fields.bytes, into: &writer)
+        encode(key: version.key, fields: fields.bytes[...], into: &writer)
     }
 
     package static func encode(_ version: RecordVersion) -> Bytes {
@@ -21,12 +21,18 @@ package enum VersionRow {
 
     /// A row from fields that `RecordVersion.encodeFields` wrote earlier, without decoding them.
     package static func encode(
-        key: Bytes, fields: some Collection<UInt8>, into writer: inout ByteWriter
+        key: Bytes, fields: ArraySlice<UInt8>, into writer: inout ByteWriter
     ) {
         writer.writeVarint(
             UInt64(varintLength(UInt64(key.count)) + key.count + fields.count))
         writer.writeLengthPrefixed(key)
         writer.writeRaw(fields)
+    }
+
+    /// Bytes of the encoded row, its length included.
+    package static func size(key: Bytes, fieldBytes: Int) -> Int {
+        let content = varintLength(UInt64(key.count)) + key.count + fieldBytes
+        return varintLength(UInt64(content)) + content
     }
 
     /// Takes the next row from the reader.
@@ -75,6 +81,11 @@ extension RecordVersion {
     /// Whether fields that `encodeFields` wrote are those of a deletion.
     package static func isDeletion(fields: some Collection<UInt8>) -> Bool {
         fields.first == deletionTag
+    }
+
+    /// Whether fields that `encodeFields` wrote hold a record checksum.
+    package static func holdsChecksum(fields: ArraySlice<UInt8>) -> Bool {
+        (fields.first ?? 0) & hasChecksum != 0
     }
 
     /// Everything but the key: what a version row and a stored value have in common.

@@ -66,7 +66,7 @@ extension RecordStore {
 }
 
 extension ShardView {
-    fileprivate func leases(
+    func leases(
         from first: LeaseID = LeaseID(.min), limit: Int = .max
     ) throws(RecordStoreError) -> [Lease] {
         var leases: [Lease] = []

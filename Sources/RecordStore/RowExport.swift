@@ -54,6 +54,7 @@ package struct RowExport: Sendable {
         let scan = try RowScan(
             reader.layout, reader.tables, hidingThrough: floor, after: place)
         scan.isAwaited = reader.isAwaited
+        defer { digest.add(rows: rows.bytes[...]) }
         while true {
             guard let row = try scan.next() else {
                 if scan.isCancelled { return rows.bytes }
@@ -62,11 +63,9 @@ package struct RowExport: Sendable {
                 break
             }
             if row.place.revision > last { continue }
-            var encoded = ByteWriter(reserving: row.key.count + row.fields.count + 8)
-            VersionRow.encode(key: row.key, fields: row.fields, into: &encoded)
-            if rows.count > 0, rows.count + encoded.count > maxBytes { break }
-            rows.writeRaw(encoded.bytes)
-            digest.add(row: encoded.bytes)
+            let size = VersionRow.size(key: row.key, fieldBytes: row.fields.count)
+            if rows.count > 0, rows.count + size > maxBytes { break }
+            VersionRow.encode(key: row.key, fields: row.fields, into: &rows)
             audit?.add(row)
             count += 1
             place = row.place

@@ -22,6 +22,7 @@ enum Effect {
     static let holdEnded: UInt64 = 24
     static let historyFloor: UInt64 = 25
     static let derivedRow: UInt64 = 26
+    static let restoredRow: UInt64 = 27
 }
 
 extension ShardWriter {

@@ -27,13 +27,9 @@ extension ShardWriter {
         guard !restoreID.isEmpty, restoreID.utf8.count <= Self.restoreIDBytesMax else {
             throw .mismatch("a restore is named by 1 to \(Self.restoreIDBytesMax) bytes")
         }
-        guard (.initial)...RestoreLimits.revisionMax ~= revision, compactRevision >= .none,
-            compactRevision <= revision,
-            (Revision.none...compactRevision).contains(historyFloor ?? Revision.none)
-        else {
-            throw .mismatch(
-                "revision \(revision) and compaction floor \(compactRevision) fit no archive")
-        }
+        let point = RestoreCommand.Point(
+            revision: revision, compactRevision: compactRevision, historyFloor: historyFloor)
+        if let fault = point.fault { throw .mismatch(fault) }
         try wipeRecords(keepsLeases: keepsLeases)
         let progress = RestoreProgress(
             phase: .loading, restoreID: restoreID, nextSequence: 0, rowCount: 0,
@@ -91,28 +87,23 @@ extension ShardWriter {
         }
         var reader = ByteReader(rows)
         while reader.remaining > 0 {
-            let start = reader.offset
             let row: RecordVersion
             do {
                 row = try VersionRow.decode(from: &reader)
             } catch {
                 throw .mismatch("row \(restore.progress.rowCount) of the archive: \(error)")
             }
-            if let fault = restore.fault(in: row) {
+            if let fault = restore.fault(in: row, skipped: state.skippedRevisions) {
                 throw .mismatch("row \(restore.progress.rowCount) of the archive: \(fault)")
-            }
-            if state.skippedRevisions.resumption(after: row.modRevision) != nil {
-                throw .mismatch(
-                    "row \(restore.progress.rowCount) of the archive: revision \(row.modRevision) "
-                        + "was skipped by an earlier restore")
             }
             let isSameKey = restore.last?.key == row.key
             let previous = try reading { () throws(RecordStoreError) in
                 isSameKey ? try shard.newest(row.key) : nil
             }
             install(row, over: previous)
-            restore.take(row, encoded: rows[start..<reader.offset])
+            restore.take(row)
         }
+        restore.progress.digest.add(rows: rows[...])
         restore.progress.nextSequence += 1
         state.restore = restore
         note(Effect.restoreRows, Int64(bitPattern: sequence))
@@ -211,7 +202,13 @@ extension ShardWriter {
 
 extension RestoreState {
     /// Why the row cannot follow the one taken last, nil where it can.
-    fileprivate func fault(in row: RecordVersion) -> String? {
+    func fault(in row: RecordVersion, skipped: SkippedRevisions) -> String? {
+        if let fault = fault(in: row) { return fault }
+        guard skipped.resumption(after: row.modRevision) != nil else { return nil }
+        return "revision \(row.modRevision) was skipped by an earlier restore"
+    }
+
+    private func fault(in row: RecordVersion) -> String? {
         if row.key.isEmpty { return "the key is empty" }
         guard row.timestamp.microseconds <= RestoreLimits.microsecondsMax else {
             return "the stamp \(row.timestamp) lies after the year 9999"
@@ -257,7 +254,8 @@ extension RestoreState {
                 + "opens the key's life at \(record.modRevision)"
     }
 
-    fileprivate mutating func take(_ row: RecordVersion, encoded: ArraySlice<UInt8>) {
+    /// The caller adds the row to the digest.
+    mutating func take(_ row: RecordVersion) {
         var position = Position(
             key: row.key, modRevision: row.modRevision, subRevision: row.subRevision,
             timestamp: row.timestamp, createRevision: .none, version: 0)
@@ -268,7 +266,6 @@ extension RestoreState {
         last = position
         newestTimestamp = max(newestTimestamp, row.timestamp)
         progress.rowCount += 1
-        progress.digest.add(row: encoded)
     }
 }
 

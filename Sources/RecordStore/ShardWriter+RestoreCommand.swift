@@ -10,8 +10,8 @@ extension ShardWriter {
         switch command {
         case .begin(let restoreID, let point, let keepsOtherRestore):
             return try beginRestore(restoreID, point, keepsOtherRestore: keepsOtherRestore)
-        case .activate(let restoreID, let clock):
-            return try activateRestore(restoreID, clock: clock, at: timestamp)
+        case .activate(let restoreID, let clock, let metadata):
+            return try activateRestore(restoreID, clock: clock, metadata, at: timestamp)
         case .abort(let restoreID): return try abortRestore(restoreID)
         }
     }
@@ -41,21 +41,14 @@ extension ShardWriter {
     private func checkRoomForJump(
         from revision: Revision, after skipped: SkippedRevisions
     ) throws(RecordReadFailure) {
-        guard revision <= RevisionJump.pointMax else {
-            throw .mismatch("revision \(revision) leaves no room for a jump below 2^53")
-        }
-        guard skipped.isEmpty || skipped.end <= revision else {
-            throw .mismatch("revisions are skipped up to \(skipped.end), above \(revision)")
-        }
-        guard skipped.gaps.count < SkippedRevisions.gapsMax else {
-            throw .mismatch(
-                "the data has been through \(SkippedRevisions.gapsMax) restores, which is the limit"
-            )
-        }
+        let point = RestoreCommand.Point(
+            revision: revision, compactRevision: .none, skippedRevisions: skipped)
+        if let fault = point.jumpFault { throw .mismatch(fault) }
     }
 
     private func activateRestore(
-        _ restoreID: String, clock: UInt64, at timestamp: HybridTimestamp
+        _ restoreID: String, clock: UInt64, _ metadata: KeyspaceMetadata,
+        at timestamp: HybridTimestamp
     ) throws(RecordReadFailure) -> RestoreProgress {
         let wasActive = state.refusal == nil
         _ = try restoreActivate(restoreID, at: timestamp)
@@ -71,9 +64,15 @@ extension ShardWriter {
         guard let skipped = SkippedRevisions(state.skippedRevisions.gaps + [gap]) else {
             preconditionFailure("gap \(gap) does not follow \(state.skippedRevisions.end)")
         }
-        // Restored records may name lease IDs of the source, which must not match local leases.
-        for (row, _) in try storedRows(in: leaseRanges) { pending.delete(row) }
+        // The leases that the keyspace had before the restore end here. An offline restore has no earlier state,
+        // and has stored the point's leases already.
+        if state.restore?.floorsBefore != nil {
+            for (row, _) in try storedRows(in: leaseRanges) { pending.delete(row) }
+        }
+        try install(metadata)
         leaseChanges.append(.cleared)
+        leaseChanges += try reading { () throws(RecordStoreError) in try shard.leases() }
+            .map(LeaseChange.begun)
         state.revision = gap.resumed
         state.skippedRevisions = skipped
         state.restore?.floorsBefore = nil
@@ -102,5 +101,30 @@ extension ShardWriter {
 
     private func note(_ gap: SkippedRevisions.Gap) {
         note(Effect.revisionsSkipped, gap.point.rawValue, gap.resumed.rawValue)
+    }
+}
+
+extension RestoreCommand.Point {
+    /// Why no keyspace can have these revisions; nil if one can.
+    var fault: String? {
+        guard (.initial)...RestoreLimits.revisionMax ~= revision, compactRevision >= .none,
+            compactRevision <= revision,
+            (Revision.none...compactRevision).contains(historyFloor ?? Revision.none)
+        else {
+            return "revision \(revision) and compaction floor \(compactRevision) fit no archive"
+        }
+        return nil
+    }
+
+    /// Why the activation could not skip revisions; nil if it can.
+    var jumpFault: String? {
+        if revision > RevisionJump.pointMax {
+            return "revision \(revision) leaves no room for a jump below 2^53"
+        }
+        if !skippedRevisions.isEmpty, skippedRevisions.end > revision {
+            return "revisions are skipped up to \(skippedRevisions.end), above \(revision)"
+        }
+        guard skippedRevisions.gaps.count >= SkippedRevisions.gapsMax else { return nil }
+        return "the data has been through \(SkippedRevisions.gapsMax) restores, which is the limit"
     }
 }

@@ -29,6 +29,15 @@ enum StoredVersion {
         return writer.bytes
     }
 
+    /// The same bytes, from fields that `RecordVersion.encodeFields` wrote.
+    static func encode(key: Bytes, fields: ArraySlice<UInt8>) -> Bytes {
+        var writer = ByteWriter(reserving: fields.count + 1 + checksumBytes)
+        writer.write(
+            RecordVersion.holdsChecksum(fields: fields) ? formatVersionWithChecksum : formatVersion)
+        writer.writeRaw(fields)
+        return writer.seal(under: key)
+    }
+
     static func decode(
         _ raw: Bytes, key: Bytes, in table: Table
     ) throws(RecordStoreError) -> RecordVersion {

@@ -55,8 +55,9 @@ final class RocksDBReplacement: Replacement {
         try check(status, engine.directory)
     }
 
-    func install() throws(StorageError) {
+    func install(below upper: Bytes?) throws(StorageError) {
         engine.requireOpen()
+        if let upper { order.end(below: upper) }
         try finishSpans(before: order.spans.count)
         let key = order.spans[0].lower
         let copies = paths.map { path in path.utf8CString }

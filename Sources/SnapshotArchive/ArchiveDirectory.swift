@@ -3,7 +3,7 @@ import Primitives
 
 /// One directory of a recovery point, held open so that what is read and written in it stays in
 /// it, whatever happens to its path. Every call blocks on the disk.
-final class ArchiveDirectory {
+package final class ArchiveDirectory: Sendable {
     let path: String
     private let descriptor: Int32
 
@@ -18,14 +18,14 @@ final class ArchiveDirectory {
 
     // MARK: Opening
 
-    static func open(at path: String) throws(ArchiveError) -> ArchiveDirectory {
+    package static func open(at path: String) throws(ArchiveError) -> ArchiveDirectory {
         let descriptor = Glibc.open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard descriptor >= 0 else { throw .file(operation: "open", path: path, errno: errno) }
         return ArchiveDirectory(path: path, descriptor: descriptor)
     }
 
     /// Makes a directory that only its owner can enter, or opens the one that is there.
-    static func create(at path: String) throws(ArchiveError) -> ArchiveDirectory {
+    package static func create(at path: String) throws(ArchiveError) -> ArchiveDirectory {
         if mkdir(path, 0o700) == 0 {
             try syncParent(of: path)
         } else if errno != EEXIST {
@@ -45,7 +45,7 @@ final class ArchiveDirectory {
     func unlock() { _ = flock(descriptor, LOCK_UN) }
 
     /// A directory in this one; a symbolic link to one is refused.
-    func open(subdirectory name: String) throws(ArchiveError) -> ArchiveDirectory {
+    package func open(subdirectory name: String) throws(ArchiveError) -> ArchiveDirectory {
         let opened = openat(descriptor, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
         guard opened >= 0 else {
             throw .file(operation: "open", path: path(of: name), errno: errno)
@@ -65,7 +65,7 @@ final class ArchiveDirectory {
     // MARK: Listing
 
     /// What is in the directory, sorted, without `.` and `..`.
-    func names() throws(ArchiveError) -> [String] {
+    package func names() throws(ArchiveError) -> [String] {
         let again = openat(descriptor, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard again >= 0 else { throw .file(operation: "list", path: path, errno: errno) }
         guard let stream = fdopendir(again) else {
@@ -99,8 +99,12 @@ final class ArchiveDirectory {
     /// Creates a file that is either whole and durable under its name or not there under it: the
     /// bytes go to a temporary name and are synced, the file gets its name without replacing
     /// anything, and the directory is synced.
-    func create(object name: String, _ bytes: Bytes) throws(ArchiveError) {
-        let partial = ArchiveLayout.partialPrefix + name
+    ///
+    /// - Parameter attempt: distinguishes the temporary file from those of other writers and earlier attempts.
+    package func create(
+        object name: String, _ bytes: Bytes, attempt: String = ""
+    ) throws(ArchiveError) {
+        let partial = ArchiveLayout.partialPrefix + name + attempt
         let file = openat(
             descriptor, partial, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0o600)
         guard file >= 0 else {
@@ -116,8 +120,21 @@ final class ArchiveDirectory {
         try sync()
     }
 
+    /// The size and modification time, without following links; nil if the file is gone.
+    package func attributes(of name: String) throws(ArchiveError) -> (
+        bytes: Int, modified: UTCTime
+    )? {
+        var status = stat()
+        guard fstatat(descriptor, name, &status, AT_SYMLINK_NOFOLLOW) == 0 else {
+            if errno == ENOENT { return nil }
+            throw .file(operation: "inspect", path: path(of: name), errno: errno)
+        }
+        let modified = UTCTime(microseconds: UInt64(status.st_mtim.tv_nsec / 1_000))
+        return (Int(status.st_size), modified.adding(seconds: Int64(status.st_mtim.tv_sec)))
+    }
+
     /// Deletes a file. Fails for a directory.
-    func remove(_ name: String) throws(ArchiveError) {
+    package func remove(_ name: String) throws(ArchiveError) {
         guard unlinkat(descriptor, name, 0) == 0 else {
             throw .file(operation: "delete", path: path(of: name), errno: errno)
         }
@@ -169,7 +186,7 @@ final class ArchiveDirectory {
     /// The content of a regular file. Links are not followed, pipes not waited for.
     ///
     /// - Parameter limit: largest size in bytes that is read; a larger file is `tooLarge`.
-    func read(object name: String, limit: Int) throws(ArchiveError) -> Bytes {
+    package func read(object name: String, limit: Int) throws(ArchiveError) -> Bytes {
         var status = stat()
         guard fstatat(descriptor, name, &status, AT_SYMLINK_NOFOLLOW) == 0 else {
             throw .file(operation: "open", path: path(of: name), errno: errno)

@@ -90,7 +90,7 @@ package enum ArchiveError: Error, Equatable, Sendable, CustomStringConvertible {
 
 extension ArchiveError {
     /// The system says that nothing has that name.
-    var isMissingFile: Bool {
+    package var isMissingFile: Bool {
         if case .file(_, _, let errno) = self { return errno == ENOENT }
         return false
     }

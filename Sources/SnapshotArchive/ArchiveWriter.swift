@@ -83,7 +83,8 @@ package final class ArchiveWriter {
     package func beginKeyspace(
         _ name: String, revision: Revision, compactRevision: Revision,
         historyFloor: Revision? = nil, skippedRevisions: SkippedRevisions = .none,
-        timestamp: HybridTimestamp, clusterID: ClusterID
+        timestamp: HybridTimestamp, clusterID: ClusterID,
+        metadata: KeyspaceMetadata = KeyspaceMetadata()
     ) throws(ArchiveError) {
         guard case .betweenKeyspaces = state else {
             preconditionFailure("beginKeyspace(\(name)) within a keyspace, or after the end")
@@ -120,14 +121,14 @@ package final class ArchiveWriter {
                 reason: "sent by cluster \(clusterID), other keyspaces by another cluster")
         }
         self.clusterID = clusterID
-        manifestBytes += 1_024 + 128 * skippedRevisions.gaps.count
+        manifestBytes += 1_024 + 128 * skippedRevisions.gaps.count + 2 * metadata.encoded.count
         state = .inKeyspace(
             OpenKeyspace(
                 keyspace: Manifest.Keyspace(
                     name: name, revision: revision, compactRevision: compactRevision,
                     historyFloor: historyFloor, skippedRevisions: skippedRevisions,
                     timestamp: timestamp, rowCount: 0,
-                    digest: LogicalDigest(), packs: []),
+                    digest: LogicalDigest(), packs: [], metadata: metadata),
                 sequence: RowSequence(cut: revision)))
     }
 

@@ -71,6 +71,9 @@ extension Manifest {
         if !keyspace.skippedRevisions.isEmpty {
             fields.append(("skippedRevisions", .array(keyspace.skippedRevisions.gaps.map(json))))
         }
+        if !keyspace.metadata.isEmpty {
+            fields.append(("metadata", .string(Hex.encode(keyspace.metadata.encoded))))
+        }
         return object(
             fields + [
                 ("timestamp", json(keyspace.timestamp)),
@@ -184,6 +187,15 @@ extension Manifest {
         guard let digest = LogicalDigest(bytes: try fields.hex("digest")) else {
             throw .malformed("keyspace \(name): digest is not 32 hexadecimal digits")
         }
+        var metadata = KeyspaceMetadata()
+        if fields.has("metadata") {
+            let bytes = try fields.hex("metadata")
+            do throws(DecodingFailure) {
+                metadata = try KeyspaceMetadata(decoding: bytes[...])
+            } catch {
+                throw .malformed("keyspace \(name): metadata: \(error)")
+            }
+        }
         var packs: [Pack] = []
         for value in try fields.array("packs") {
             packs.append(try pack(value, "keyspace \(name): pack \(packs.count)"))
@@ -197,7 +209,8 @@ extension Manifest {
             name: name, revision: Revision(Int64(revision)),
             compactRevision: Revision(Int64(compactRevision)),
             historyFloor: historyFloor.map { Revision(Int64($0)) }, skippedRevisions: skipped,
-            timestamp: timestamp, rowCount: rowCount, digest: digest, packs: packs)
+            timestamp: timestamp, rowCount: rowCount, digest: digest, packs: packs,
+            metadata: metadata)
     }
 
     private static func skippedRevisions(
@@ -251,7 +264,7 @@ extension Manifest {
     }
 
     /// Lower-case letters, digits, `.`, `_` and `-`, within the limit.
-    static func isKeyspaceName(_ name: String) -> Bool {
+    package static func isKeyspaceName(_ name: String) -> Bool {
         !name.isEmpty && name.utf8.count <= ArchiveLimits.keyspaceNameBytesMax
             && name.utf8.allSatisfy { byte in
                 switch byte {

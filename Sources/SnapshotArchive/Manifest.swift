@@ -36,6 +36,8 @@ package struct Manifest: Hashable, Sendable {
         package var digest: LogicalDigest
         /// In row order. Empty for a keyspace without rows.
         package var packs: [Pack]
+        /// Empty in the points of release 0.1.0, which did not record it.
+        package var metadata = KeyspaceMetadata()
 
         package var bytes: UInt64 { packs.reduce(0) { $0 + $1.bytes } }
         package var uncompressedBytes: UInt64 { packs.reduce(0) { $0 + $1.uncompressedBytes } }

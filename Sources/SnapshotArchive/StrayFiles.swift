@@ -1,6 +1,6 @@
 /// Recognises files that operating systems, file servers, copy tools and people add to a directory
 /// without changing what it holds. They are reported as warnings and never read or deleted.
-enum StrayFiles {
+package enum StrayFiles {
     private static let names: Set<String> = [
         "lost+found", "thumbs.db", "ehthumbs.db", "desktop.ini", "$recycle.bin", "recycler",
         "system volume information", "__macosx", "icon\r", "@eadir", "#recycle", "#snapshot",
@@ -12,7 +12,7 @@ enum StrayFiles {
 
     /// Hidden names cover `.DS_Store`, `._*`, `.Trashes`, `.fseventsd`, `.nfs*`, `.snapshot` and
     /// the like. The writer's own temporary files are not strays.
-    static func isHarmless(_ name: String) -> Bool {
+    package static func isHarmless(_ name: String) -> Bool {
         if name.utf8.first == UInt8(ascii: ".") {
             return !name.hasPrefix(ArchiveLayout.partialPrefix)
         }

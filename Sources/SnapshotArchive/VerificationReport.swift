@@ -91,7 +91,7 @@ package struct VerificationReport: Hashable, Sendable {
 }
 
 /// Escapes control characters: a file's name must not be able to write to a terminal.
-func printable(_ text: String) -> String {
+package func printable(_ text: String) -> String {
     guard text.unicodeScalars.contains(where: isControl) else { return text }
     var escaped = ""
     for scalar in text.unicodeScalars {

@@ -2,12 +2,12 @@ import CZstd
 import Primitives
 
 /// One zstd frame (RFC 8878) at a time, whole in memory.
-enum Zstandard {
+package enum Zstandard {
     /// zstd's default: the next levels cost several times the CPU for a few per cent.
     private static let level: Int32 = 3
 
     /// One frame that states its content's size.
-    static func compress(_ bytes: Bytes) throws(ArchiveError) -> Bytes {
+    package static func compress(_ bytes: Bytes) throws(ArchiveError) -> Bytes {
         let bound = ZSTD_compressBound(bytes.count)
         var code = 0
         let compressed = Bytes(unsafeUninitializedCapacity: bound) { buffer, filled in
@@ -24,7 +24,7 @@ enum Zstandard {
 
     /// The content of exactly one frame, or nil with the reason. Never writes, nor allocates, more
     /// than `size`, which the caller has bounded: what a frame says of itself is not trusted.
-    static func decompress(
+    package static func decompress(
         _ frame: ArraySlice<UInt8>, size: Int
     ) -> Result<Bytes, FrameProblem> {
         var problem: FrameProblem?
@@ -53,8 +53,8 @@ enum Zstandard {
         return .success(bytes)
     }
 
-    struct FrameProblem: Error, Equatable {
-        var reason: String
+    package struct FrameProblem: Error, Equatable {
+        package var reason: String
     }
 
     private static func name(_ code: Int) -> String { String(cString: ZSTD_getErrorName(code)) }

@@ -1,5 +1,6 @@
 import struct Foundation.Data
 import NIOCore
+import Primitives
 import RPC
 import RecordModel
 import SwiftProtobuf
@@ -10,6 +11,12 @@ package enum SnapshotEvent: Sendable {
     case keyspaceStart(
         name: String, revision: UInt64, compactRevision: UInt64, historyFloor: UInt64?,
         skippedRevisions: SkippedRevisions, timestampMicroseconds: UInt64, clusterID: UInt64)
+    /// Follows `keyspaceStart` if it was asked for and the server has it.
+    ///
+    /// - Parameter covered: every write acknowledged before is included; nil for a stale stream.
+    case details(KeyspaceMetadata, covered: UTCTime?)
+    /// Precedes `keyspaceEnd` if the server had the rows confirmed.
+    case confirmed(agreeing: Int, voters: Int)
     /// Whole rows, as `VersionRow` encodes them, one after another.
     case rows(bytes: [UInt8], count: UInt64)
     case keyspaceEnd(rowCount: UInt64, digest: [UInt8])
@@ -45,7 +52,8 @@ extension SpineClient {
     ///   must discard them. If nil, such a failure is thrown.
     /// - Throws: `SpineError`, or what a callback threw, which ends the stream.
     package func createSnapshot(
-        restart: ((SpineError) throws -> Void)? = nil,
+        _ request: Spine_V1_CreateSnapshotRequest = Spine_V1_CreateSnapshotRequest(),
+        restart: ((SpineError) async throws -> Void)? = nil,
         _ receive: (SnapshotEvent) async throws -> Void
     ) async throws {
         var restartsLeft = Self.snapshotRestartsPerEndpoint * endpoints.count
@@ -55,7 +63,7 @@ extension SpineClient {
         var index = first
         while true {
             var hasBegun = false
-            let failure = try await streamSnapshot(from: index) { event in
+            let failure = try await streamSnapshot(request, from: index) { event in
                 hasBegun = true
                 try await receive(event)
             }
@@ -64,7 +72,7 @@ extension SpineClient {
             index = (index + 1) % endpoints.count
             if hasBegun {
                 guard let restart, restartsLeft > 0 else { throw failure }
-                try restart(failure)
+                try await restart(failure)
                 restartsLeft -= 1
                 (deadline, untried, mayRecover) = (.now + timeout, endpoints.count, true)
                 continue
@@ -83,18 +91,20 @@ extension SpineClient {
 
     /// Returns the endpoint's failure, or nil if the stream was complete.
     private func streamSnapshot(
-        from index: Int, _ receive: (SnapshotEvent) async throws -> Void
+        _ request: Spine_V1_CreateSnapshotRequest, from index: Int,
+        _ receive: (SnapshotEvent) async throws -> Void
     ) async throws -> SpineError? {
         let connection = connection(index)
         var messages = connection.rpc.serverStreaming(
-            MethodPath.Recovery.createSnapshot, try encode(Spine_V1_CreateSnapshotRequest())
+            MethodPath.Recovery.createSnapshot, try encode(request)
         ).makeAsyncIterator()
         var isWhole = false
         do {
             while let message = try await messages.next() {
-                let event = try event(message)
-                if case .end = event { isWhole = true }
-                try await receive(event)
+                for event in try events(message) {
+                    if case .end = event { isWhole = true }
+                    try await receive(event)
+                }
             }
         } catch let error as RPCClientError {
             return isWhole ? nil : SpineError(error, endpoint: connection.endpoint, .harmless)
@@ -105,8 +115,27 @@ extension SpineClient {
             endpoint: connection.endpoint.description)
     }
 
-    private func event(_ message: ByteBuffer) throws(SpineError) -> SnapshotEvent {
+    private func events(_ message: ByteBuffer) throws(SpineError) -> [SnapshotEvent] {
         let chunk: Spine_V1_SnapshotChunk = try decode(message)
+        switch chunk.part {
+        case .keyspaceStart(let start) where !start.metadata.isEmpty:
+            guard let metadata = try? KeyspaceMetadata(decoding: [UInt8](start.metadata)[...])
+            else {
+                throw SpineError(
+                    code: .protocolViolation,
+                    message: "the metadata of keyspace \(start.keyspace) is invalid")
+            }
+            let covered = start.coveredUs == 0 ? nil : UTCTime(microseconds: start.coveredUs)
+            return [try event(chunk), .details(metadata, covered: covered)]
+        case .keyspaceEnd(let end) where end.voters > 0:
+            return [
+                .confirmed(agreeing: Int(end.agreeing), voters: Int(end.voters)), try event(chunk),
+            ]
+        default: return [try event(chunk)]
+        }
+    }
+
+    private func event(_ chunk: Spine_V1_SnapshotChunk) throws(SpineError) -> SnapshotEvent {
         switch chunk.part {
         case .keyspaceStart(let start):
             guard let skipped = SkippedRevisions(wire: start.skippedRevisions) else {
@@ -175,9 +204,10 @@ extension SpineClient {
     }
 
     package func activateRestore(
-        keyspace: String, restoreID: String
+        keyspace: String, restoreID: String, metadata: KeyspaceMetadata = KeyspaceMetadata()
     ) async throws(SpineError) -> RestoreState {
         var request = Spine_V1_ActivateRestoreRequest()
+        if !metadata.isEmpty { request.metadata = Data(metadata.encoded) }
         request.keyspace = keyspace
         request.restoreID = restoreID
         return try await restoreStep(MethodPath.Recovery.activateRestore, request)

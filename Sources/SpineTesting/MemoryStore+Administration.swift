@@ -1,6 +1,7 @@
 import MultiRaft
 import Primitives
 import RecordModel
+import RecordStore
 import StoreAPI
 
 /// A cluster of one member that has alarms, but no zones, upgrades or membership changes.
@@ -54,6 +55,12 @@ extension MemoryStore {
     func clocks(_ context: RequestContext) -> [QuorumClock.Report] { [] }
     var clockMicroseconds: UInt64 { node.wallMicroseconds }
     func metrics(_ context: RequestContext) -> String { "" }
+    func confirm(
+        _ digest: LogicalDigest, of subject: DigestSubject, _ context: RequestContext,
+        completion: @escaping @Sendable (ReplicaAgreement) -> Void
+    ) {
+        completion(ReplicaAgreement(agreeing: 1, voters: 1))
+    }
     var clusterLevel: ClusterLevel { .latest }
     func awaitLevel(_ level: ClusterLevel, _ context: RequestContext) async -> Bool {
         level <= .latest

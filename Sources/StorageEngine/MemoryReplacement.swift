@@ -5,18 +5,23 @@ import Primitives
 final class MemoryReplacement: Replacement {
     private let engine: MemoryEngine
     private var order: ReplacementOrder
-    private var batch = WriteBatch()
+    private var rows: [(key: Bytes, value: Bytes)] = []
 
     init(engine: MemoryEngine, spans: [KeySpan]) {
         self.engine = engine
         order = ReplacementOrder(spans)
-        for span in spans { batch.deleteRange(from: span.lower, to: span.upper) }
     }
 
     func add(_ key: Bytes, _ value: Bytes) {
         order.advance(to: key)
-        batch.put(key, value)
+        rows.append((key, value))
     }
 
-    func install() throws(StorageError) { try engine.flush(with: batch) }
+    func install(below upper: Bytes?) throws(StorageError) {
+        if let upper { order.end(below: upper) }
+        var batch = WriteBatch()
+        for span in order.spans { batch.deleteRange(from: span.lower, to: span.upper) }
+        for row in rows { batch.put(row.key, row.value) }
+        try engine.flush(with: batch)
+    }
 }

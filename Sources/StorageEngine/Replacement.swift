@@ -13,7 +13,13 @@ package protocol Replacement: AnyObject {
     /// ranges meanwhile.
     ///
     /// After an error nobody knows which of the two the disk holds: the engine must be opened again.
-    func install() throws(StorageError)
+    ///
+    /// - Parameter upper: ends the last range earlier, above every key that was added.
+    func install(below upper: Bytes?) throws(StorageError)
+}
+
+extension Replacement {
+    package func install() throws(StorageError) { try install(below: nil) }
 }
 
 /// Half-open bounds over keys.
@@ -33,7 +39,7 @@ package struct KeySpan: Hashable, Sendable {
 
 /// Holds the caller of a `Replacement` to its contract.
 package struct ReplacementOrder: Sendable {
-    package let spans: [KeySpan]
+    package private(set) var spans: [KeySpan]
     /// The span that the last key lies in.
     package private(set) var position = 0
     private var last: Bytes?
@@ -46,6 +52,14 @@ package struct ReplacementOrder: Sendable {
                     !$1.lower.lexicographicallyPrecedes($0.upper)
                 }, "a replacement of \(spans)")
         self.spans = spans
+    }
+
+    package mutating func end(below upper: Bytes) {
+        let span = spans[spans.count - 1]
+        precondition(
+            span.contains(upper) && (last ?? span.lower).lexicographicallyPrecedes(upper),
+            "a replacement cannot end below \(upper)")
+        spans[spans.count - 1].upper = upper
     }
 
     package mutating func advance(to key: Bytes) {

@@ -1,6 +1,7 @@
 import MultiRaft
 import Primitives
 import RecordModel
+import RecordStore
 
 /// The part of `Store` that concerns the cluster and this member instead of records.
 package protocol StoreAdministration: Sendable {
@@ -41,6 +42,15 @@ package protocol StoreAdministration: Sendable {
     var clockMicroseconds: UInt64 { get }
     /// In Prometheus's text format.
     func metrics(_ context: RequestContext) -> String
+
+    // MARK: Backups
+
+    /// Asks the other voters of the context's keyspace for their digest of some rows. The completion is called when a
+    /// majority has confirmed this member's digest, when all have responded, or after 30 seconds; it may not be
+    /// called once the store is stopping.
+    func confirm(
+        _ digest: LogicalDigest, of subject: DigestSubject, _ context: RequestContext,
+        completion: @escaping @Sendable (ReplicaAgreement) -> Void)
 
     // MARK: Upgrades
 

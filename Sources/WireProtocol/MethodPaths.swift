@@ -90,6 +90,16 @@ package enum MethodPath {
         package static let get = "/spine.v1.Clocks/Get"
     }
 
+    package enum Backup {
+        package static let enable = "/spine.v1.Backup/Enable"
+        package static let disable = "/spine.v1.Backup/Disable"
+        package static let status = "/spine.v1.Backup/Status"
+        package static let takePoint = "/spine.v1.Backup/TakePoint"
+        package static let sign = "/spine.v1.Backup/Sign"
+        package static let release = "/spine.v1.Backup/Release"
+        package static let reinstate = "/spine.v1.Backup/Reinstate"
+    }
+
     package enum Recovery {
         package static let createSnapshot = "/spine.v1.Recovery/CreateSnapshot"
         package static let beginRestore = "/spine.v1.Recovery/BeginRestore"

@@ -17,6 +17,7 @@ struct ClientListeners {
     private let inner: RPCServer
     private let local: LocalClient
     private let recovery: RecoveryService
+    private let backups: Task<Void, Never>
     private let node: Node
 
     static func start(
@@ -24,6 +25,8 @@ struct ClientListeners {
         eventLoops: MultiThreadedEventLoopGroup, logger: Logger
     ) async throws -> ClientListeners {
         let recovery = RecoveryService(store: store, logger: logger)
+        let scheduler = BackupScheduler(store: store, logger: logger)
+        node.addMetrics { scheduler.metrics() }
         let local = LocalClient(limits: node.configuration.storeLimits)
         let methods = [
             EtcdService(store: store).methods, recovery.methods,
@@ -31,6 +34,7 @@ struct ClientListeners {
             ZoneService(store: store).methods, LockService(client: local).methods,
             ElectionService(client: local).methods, UpgradeService(store: store).methods,
             ClockService(store: store).methods,
+            BackupService(store: store, scheduler: scheduler).methods,
         ].reduce([:]) { $0.merging($1) { first, _ in first } }
         var settings = node.configuration.serverSettings
         // A row of a recovery point holds one version of one record, whatever its size.
@@ -57,16 +61,19 @@ struct ClientListeners {
         }
         node.clientsAreServed(by: servers)
         return ClientListeners(
-            servers: servers, inner: inner, local: local, recovery: recovery, node: node)
+            servers: servers, inner: inner, local: local, recovery: recovery,
+            backups: Task { await scheduler.run() }, node: node)
     }
 
     func stop() async {
+        backups.cancel()
         node.endWatches()
         for server in servers { await server.stop(within: .seconds(2)) }
         // After those whose calls it serves: whoever waited for a lock still gives up its place.
         await local.close()
         await inner.stop(within: .seconds(1))
         await recovery.drained()
+        await backups.value
         node.clientsAreServed(by: [])
     }
 }

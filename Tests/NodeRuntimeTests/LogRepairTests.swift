@@ -48,7 +48,7 @@ import Threading
         defer { directory.release() }
         let (log, groups) = try NodeStorage.openLog(
             directory, configuration, seats: [.system, one, two], hasPeers: hasPeers,
-            logger: logger)
+            firstTerm: .zero, logger: logger)
         try directory.markInitialized()
         return try body(log, groups)
     }

@@ -40,11 +40,13 @@ package struct SubscriptionDispatcher: Sendable {
         for worker in workers.values { await worker.value }
     }
 
-    /// - Returns: nil if the store is unavailable.
+    /// - Returns: nil if the store is unavailable, or was restored and has not been released.
     private func list() async -> Set<String>? {
-        try? await service.withView(linearizable: false) {
+        let ids = try? await service.withView(linearizable: false) {
             try SubscriptionCursor.ids(in: $0.reader)
         }
+        guard ids?.isEmpty == false else { return ids }
+        return await service.records.mayNotify() ? ids : nil
     }
 
     private func serve(_ id: String) async {

@@ -23,6 +23,8 @@ struct AuditLog: Sendable {
 
     func applied(_ entry: AppliedEntry, in keyspace: KeyspaceID) {
         for event in entry.auditEvents {
+            // The archive moves its hold every few seconds.
+            if case .holdSet(let hold, _?) = event, hold.isForBackup { continue }
             var (level, message, fields) = Self.describe(event)
             fields["keyspace"] = "\(keyspace)"
             fields["index"] = "\(entry.index)"

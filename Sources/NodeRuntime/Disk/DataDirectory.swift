@@ -7,6 +7,7 @@ import Synchronization
 ///
 ///     DATA-DIR/identity    who the node is, and how often it was started
 ///     DATA-DIR/origin      how the node came into its cluster (`ClusterOrigin`)
+///     DATA-DIR/restored    the offline restore that filled the directory (`RestoredDirectory`)
 ///     DATA-DIR/removed     why the node must not start any more
 ///     DATA-DIR/peers       which data directory each other member has
 ///     DATA-DIR/starts      what tells the last starts apart from those of a copy
@@ -142,7 +143,7 @@ final class DataDirectory: Sendable {
 
     /// Opens the directory, or makes it when it is not there; counts the start.
     static func open(
-        path: String, cluster: ClusterID, node: NodeID
+        path: String, cluster: ClusterID, node: NodeID, isRestored: Bool = false
     ) throws(ConfigurationError) -> DataDirectory {
         try makeDirectory(path)
         let lock = try takeLock(path)
@@ -164,14 +165,14 @@ final class DataDirectory: Sendable {
                 }
                 identity.incarnation += 1
             } else {
-                guard try DataLayout.isUnused(path) else {
+                guard try DataLayout.isUnused(path) || isRestored else {
                     throw ConfigurationError(
                         "--data-dir \(path) has files but no identity file: it is not a data "
                             + "directory of spined, or has lost a part; use an empty directory")
                 }
                 identity = Identity(
                     cluster: cluster, node: node, directory: .random(in: 1 ... .max),
-                    incarnation: 1, isInitialized: false)
+                    incarnation: 1, isInitialized: false, level: isRestored ? .two : .one)
             }
             let numbers = try StartNumbers.count(identity.incarnation, path: path)
             try writeIdentity(identity, path: path)
@@ -215,6 +216,15 @@ final class DataDirectory: Sendable {
             (raised.level, raised.isInitialized) = (level, true)
             try Self.writeIdentity(raised, path: path)
         }
+    }
+
+    /// Changes nothing.
+    static func readIdentity(in path: String) throws(ConfigurationError) -> Identity {
+        guard let text = try readFile("\(path)/identity") else {
+            throw ConfigurationError(
+                "--data-dir \(path) is not the data directory of a node: it has no identity file")
+        }
+        return try parse(text, path: path)
     }
 
     private static func parse(_ text: String, path: String) throws(ConfigurationError) -> Identity {
@@ -318,7 +328,7 @@ final class DataDirectory: Sendable {
         }
     }
 
-    private static func makeDirectory(_ path: String) throws(ConfigurationError) {
+    static func makeDirectory(_ path: String) throws(ConfigurationError) {
         var made = ""
         for part in path.split(separator: "/", omittingEmptySubsequences: false) {
             made += made.isEmpty && !path.hasPrefix("/") ? String(part) : "/\(part)"
@@ -343,7 +353,7 @@ final class DataDirectory: Sendable {
         guard fsync(directory) == 0 else { throw failure("sync", path) }
     }
 
-    private static func takeLock(_ path: String) throws(ConfigurationError) -> Int32 {
+    static func takeLock(_ path: String) throws(ConfigurationError) -> Int32 {
         let file = Glibc.open("\(path)/lock", O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
         guard file >= 0 else { throw failure("open", "\(path)/lock") }
         guard flock(file, LOCK_EX | LOCK_NB) == 0 else {

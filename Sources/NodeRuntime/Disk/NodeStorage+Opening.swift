@@ -13,9 +13,10 @@ extension NodeStorage {
     ///
     /// - Parameter hasPeers: damage does not keep the node from starting then: what is lost is named, and comes
     ///   back from the others (docs/formats/log-segment.md, "Salvage").
+    /// - Parameter firstTerm: of a new log. It must not be below the term of a restored state.
     static func openLog(
         _ directory: DataDirectory, _ configuration: NodeConfiguration, seats: [GroupID],
-        hasPeers: Bool, logger: Logger
+        hasPeers: Bool, firstTerm: Term, logger: Logger
     ) throws(ConfigurationError) -> (ReplicatedLog, [GroupID: RecoveredGroup]) {
         let device: FileLogDevice
         do throws(LogDeviceError) {
@@ -44,9 +45,15 @@ extension NodeStorage {
             } else if !listsGroups, !report.mayLackGroups {
                 beginning = seats.filter { groups[$0] == nil }
             }
-            try log.append(beginning.map { GroupAppend.beginning(of: $0) })
+            var first = HardState()
+            first.term = firstTerm
+            try log.append(
+                beginning.map { GroupAppend(group: $0, isReset: true, hardState: first) })
             try log.sync()
-            for group in beginning { groups[group] = RecoveredGroup(group: group) }
+            for group in beginning {
+                groups[group] = RecoveredGroup(group: group)
+                groups[group]?.hardState = first
+            }
             let forgotten = try log.declareComplete(seats: seats)
             groups.merge(forgotten) { _, lost in lost }
             try log.removeFreeSegments()

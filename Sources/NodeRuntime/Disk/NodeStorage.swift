@@ -27,17 +27,29 @@ struct NodeStorage: Sendable {
         _ configuration: NodeConfiguration, joining: ClusterOrigin?, logger: Logger
     ) throws(ConfigurationError) -> (NodeStorage, Recovered) {
         let known = try ClusterOrigin.read(in: configuration.dataDirectory)
-        let origin = known ?? joining ?? ClusterOrigin(founding: configuration)
+        var founding = configuration
+        let restoreID = try RestoredDirectory.restoreID(in: configuration.dataDirectory)
+        if let restoreID {
+            guard joining == nil else {
+                throw ConfigurationError(
+                    "--data-dir \(configuration.dataDirectory) holds a restore, which founds a new "
+                        + "cluster; a member that joins one starts with an empty directory")
+            }
+            // Only nodes with the same restored data get this cluster ID, whatever the flags are.
+            founding.clusterToken += " \(restoreID)"
+        }
+        let origin = known ?? joining ?? ClusterOrigin(founding: founding)
         try origin.check(configuration)
         let directory = try DataDirectory.open(
-            path: configuration.dataDirectory, cluster: origin.cluster, node: origin.node)
+            path: configuration.dataDirectory, cluster: origin.cluster, node: origin.node,
+            isRestored: restoreID != nil)
         if known == nil { try origin.write(in: directory.path) }
         // Who is a member now stands in what is to be opened.
         let members = try ClusterOrigin.addresses(in: directory.path) ?? origin.members
         let hasPeers = members.contains { $0.node != origin.node }
         let (log, recovered) = try openLog(
             directory, configuration, seats: GroupSetup.seats(of: origin), hasPeers: hasPeers,
-            logger: logger)
+            firstTerm: restoreID == nil ? .zero : ShardLoader.term, logger: logger)
         directory.removeDiscardedState()
         var mark = try RebuildMark.read(in: directory.path)
         let disputes = try Dispute.read(in: directory.path)

@@ -19,6 +19,7 @@ final class DigestExchange {
         case heard(Bytes, from: NodeID)
         /// What the scrubber has read here is to be compared.
         case compare(GroupID, KeyPiece, LogicalDigest)
+        case poll(DigestPoll)
     }
 
     struct Environment: Sendable {
@@ -59,6 +60,8 @@ final class DigestExchange {
     /// As `StateGuard` has made them known.
     var disputes: [GroupID: Dispute]
     var comparisons: [UInt64: PieceComparison] = [:]
+    var polls: [UInt64: DigestPoll] = [:]
+    /// The ID of the next comparison or poll.
     var nextComparison: UInt64
 
     /// - Parameter firstQuestion: differs between starts, so that a late answer fits no other question.
@@ -73,7 +76,8 @@ final class DigestExchange {
     func run() {
         var events: [Event] = []
         var nextLook = monotonicNanoseconds()
-        while environment.mailbox.take(into: &events, until: nextLook),
+        var nextPoll = UInt64.max
+        while environment.mailbox.take(into: &events, until: min(nextLook, nextPoll)),
             !environment.mailbox.hasClosed
         {
             for event in events {
@@ -82,9 +86,11 @@ final class DigestExchange {
                     // Its checksum was right: another version's, or a mistake.
                     if let message = try? IntegrityMessage(decoding: bytes) { take(message, node) }
                 case .compare(let group, let piece, let digest): compare(group, piece, digest)
+                case .poll(let poll): begin(poll)
                 }
             }
             let now = monotonicNanoseconds()
+            nextPoll = advancePolls(now)
             if now >= nextLook {
                 look(now)
                 nextLook = now + Self.interval
@@ -119,7 +125,14 @@ final class DigestExchange {
             }
         case .question(let id, let group, let piece):
             send(.answer(id: id, digest(of: piece, group)), node)
-        case .answer(let id, let digest): answered(id, digest, by: node)
+        case .changesQuestion(let id, let group, let after, let through):
+            let digest = reading(group) { reader throws(RecordStoreError) in
+                try reader.digest(of: .changes(after: after, through: through))
+            }
+            send(.answer(id: id, digest), node)
+        case .answer(let id, let digest):
+            answered(id, digest, by: node)
+            polled(id, digest, by: node)
         case .difference(let group, let piece): differs(piece, group)
         }
     }

@@ -42,7 +42,7 @@ extension DigestExchange {
         }
     }
 
-    private func reading<Value>(
+    func reading<Value>(
         _ group: GroupID, _ body: (RecordReader) throws(RecordStoreError) -> Value?
     ) -> Value? {
         guard let store = environment.stores[group] else { return nil }

@@ -19,6 +19,8 @@ final class MetricsExporter: NodeComponent {
     let prober: PeerProber
     /// The client listeners, which know how many response bytes their clients have not read.
     let clientServers = Mutex<[RPCServer]>([])
+    /// The metrics of services outside the node, in the text format.
+    let additions = Mutex<[@Sendable () -> String]>([])
 
     init(
         _ context: NodeContext, storage: NodeStorage, proposer: Proposer, reads: ReadCoordinator,

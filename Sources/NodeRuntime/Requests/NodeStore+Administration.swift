@@ -1,7 +1,9 @@
 import MultiRaft
 import Primitives
 import RecordModel
+import RecordStore
 import StoreAPI
+import Synchronization
 
 extension NodeStore {
     // MARK: Members
@@ -69,7 +71,20 @@ extension NodeStore {
 
     package var clockMicroseconds: UInt64 { node.prober.clock.now() }
 
-    package func metrics(_ context: RequestContext) -> String { node.exporter.metricsText() }
+    package func metrics(_ context: RequestContext) -> String {
+        node.exporter.metricsText() + node.exporter.additions.withLock(\.self).map { $0() }.joined()
+    }
+
+    // MARK: Backups
+
+    package func confirm(
+        _ digest: LogicalDigest, of subject: DigestSubject, _ context: RequestContext,
+        completion: @escaping @Sendable (ReplicaAgreement) -> Void
+    ) {
+        let poll = DigestPoll(
+            group: context.keyspace.group, subject: subject, digest: digest, completion: completion)
+        _ = node.context.mailboxes.digests.postRegardless(.poll(poll))
+    }
 
     // MARK: Upgrades
 

@@ -83,10 +83,12 @@ struct LevelManager: NodeComponent {
             return true
         }
         adopt(state.record.level)
+        // The directories of an offline restore start at level 2, ahead of group 0.
+        let attainable = max(state.attainable, levels.durable)
         guard board.status(of: .system)?.role == .leader, !state.record.isHeld,
-            state.attainable > state.record.level
+            attainable > state.record.level
         else { return false }
-        _ = await write(level: state.attainable, isHeld: false, over: state)
+        _ = await write(level: attainable, isHeld: false, over: state)
         return true
     }
 

@@ -12,6 +12,8 @@ package enum IntegrityMessage: Hashable, Sendable {
     case answer(id: UInt64, LogicalDigest?)
     /// The sender has another digest of this piece than the receiver, which is to ask all others itself.
     case difference(GroupID, KeyPiece)
+    /// Requests the digest of the changes in a range of revisions. Only at cluster level 2.
+    case changesQuestion(id: UInt64, GroupID, after: Revision, through: Revision)
 
     /// What a member thinks of its own state.
     package enum Standing: UInt8, Hashable, Sendable {
@@ -63,6 +65,12 @@ package enum IntegrityMessage: Hashable, Sendable {
         case .difference(let group, let piece):
             writer.write(UInt8(4))
             writer.write(piece, of: group)
+        case .changesQuestion(let id, let group, let after, let through):
+            writer.write(UInt8(5))
+            writer.write(id)
+            writer.write(group.rawValue)
+            writer.write(after.rawValue)
+            writer.write(through.rawValue)
         }
         return writer.bytes
     }
@@ -105,6 +113,11 @@ package enum IntegrityMessage: Hashable, Sendable {
         case 4:
             let (group, piece) = try reader.readPiece()
             self = .difference(group, piece)
+        case 5:
+            self = .changesQuestion(
+                id: try reader.read("id"), GroupID(try reader.read("group")),
+                after: Revision(try reader.read("after")),
+                through: Revision(try reader.read("through")))
         default: throw .invalid(field: "kind", offset: 0)
         }
         try reader.expectEnd()

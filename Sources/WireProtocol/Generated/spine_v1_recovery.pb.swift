@@ -30,6 +30,15 @@ package nonisolated struct Spine_V1_CreateSnapshotRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
+  /// Stream what this member has applied, without a quorum.
+  package var stale: Bool = false
+
+  /// Fail unless a majority of the voters has the same rows.
+  package var confirm: Bool = false
+
+  /// Set `metadata` in each KeyspaceStart.
+  package var withMetadata: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -138,6 +147,12 @@ package nonisolated struct Spine_V1_SnapshotChunk: Sendable {
     /// Left by earlier restores, in ascending order.
     package var skippedRevisions: [Spine_V1_RevisionGap] = []
 
+    /// Leases, retention and holds (docs/formats/recovery-point.md, "Metadata").
+    package var metadata: Data = Data()
+
+    /// Every write acknowledged before this time is included. 0 for a stale stream.
+    package var coveredUs: UInt64 = 0
+
     package var unknownFields = SwiftProtobuf.UnknownStorage()
 
     package init() {}
@@ -167,6 +182,11 @@ package nonisolated struct Spine_V1_SnapshotChunk: Sendable {
     package var rowCount: UInt64 = 0
 
     package var digest: Data = Data()
+
+    /// With `confirm`: how many voters confirmed the rows, of how many.
+    package var agreeing: UInt32 = 0
+
+    package var voters: UInt32 = 0
 
     package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -269,6 +289,9 @@ package nonisolated struct Spine_V1_ActivateRestoreRequest: Sendable {
 
   package var restoreID: String = String()
 
+  /// As in KeyspaceStart; may be empty.
+  package var metadata: Data = Data()
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -334,18 +357,39 @@ fileprivate nonisolated let _protobuf_package = "spine.v1"
 
 nonisolated extension Spine_V1_CreateSnapshotRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateSnapshotRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap()
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}stale\0\u{1}confirm\0\u{3}with_metadata\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    // Load everything into unknown fields
-    while try decoder.nextFieldNumber() != nil {}
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBoolField(value: &self.stale) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.confirm) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.withMetadata) }()
+      default: break
+      }
+    }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.stale != false {
+      try visitor.visitSingularBoolField(value: self.stale, fieldNumber: 1)
+    }
+    if self.confirm != false {
+      try visitor.visitSingularBoolField(value: self.confirm, fieldNumber: 2)
+    }
+    if self.withMetadata != false {
+      try visitor.visitSingularBoolField(value: self.withMetadata, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_CreateSnapshotRequest, rhs: Spine_V1_CreateSnapshotRequest) -> Bool {
+    if lhs.stale != rhs.stale {return false}
+    if lhs.confirm != rhs.confirm {return false}
+    if lhs.withMetadata != rhs.withMetadata {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -489,7 +533,7 @@ nonisolated extension Spine_V1_SnapshotChunk: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Spine_V1_SnapshotChunk.KeyspaceStart: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = Spine_V1_SnapshotChunk.protoMessageName + ".KeyspaceStart"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{1}revision\0\u{3}timestamp_us\0\u{3}compact_revision\0\u{3}row_count_hint\0\u{3}cluster_id\0\u{1}digest\0\u{3}history_floor\0\u{3}skipped_revisions\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{1}revision\0\u{3}timestamp_us\0\u{3}compact_revision\0\u{3}row_count_hint\0\u{3}cluster_id\0\u{1}digest\0\u{3}history_floor\0\u{3}skipped_revisions\0\u{1}metadata\0\u{3}covered_us\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -506,6 +550,8 @@ nonisolated extension Spine_V1_SnapshotChunk.KeyspaceStart: SwiftProtobuf.Messag
       case 7: try { try decoder.decodeSingularBytesField(value: &self.digest) }()
       case 8: try { try decoder.decodeSingularUInt64Field(value: &self._historyFloor) }()
       case 9: try { try decoder.decodeRepeatedMessageField(value: &self.skippedRevisions) }()
+      case 10: try { try decoder.decodeSingularBytesField(value: &self.metadata) }()
+      case 11: try { try decoder.decodeSingularUInt64Field(value: &self.coveredUs) }()
       default: break
       }
     }
@@ -543,6 +589,12 @@ nonisolated extension Spine_V1_SnapshotChunk.KeyspaceStart: SwiftProtobuf.Messag
     if !self.skippedRevisions.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.skippedRevisions, fieldNumber: 9)
     }
+    if !self.metadata.isEmpty {
+      try visitor.visitSingularBytesField(value: self.metadata, fieldNumber: 10)
+    }
+    if self.coveredUs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.coveredUs, fieldNumber: 11)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -556,6 +608,8 @@ nonisolated extension Spine_V1_SnapshotChunk.KeyspaceStart: SwiftProtobuf.Messag
     if lhs.digest != rhs.digest {return false}
     if lhs._historyFloor != rhs._historyFloor {return false}
     if lhs.skippedRevisions != rhs.skippedRevisions {return false}
+    if lhs.metadata != rhs.metadata {return false}
+    if lhs.coveredUs != rhs.coveredUs {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -598,7 +652,7 @@ nonisolated extension Spine_V1_SnapshotChunk.Rows: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Spine_V1_SnapshotChunk.KeyspaceEnd: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = Spine_V1_SnapshotChunk.protoMessageName + ".KeyspaceEnd"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}row_count\0\u{1}digest\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}row_count\0\u{1}digest\0\u{1}agreeing\0\u{1}voters\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -608,6 +662,8 @@ nonisolated extension Spine_V1_SnapshotChunk.KeyspaceEnd: SwiftProtobuf.Message,
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularUInt64Field(value: &self.rowCount) }()
       case 2: try { try decoder.decodeSingularBytesField(value: &self.digest) }()
+      case 3: try { try decoder.decodeSingularUInt32Field(value: &self.agreeing) }()
+      case 4: try { try decoder.decodeSingularUInt32Field(value: &self.voters) }()
       default: break
       }
     }
@@ -620,12 +676,20 @@ nonisolated extension Spine_V1_SnapshotChunk.KeyspaceEnd: SwiftProtobuf.Message,
     if !self.digest.isEmpty {
       try visitor.visitSingularBytesField(value: self.digest, fieldNumber: 2)
     }
+    if self.agreeing != 0 {
+      try visitor.visitSingularUInt32Field(value: self.agreeing, fieldNumber: 3)
+    }
+    if self.voters != 0 {
+      try visitor.visitSingularUInt32Field(value: self.voters, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_SnapshotChunk.KeyspaceEnd, rhs: Spine_V1_SnapshotChunk.KeyspaceEnd) -> Bool {
     if lhs.rowCount != rhs.rowCount {return false}
     if lhs.digest != rhs.digest {return false}
+    if lhs.agreeing != rhs.agreeing {return false}
+    if lhs.voters != rhs.voters {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -806,7 +870,7 @@ nonisolated extension Spine_V1_FinishRestoreRequest: SwiftProtobuf.Message, Swif
 
 nonisolated extension Spine_V1_ActivateRestoreRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ActivateRestoreRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{3}restore_id\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{3}restore_id\0\u{1}metadata\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -816,6 +880,7 @@ nonisolated extension Spine_V1_ActivateRestoreRequest: SwiftProtobuf.Message, Sw
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularStringField(value: &self.keyspace) }()
       case 2: try { try decoder.decodeSingularStringField(value: &self.restoreID) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.metadata) }()
       default: break
       }
     }
@@ -828,12 +893,16 @@ nonisolated extension Spine_V1_ActivateRestoreRequest: SwiftProtobuf.Message, Sw
     if !self.restoreID.isEmpty {
       try visitor.visitSingularStringField(value: self.restoreID, fieldNumber: 2)
     }
+    if !self.metadata.isEmpty {
+      try visitor.visitSingularBytesField(value: self.metadata, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_ActivateRestoreRequest, rhs: Spine_V1_ActivateRestoreRequest) -> Bool {
     if lhs.keyspace != rhs.keyspace {return false}
     if lhs.restoreID != rhs.restoreID {return false}
+    if lhs.metadata != rhs.metadata {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

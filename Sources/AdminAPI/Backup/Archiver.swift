@@ -1,0 +1,250 @@
+import BackupRepository
+import Cryptography
+import Logging
+import ObjectStorage
+import Primitives
+import RecordModel
+import RecordStore
+import StoreAPI
+import Synchronization
+import TransportSecurity
+
+/// Writes points and archive segments under one version of the settings, while this member leads the `system`
+/// keyspace. Its successor finds the position in the repository, and the holds keep the history until then.
+struct Archiver {
+    private static let pollInterval: Duration = .milliseconds(50)
+    /// Between two checks that the repository still has the chain, in archive intervals.
+    private static let chainCheckIntervals: Int64 = 12
+    /// While the repository fails, the state may grow by this much before the holds are released.
+    private static let heldBytesMax = 1 << 30
+
+    /// A point whose packs are being uploaded.
+    private final class Upload: Sendable {
+        let result = Mutex<Result<ChainManifest, any Error>?>(nil)
+    }
+
+    private let source: ArchiveSource
+    private let records: BackupRecords
+    private let settings: BackupSettings
+    private let key: SigningKey
+    private let logger: Logger
+    private let archived: @Sendable (UTCTime) -> Void
+    private var store: any Store { source.store }
+    private var context: RequestContext { source.context }
+
+    private var chain: ChainWriter
+    private var progress: BackupProgress
+    private var storedProgress: BackupProgress?
+    /// The revisions that the archive has reached; nil if it must start again with a point.
+    private var positions: [Revision]?
+    private var upload: (task: Task<Void, Never>, state: Upload)?
+    private var nextChainCheck = ContinuousClock.now
+    private var nextSegment = ContinuousClock.now
+    private var nextPointAttempt = ContinuousClock.now
+    private var pointFailures = 0
+    private var pointFailure: String?
+    /// Consecutive failures, and the state's size at the first.
+    private var failures: (count: Int, stateBytes: Int)?
+
+    /// - Parameter archived: told each time through which the archive is complete.
+    init(
+        _ records: BackupRecords, _ settings: BackupSettings, store: any Store,
+        context: RequestContext,
+        logger: Logger, archived: @escaping @Sendable (UTCTime) -> Void
+    ) async throws {
+        let repository = try RepositoryLocation(parsing: settings.repository).open()
+        source = ArchiveSource(
+            store: store, context: context, repository: repository, policy: try settings.policy())
+        key = try await BackupRecords.key(store, context)
+        self.records = records
+        self.settings = settings
+        self.logger = logger
+        self.archived = archived
+        chain = ChainWriter(store: repository)
+        storedProgress = records.progress
+        progress = records.progress ?? BackupProgress(repository: settings.repository)
+    }
+
+    private var interval: Duration { .seconds(settings.archiveIntervalSeconds) }
+
+    /// Until the task is cancelled.
+    mutating func run() async {
+        while !Task.isCancelled {
+            do {
+                try await step()
+                try await Task.sleep(for: Self.pollInterval)
+            } catch {
+                if Task.isCancelled { break }
+                await failed(error)
+                try? await Task.sleep(for: min(interval, .seconds(1)))
+            }
+        }
+        upload?.task.cancel()
+        await upload?.task.value
+    }
+
+    private mutating func step() async throws {
+        if nextChainCheck <= .now { try await checkChain() }
+        try await finishPoint()
+        if upload == nil, needsPoint, nextPointAttempt <= .now { try await startPoint() }
+        if positions != nil, nextSegment <= .now { try await writeSegment() }
+    }
+
+    private var needsPoint: Bool {
+        guard positions != nil, !progress.isBroken, let point = progress.point else { return true }
+        return point.requested != settings.requested
+            || point.covered.adding(seconds: settings.fullEverySeconds) <= store.now
+    }
+
+    // MARK: The chain
+
+    private mutating func checkChain() async throws {
+        let first = progress.point?.archiveFrom ?? 1
+        try await chain.synchronize(from: first)
+        if let point = progress.point, !progress.isBroken,
+            let missing = chain.firstMissing(from: first, through: point.sequence)
+        {
+            try await broke("\(ChainManifest.key(missing)) has vanished from the repository")
+        }
+        if positions == nil, let point = progress.point, !progress.isBroken {
+            let reached = try await chain.lastSegment(of: store.cluster)?.keyspaces.map(\.revision)
+            // A point beyond a break is later than the last segment.
+            let floors = try await ArchiveSource.Cut(store, context, isHeld: false).readers.map(
+                \.historyFloor)
+            positions = [reached, point.revisions].compactMap { $0?.map(Revision.init) }
+                .first { $0.count == floors.count && zip($0, floors).allSatisfy { $0 >= $1 } }
+            if positions == nil { try await broke("history was compacted before it was archived") }
+        }
+        nextChainCheck = .now + interval * Self.chainCheckIntervals
+    }
+
+    /// Recorded first, so that a successor takes the point if this member does not.
+    private mutating func broke(_ reason: String) async throws {
+        logger.error(
+            "the backup chain is broken; starting a new recovery point",
+            metadata: ["reason": "\(reason)"])
+        progress.isBroken = true
+        positions = nil
+        // A point that is under way was cut before the break.
+        upload?.task.cancel()
+        await upload?.task.value
+        upload = nil
+        try await storeProgress()
+    }
+
+    private mutating func append(_ draft: ChainManifest) async throws -> ChainManifest {
+        try await chain.append(
+            draft, lock: source.policy.lock(keepingUntil: draft.keepUntil), signing: key.signing
+        ).manifest
+    }
+
+    // MARK: Points
+
+    private mutating func startPoint() async throws {
+        let cut = try await ArchiveSource.Cut(store, context, isHeld: true)
+        if positions == nil {
+            positions = cut.readers.map(\.revision)
+            nextSegment = .now + interval
+            await ArchiveHold.move(
+                to: cut.readers.map(\.revision), covered: cut.covered, store, context)
+        }
+        let state = Upload()
+        let task = Task { [source] in
+            let result: Result<ChainManifest, any Error>
+            do { result = .success(try await source.point(cut)) } catch { result = .failure(error) }
+            await cut.release()
+            state.result.withLock { $0 = result }
+        }
+        upload = (task, state)
+    }
+
+    private mutating func finishPoint() async throws {
+        switch upload?.state.result.withLock(\.self) {
+        case nil: return
+        case .failure(let error):
+            upload = nil
+            pointFailures += 1
+            // Each attempt may leave locked packs behind, so attempts become rare: up to an hour apart.
+            nextPointAttempt =
+                .now + min(interval * (1 << min(pointFailures - 1, 12)), .seconds(3_600))
+            pointFailure = "the recovery point failed: \(Self.describe(error))"
+            logger.warning("\(pointFailure ?? "")")
+            progress.failure = pointFailure
+        case .success(let draft):
+            let point = try await append(draft)
+            (upload, pointFailures, pointFailure) = (nil, 0, nil)
+            progress.point = BackupProgress.Point(
+                sequence: point.sequence, archiveFrom: point.archiveFrom ?? point.sequence,
+                covered: point.covered,
+                revisions: point.keyspaces.map(\.revision), requested: settings.requested)
+            progress.isBroken = false
+            progress.archivedThrough = max(progress.archivedThrough ?? point.covered, point.covered)
+            if failures == nil { progress.failure = nil }
+            logger.notice("recovery point stored", metadata: ["manifest": "\(point.sequence)"])
+        }
+        try await storeProgress()
+    }
+
+    // MARK: Segments
+
+    private mutating func writeSegment() async throws {
+        guard let positions else { return }
+        let started = ContinuousClock.now
+        let cut = try await ArchiveSource.Cut(store, context, isHeld: false)
+        guard zip(cut.readers, positions).allSatisfy({ $0.historyFloor <= $1 && $1 <= $0.revision })
+        else {
+            return try await broke("history was compacted before it was archived")
+        }
+        // A restore has replaced the records since the scheduler last looked; it is about to pause this archiver.
+        guard cut.readers.map(\.skippedRevisions.end.rawValue).max() == settings.restoreMark else {
+            return
+        }
+        let (draft, hasMore) = try await source.segment(cut, after: positions)
+        let reached = try await append(draft).keyspaces.map { Revision($0.revision) }
+        self.positions = reached
+        nextSegment = hasMore ? .now : started + interval
+        archived(draft.covered)
+        await ArchiveHold.move(to: reached, covered: draft.covered, store, context)
+        if failures != nil { logger.notice("archiving has resumed") }
+        failures = nil
+        progress.archivedThrough = draft.covered
+        progress.failure = pointFailure
+        try await storeProgress()
+    }
+
+    // MARK: Failures
+
+    private static func describe(_ error: any Error) -> String {
+        switch error {
+        case is ObjectStoreError, is BackupProblem, is NodeError, is UnconfirmedRows: "\(error)"
+        default: ErrorText.describe(error)
+        }
+    }
+
+    private mutating func failed(_ error: any Error) async {
+        let health = store.health(context)
+        let (count, stateBytes) =
+            failures.map { ($0.count + 1, $0.stateBytes) } ?? (1, health.stateBytes)
+        failures = (count, stateBytes)
+        nextChainCheck = .now
+        // An election in another keyspace is no failure of the backup, unless it lasts.
+        if count == (error is NodeError ? 5 : 1) || count > 5 && progress.failure == nil {
+            progress.failure = Self.describe(error)
+            logger.error("alarm BACKUP raised", metadata: ["cause": "\(progress.failure ?? "")"])
+        }
+        let isShortOfSpace =
+            health.stateBytes - stateBytes > Self.heldBytesMax
+            || health.alarms.contains { $0.kind == .noSpace }
+            || health.quotaBytes > 0 && health.stateBytes > health.quotaBytes / 2
+        if isShortOfSpace, !(error is NodeError) { await ArchiveHold.release(store, context) }
+        try? await storeProgress()
+    }
+
+    private mutating func storeProgress() async throws {
+        var compared = progress
+        compared.archivedThrough = storedProgress?.archivedThrough
+        guard compared != storedProgress else { return }
+        let put = try BackupRecords.put(progress, under: BackupProgress.key)
+        if try await records.write([put], store, context) { storedProgress = progress }
+    }
+}

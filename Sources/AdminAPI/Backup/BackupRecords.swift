@@ -1,0 +1,168 @@
+import BackupRepository
+import Cryptography
+import Foundation
+import ObjectStorage
+import Primitives
+import RecordModel
+import RecordStore
+import StoreAPI
+
+/// The record `backup/settings` of the `system` keyspace (docs/formats/system-records.md).
+struct BackupSettings: Codable, Hashable, Sendable {
+    static let key = Bytes("backup/settings".utf8)
+
+    var repository: String
+    var recipients: [String]
+    var fullEverySeconds: Int64
+    var archiveIntervalSeconds: Int64
+    var keepSeconds: Int64
+    var objectLock: ObjectLock.Mode?
+    /// `restoreMark` when the operator last enabled or released the cluster.
+    var restoreMark: Int64
+    /// The time of the last `enable` or `take`. A point that starts later fulfils it.
+    var requested: UTCTime
+
+    func policy() throws -> SealingPolicy {
+        // A point is needed until the next one is `keep` old. The second period allows for a late one.
+        SealingPolicy(
+            recipients: try recipients.map { try AgeRecipient(parsing: $0) },
+            keepSeconds: keepSeconds,
+            lockMode: objectLock, lockMarginSeconds: 2 * fullEverySeconds + 60)
+    }
+}
+
+/// The record `backup/progress`. The keyspace keeps every version, so it is written only for a point or a change of
+/// the alarm. The archive's position is in its holds.
+struct BackupProgress: Codable, Hashable, Sendable {
+    static let key = Bytes("backup/progress".utf8)
+
+    struct Point: Codable, Hashable, Sendable {
+        var sequence: UInt64
+        var archiveFrom: UInt64
+        var covered: UTCTime
+        var revisions: [Int64]
+        /// The `BackupSettings.requested` that it fulfils.
+        var requested: UTCTime
+    }
+
+    var repository: String
+    var point: Point?
+    /// The archive does not lead from `point` to the present.
+    var isBroken = false
+    var failure: String?
+    /// When this record was written.
+    var archivedThrough: UTCTime?
+}
+
+/// The backup records of the `system` keyspace.
+struct BackupRecords: Sendable {
+    /// Shared by all members, since any of them may archive. Trust in a backup does not rest on its secrecy
+    /// (decision 0034).
+    static let signingKey = Bytes("backup/signing-key".utf8)
+
+    var settings: BackupSettings?
+    /// `Revision.none` without settings.
+    var settingsRevision = Revision.none
+    var progress: BackupProgress?
+    var key: SigningKey?
+
+    static func read(_ mode: ReadMode, _ store: any Store, _ context: RequestContext) async throws
+        -> BackupRecords
+    {
+        try await store.reading(mode, context.with(.system)) { reader in
+            var records = BackupRecords()
+            if let record = try reader.record(BackupSettings.key) {
+                records.settings = try JSONDecoder().decode(
+                    BackupSettings.self, from: Data(record.value))
+                records.settingsRevision = record.modRevision
+            }
+            records.progress = try reader.record(BackupProgress.key).map {
+                try JSONDecoder().decode(BackupProgress.self, from: Data($0.value))
+            }
+            if let settings = records.settings, records.progress?.repository != settings.repository
+            {
+                records.progress = nil
+            }
+            records.key = try reader.record(signingKey).map { try SigningKey(seed: $0.value) }
+            return records
+        }
+    }
+
+    static func put(_ value: some Encodable, under key: Bytes) throws -> RecordModel.Operation {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+        return .put(PutRequest(key: key, value: Bytes(try encoder.encode(value))))
+    }
+
+    /// - Returns: false if the settings have changed since these records were read.
+    func write(_ operations: [RecordModel.Operation], _ store: any Store, _ context: RequestContext)
+        async throws -> Bool
+    {
+        let unchanged = Compare(
+            range: .key(BackupSettings.key), relation: .equal,
+            target: .modRevision(settingsRevision))
+        return try await store.write(
+            TxnRequest(compares: [unchanged], success: operations), context)
+    }
+
+    /// The cluster's signing key, which is made at its first use.
+    static func key(_ store: any Store, _ context: RequestContext) async throws -> SigningKey {
+        while true {
+            if let key = try await read(.linearizable, store, context).key { return key }
+            let absent = Compare(range: .key(signingKey), relation: .equal, target: .version(0))
+            let put = PutRequest(key: signingKey, value: try SigningKey.generate().seed)
+            _ = try await store.write(TxnRequest(compares: [absent], success: [.put(put)]), context)
+        }
+    }
+}
+
+extension Store {
+    /// A short read that reports damage to the store.
+    func reading<Value: Sendable>(
+        _ mode: ReadMode, _ context: RequestContext,
+        _ body: @escaping @Sendable (RecordReader) throws -> Value
+    ) async throws -> Value {
+        try await value(mode, context) { reader in
+            Result { try reporting(reader) { try body(reader) } }
+        }.get().get()
+    }
+
+    func reporting<Value>(_ reader: RecordReader, _ body: () throws -> Value) throws -> Value {
+        do {
+            return try body()
+        } catch let failure as RecordReadFailure {
+            throw failed(failure, of: reader)
+        } catch let error as RecordStoreError {
+            throw failed(.store(error), of: reader)
+        }
+    }
+
+    /// Writes to the `system` keyspace.
+    func write(_ txn: TxnRequest, to keyspace: KeyspaceID = .system, _ context: RequestContext)
+        async throws -> Bool
+    {
+        let outcome = try await submit(.operation(.txn(txn)), context.with(keyspace)).get()
+        guard
+            case .operation(.txn(let result)) = try outcome.result.mapError(NodeError.refused).get()
+        else {
+            preconditionFailure("a transaction has another command's result")
+        }
+        return result.succeeded
+    }
+
+    /// Changes with each restore into this cluster. nil while one is in progress.
+    func restoreMark(_ mode: ReadMode, _ context: RequestContext) async throws -> Int64? {
+        var mark: Int64 = 0
+        for keyspace in RecoveryService.keyspaces {
+            let end = try await reading(mode, context.with(keyspace)) { reader in
+                [.none, .active].contains(reader.restoreProgress.phase)
+                    ? reader.skippedRevisions.end : nil
+            }
+            guard let end else { return nil }
+            mark = max(mark, end.rawValue)
+        }
+        return mark
+    }
+
+    var now: UTCTime { UTCTime(microseconds: clockMicroseconds) }
+}

@@ -1,0 +1,179 @@
+import BackupRepository
+import Consensus
+import Cryptography
+import Logging
+import ObjectStorage
+import Primitives
+import RecordModel
+import StoreAPI
+import Synchronization
+import WireProtocol
+
+/// Runs an `Archiver` while this member leads the `system` keyspace and backups are enabled. On every member it keeps
+/// the status for the metrics.
+package final class BackupScheduler: Sendable {
+    private static let pollInterval: Duration = .milliseconds(200)
+
+    private struct State {
+        var status = Spine_V1_BackupStatus()
+        /// Exact, where the holds give it to within a second.
+        var archivedThrough: UTCTime?
+        /// Why the archiver could not start.
+        var startFailure: String?
+    }
+
+    private let store: any Store
+    private let logger: Logger
+    private let state = Mutex(State())
+
+    package init(store: any Store, logger: Logger) {
+        self.store = store
+        self.logger = logger
+    }
+
+    /// Returns after the task is cancelled, once nothing reads the store any more.
+    package func run() async {
+        let context = RequestContext(
+            HTTPRequestOrigin(peer: nil, requestID: nil), keyspace: .system)
+        var running: (settings: Revision, task: Task<Void, Never>)?
+        var disabledAt: Revision?
+        repeat {
+            let revision = store.revision(of: .system)
+            guard revision != disabledAt,
+                let (records, status) = try? await status(.serializable, context)
+            else { continue }
+            state.withLock { $0.status = status }
+            let isWanted =
+                records.settings != nil && !status.paused
+                && store.status(of: .system)?.role == .leader
+            if let (settings, task) = running, !isWanted || settings != records.settingsRevision {
+                task.cancel()
+                await task.value
+                running = nil
+                state.withLock { ($0.archivedThrough, $0.startFailure) = (nil, nil) }
+                if records.settings == nil || status.paused {
+                    await ArchiveHold.release(store, context)
+                }
+            }
+            if isWanted, running == nil {
+                running = (records.settingsRevision, Task { await archive() })
+            }
+            disabledAt = records.settings == nil ? revision : nil
+        } while (try? await Task.sleep(for: Self.pollInterval)) != nil
+        running?.task.cancel()
+        await running?.task.value
+    }
+
+    private func archive() async {
+        let origin = HTTPRequestOrigin(peer: nil, requestID: nil)
+        let context = RequestContext(origin, keyspace: .system)
+        await withTaskCancellationHandler {
+            while !Task.isCancelled {
+                do {
+                    let records = try await BackupRecords.read(.linearizable, store, context)
+                    guard let settings = records.settings else { return }
+                    var archiver = try await Archiver(
+                        records, settings, store: store, context: context, logger: logger
+                    ) { time in self.state.withLock { $0.archivedThrough = time } }
+                    state.withLock { $0.startFailure = nil }
+                    await archiver.run()
+                } catch {
+                    if !(error is NodeError) { state.withLock { $0.startFailure = "\(error)" } }
+                    try? await Task.sleep(for: .seconds(1))
+                }
+            }
+        } onCancel: {
+            origin.cancel()
+        }
+    }
+
+    // MARK: Status
+
+    func status(_ mode: ReadMode, _ context: RequestContext) async throws -> (
+        BackupRecords, Spine_V1_BackupStatus
+    ) {
+        let records = try await BackupRecords.read(mode, store, context)
+        var status = Spine_V1_BackupStatus()
+        let now = store.now
+        status.nowUs = now.microseconds
+        status.signer = records.key.map { "\($0.signer)" } ?? ""
+        guard let settings = records.settings else { return (records, status) }
+        status.settings = settings.wire
+        status.archiver = store.status(of: .system)?.leaderNode?.rawValue ?? 0
+        status.paused = try await store.restoreMark(.serializable, context) != settings.restoreMark
+        if status.paused { return (records, status) }
+
+        let (exact, startFailure) = state.withLock { ($0.archivedThrough, $0.startFailure) }
+        let point = records.progress?.point
+        var archived = exact
+        if archived == nil {
+            archived = try await ArchiveHold.covered(store, context.with(.fhir)).map {
+                min($0, now)
+            }
+        }
+        archived = [archived, records.progress?.archivedThrough].compactMap(\.self).max()
+        if let point {
+            status.lastPointSequence = point.sequence
+            status.lastPointUs = point.covered.microseconds
+            // Segments after a break restore nothing until the next point is complete.
+            let isBroken = records.progress?.isBroken == true
+            status.archivedThroughUs =
+                (isBroken ? records.progress?.archivedThrough : archived)?.microseconds ?? 0
+        }
+        let archiveAge = now.seconds(since: max(archived ?? settings.requested, settings.requested))
+        let pointAge = now.seconds(
+            since: max(point?.covered ?? settings.requested, settings.requested))
+        if let failure = records.progress?.failure ?? startFailure {
+            status.alarm = failure
+        } else if records.progress?.isBroken == true {
+            status.alarm = "the chain is broken, and a new recovery point is being taken"
+        } else if archiveAge > Double(3 * settings.archiveIntervalSeconds + 15) {
+            status.alarm = "nothing has been archived for \(Int(archiveAge)) seconds"
+        } else if pointAge > Double(2 * settings.fullEverySeconds + 60) {
+            status.alarm = "no recovery point has been completed for \(Int(pointAge)) seconds"
+        }
+        return (records, status)
+    }
+
+    /// In Prometheus's text format. The ages are absent until there is a first point.
+    package func metrics() -> String {
+        let status = state.withLock { $0.status }
+        func age(_ microseconds: UInt64) -> String? {
+            microseconds == 0
+                ? nil : "\(max(0, store.now.seconds(since: UTCTime(microseconds: microseconds))))"
+        }
+        let gauges: [(name: String, help: String, value: String?)] = [
+            (
+                "enabled", "1 if scheduled backups are enabled and not paused.",
+                status.hasSettings && !status.paused ? "1" : "0"
+            ),
+            ("alarm", "1 while backups fail or are overdue.", status.alarm.isEmpty ? "0" : "1"),
+            (
+                "point_age_seconds", "Age of the last scheduled recovery point.",
+                age(status.lastPointUs)
+            ),
+            (
+                "archive_age_seconds", "Age of the moment through which writes are archived.",
+                age(status.archivedThroughUs)
+            ),
+        ]
+        return gauges.compactMap { name, help, value in
+            value.map {
+                "# HELP spine_backup_\(name) \(help)\n# TYPE spine_backup_\(name) gauge\nspine_backup_\(name) \($0)\n"
+            }
+        }.joined()
+    }
+}
+
+extension BackupSettings {
+    fileprivate var wire: Spine_V1_BackupSettings {
+        var wire = Spine_V1_BackupSettings()
+        wire.repository = repository
+        wire.recipients = recipients
+        wire.fullEverySeconds = fullEverySeconds
+        wire.archiveIntervalSeconds = archiveIntervalSeconds
+        wire.keepSeconds = keepSeconds
+        wire.objectLock = objectLock?.rawValue ?? "none"
+        return wire
+    }
+}

@@ -1,0 +1,234 @@
+import BackupRepository
+import Cryptography
+import struct Foundation.Data
+import ObjectStorage
+import Primitives
+import RPC
+import RecordModel
+import ServiceSupport
+import StoreAPI
+import SwiftProtobuf
+import WireProtocol
+
+/// `spine.v1.Backup` (docs/operations/backup.md).
+package struct BackupService: StoreService {
+    private static let yearSeconds: Int64 = 366 * 86_400
+
+    package let store: any Store
+    private let scheduler: BackupScheduler
+
+    package init(store: any Store, scheduler: BackupScheduler) {
+        self.store = store
+        self.scheduler = scheduler
+    }
+
+    package var methods: [String: RPCMethod] {
+        [
+            MethodPath.Backup.status: method(Spine_V1_BackupRequest.self) { _, context in
+                try await status(context)
+            },
+            MethodPath.Backup.enable: method(Spine_V1_BackupSettings.self, audited: "backup enable")
+            {
+                try await enable($0, $1)
+            },
+            MethodPath.Backup.disable: method(
+                Spine_V1_BackupRequest.self, audited: "backup disable"
+            ) { _, context in
+                try await change(context) { _ in
+                    [.deleteRange(DeleteRangeRequest(range: .key(BackupSettings.key)))]
+                }
+                await ArchiveHold.release(store, context)
+                return try await status(context)
+            },
+            MethodPath.Backup.takePoint: method(
+                Spine_V1_BackupRequest.self, audited: "recovery point"
+            ) { _, context in
+                try await change(context) { settings in
+                    guard var settings else {
+                        throw EtcdError.precondition("backups are not enabled")
+                    }
+                    settings.requested = store.now
+                    return [try BackupRecords.put(settings, under: BackupSettings.key)]
+                }
+                return try await status(context)
+            },
+            MethodPath.Backup.release: method(
+                Spine_V1_BackupRequest.self, audited: "release after a restore"
+            ) {
+                try await release($1)
+            },
+            MethodPath.Backup.sign: method(
+                Spine_V1_SignManifestRequest.self, audited: "manifest signature"
+            ) {
+                try await sign(Bytes($0.manifest), $1)
+            },
+            MethodPath.Backup.reinstate: method(Spine_V1_ReinstateRequest.self) {
+                try await reinstate($0, $1)
+            },
+        ]
+    }
+
+    private func method<Request: SwiftProtobuf.Message, Response: SwiftProtobuf.Message>(
+        _ type: Request.Type, audited operation: String? = nil,
+        _ handle: @escaping @Sendable (Request, RequestContext) async throws -> Response
+    ) -> RPCMethod {
+        let isSmall = type == Spine_V1_BackupRequest.self || type == Spine_V1_BackupSettings.self
+        return unary(type, limits: isSmall ? nil : .command()) { request, call in
+            let context = call.context(.system)
+            if let operation { store.auditRequest(operation, context) }
+            Task {
+                do {
+                    call.succeed(try await handle(request, context))
+                } catch {
+                    let refusal =
+                        error as? EtcdError ?? (error as? NodeError).map(EtcdError.init)
+                        ?? .precondition("\(error)")
+                    if let operation {
+                        store.auditRefusal(operation, because: refusal.message, context)
+                    }
+                    call.fail(refusal)
+                }
+            }
+        }
+    }
+
+    private func status(_ context: RequestContext) async throws -> Spine_V1_BackupStatus {
+        var (_, status) = try await scheduler.status(.linearizable, context)
+        status.awaitsRelease = await !store.isReleased(context)
+        return status
+    }
+
+    /// Writes to the `system` keyspace, starting over if the settings change meanwhile.
+    private func change(
+        _ context: RequestContext, _ operations: (BackupSettings?) throws -> [RecordModel.Operation]
+    ) async throws {
+        while true {
+            let records = try await BackupRecords.read(.linearizable, store, context)
+            if try await records.write(try operations(records.settings), store, context) { return }
+        }
+    }
+
+    private func restoreMark(_ context: RequestContext) async throws -> Int64 {
+        guard let mark = try await store.restoreMark(.linearizable, context) else {
+            throw EtcdError.precondition("a restore is in progress; finish or abort it first")
+        }
+        return mark
+    }
+
+    private func enable(_ wire: Spine_V1_BackupSettings, _ context: RequestContext) async throws
+        -> Spine_V1_BackupStatus
+    {
+        let location = try RepositoryLocation(parsing: wire.repository)
+        let lock = try Self.check(wire, location)
+        guard await store.awaitLevel(.two, context) else {
+            throw EtcdError.precondition(
+                "backups need cluster level 2: every member must be upgraded and started (or removed), and the "
+                    + "level not held (spinectl upgrade status)")
+        }
+        var settings = BackupSettings(
+            repository: location.description, recipients: wire.recipients,
+            fullEverySeconds: wire.fullEverySeconds,
+            archiveIntervalSeconds: wire.archiveIntervalSeconds, keepSeconds: wire.keepSeconds,
+            objectLock: lock,
+            restoreMark: try await restoreMark(context), requested: store.now)
+        settings.recipients = try settings.policy().recipients.map(\.description)
+        var chain = try await ChainWriter.prepare(location, locking: lock != nil)
+        let known = try await BackupRecords.read(.linearizable, store, context).progress
+        try await chain.synchronize(
+            from: known?.repository == settings.repository ? known?.point?.sequence ?? 1 : 1)
+        try chain.requireCluster(store.cluster)
+        _ = try await BackupRecords.key(store, context)
+        try await change(context) { _ in
+            var operations = [try BackupRecords.put(settings, under: BackupSettings.key)]
+            if known?.point?.revisions.max() ?? .max < settings.restoreMark {
+                operations.append(.deleteRange(DeleteRangeRequest(range: .key(BackupProgress.key))))
+            }
+            return operations
+        }
+        return try await status(context)
+    }
+
+    private static func check(
+        _ wire: Spine_V1_BackupSettings, _ location: RepositoryLocation
+    ) throws(EtcdError) -> ObjectLock.Mode? {
+        let lock = ObjectLock.Mode(rawValue: wire.objectLock)
+        let rules: [(holds: Bool, text: String)] = [
+            (
+                !location.isDirectory || location.description.hasPrefix("/"),
+                "a repository's directory must be an absolute path"
+            ),
+            (
+                1...Age.recipientsMax ~= wire.recipients.count,
+                "backups need 1 to \(Age.recipientsMax) recipients"
+            ),
+            (1...900 ~= wire.archiveIntervalSeconds, "the archive interval must be from 1s to 15m"),
+            (
+                1...yearSeconds ~= wire.fullEverySeconds,
+                "the time between recovery points must be from 1s to 366d"
+            ),
+            (
+                1...10 * yearSeconds ~= wire.keepSeconds,
+                "the time to keep backups must be from 1s to 3660d"
+            ),
+            (
+                lock != nil || wire.objectLock == "none",
+                "the object lock must be compliance, governance or none"
+            ),
+        ]
+        if let broken = rules.first(where: { !$0.holds }) { throw .malformed(broken.text) }
+        return lock
+    }
+
+    private func release(_ context: RequestContext) async throws -> Spine_V1_BackupStatus {
+        let mark = try await restoreMark(context)
+        let restore = try await store.reading(
+            .linearizable, context.with(.fhir), RestoreRelease.value(for:))
+        try await change(context) { settings in
+            var operations =
+                restore.map { [Operation.put(PutRequest(key: RestoreRelease.key, value: $0))] }
+                ?? []
+            if var settings, settings.restoreMark != mark {
+                (settings.restoreMark, settings.requested) = (mark, store.now)
+                operations.append(try BackupRecords.put(settings, under: BackupSettings.key))
+                // The archive so far describes the cluster before the restore.
+                operations.append(.deleteRange(DeleteRangeRequest(range: .key(BackupProgress.key))))
+            }
+            return operations
+        }
+        return try await status(context)
+    }
+
+    private func reinstate(_ request: Spine_V1_ReinstateRequest, _ context: RequestContext)
+        async throws -> Spine_V1_ReinstateResponse
+    {
+        let versions = try VersionRow.decodeAll(Bytes(request.row))
+        guard versions.count == 1, case .put(let record) = versions[0].kind,
+            record.contentType.isEmpty, !record.terms.isEmpty, request.expectedModRevision >= 0
+        else { throw EtcdError.malformed("the request must hold one version of a FHIR resource") }
+        let put = PutRequest(
+            key: record.key, value: record.value, terms: record.terms,
+            checksum: RecordChecksum.of(
+                key: record.key, value: record.value, contentType: Bytes(), terms: record.terms))
+        let unchanged = Compare(
+            range: .key(record.key), relation: .equal,
+            target: .modRevision(Revision(request.expectedModRevision)))
+        var response = Spine_V1_ReinstateResponse()
+        response.written = try await store.write(
+            TxnRequest(compares: [unchanged], success: [.put(put)]), to: .fhir, context)
+        return response
+    }
+
+    private func sign(_ content: Bytes, _ context: RequestContext) async throws
+        -> Spine_V1_SignManifestResponse
+    {
+        let manifest = try ChainManifest(decoding: content, named: "the request")
+        guard manifest.clusterId == "\(store.cluster)", manifest.origin == .manual else {
+            throw EtcdError.malformed("only a manual recovery point of this cluster can be signed")
+        }
+        let key = try await BackupRecords.key(store, context)
+        var response = Spine_V1_SignManifestResponse()
+        response.signer = "\(key.signer)"
+        response.signature = Data(try key.signature(of: content))
+        return response
+    }
+}

@@ -1,0 +1,162 @@
+import Cryptography
+import ObjectStorage
+import Primitives
+
+/// Appends manifests to a repository's chain. A manifest's name is its sequence number and is created only if it is
+/// free, so concurrent writers take turns instead of forking the chain.
+package struct ChainWriter: Sendable {
+    /// Manifests that one search reads, going backwards from the end.
+    private static let searchMax = 20_000
+    private static let attemptsMax = 20
+    /// Bounds the disagreement between the clocks of different writers.
+    private static let clockMarginSeconds: Int64 = 60
+
+    package let store: any ObjectStore
+    /// From the sequence number of the last `synchronize` on.
+    private var listed: [ListedManifest] = []
+    package private(set) var head: StoredManifest?
+
+    package init(store: any ObjectStore) { self.store = store }
+
+    /// A writer for a repository that an operator has just named. Creates its directory, and checks that its bucket
+    /// can lock objects.
+    package static func prepare(_ location: RepositoryLocation, locking: Bool) async throws
+        -> ChainWriter
+    {
+        let store = try location.open()
+        if locking, try await !store.supportsLocks() {
+            throw BackupProblem(
+                .refused,
+                "\(store) cannot lock objects; use a bucket with Object Lock enabled, or --object-lock none"
+            )
+        }
+        try await (store as? DirectoryStore)?.prepare()
+        return ChainWriter(store: store)
+    }
+
+    /// Finds the end of the chain. A head that this writer has seen is kept even if it has vanished, so that the
+    /// next manifest exposes the gap.
+    ///
+    /// - Parameter first: no manifest before this one is of interest, if a later one exists.
+    package mutating func synchronize(from first: UInt64 = 1) async throws {
+        listed = try await StoredManifest.list(from: first, in: store)
+        if listed.isEmpty, first > 1 { listed = try await StoredManifest.list(in: store) }
+        let known = head?.manifest.sequence ?? 0
+        for entry in listed.reversed().prefix(Self.searchMax) where entry.sequence > known {
+            guard let found = try await valid(entry) else { continue }
+            head = found
+            return
+        }
+    }
+
+    private func valid(_ entry: ListedManifest) async throws -> StoredManifest? {
+        do { return try await entry.read(from: store) } catch is BackupProblem { return nil }
+    }
+
+    /// A repository holds one cluster's history. A restored cluster must not write into the evidence of its source.
+    package func requireCluster(_ cluster: ClusterID) throws(BackupProblem) {
+        guard let other = head?.manifest.clusterId, other != "\(cluster)" else { return }
+        throw BackupProblem(
+            .refused,
+            "\(store) holds the backups of cluster \(other), and this is cluster \(cluster); use another "
+                + "directory or prefix")
+    }
+
+    /// The first manifest from `first` through the head and `last` that the last `synchronize` did not find.
+    package func firstMissing(from first: UInt64, through last: UInt64) -> UInt64? {
+        var expected = first
+        for entry in listed where entry.sequence == expected { expected += 1 }
+        return expected <= max(head?.manifest.sequence ?? 0, last) ? expected : nil
+    }
+
+    package func lastSegment(of cluster: ClusterID) async throws -> ChainManifest? {
+        for entry in listed.reversed().prefix(100) {
+            guard let found = try await valid(entry)?.manifest else { continue }
+            if found.kind == .segment, found.clusterId == "\(cluster)" { return found }
+        }
+        return nil
+    }
+
+    package mutating func append(
+        _ draft: ChainManifest, lock: ObjectLock?, signing: SignedDocument.Signing
+    ) async throws -> StoredManifest {
+        for _ in 0..<Self.attemptsMax {
+            var manifest = draft
+            manifest.previous = head?.link
+            manifest.sequence = (head?.manifest.sequence ?? 0) + 1
+            // Names that are taken by invalid objects.
+            for entry in listed where entry.sequence == manifest.sequence { manifest.sequence += 1 }
+            if manifest.kind == .point, manifest.origin.isCurrent {
+                manifest.archiveFrom = try await archiveStart(of: manifest)
+            }
+            let document = try await SignedDocument(signing: manifest, with: signing)
+            let (key, file) = (ChainManifest.key(manifest.sequence), document.bytes)
+            guard manifest.sequence <= ChainManifest.sequenceMax else {
+                throw BackupProblem(
+                    .refused,
+                    "the last manifest number in \(store) is taken, which means that somebody else wrote "
+                        + "to it; use another directory or prefix")
+            }
+            guard file.count <= ChainManifest.fileBytesMax else {
+                throw BackupProblem(.refused, object: key, "exceeds the limits of a manifest")
+            }
+            let isCreated = try await store.create(key, file, lock: lock)
+            if try await isOldest(file, under: key, isCreated: isCreated) {
+                let stored = StoredManifest(
+                    manifest: manifest, sha256: Hex.encode(try Crypto.sha256(file)),
+                    signer: document.signer)
+                head = stored
+                return stored
+            }
+            try await synchronize(from: head?.manifest.sequence ?? 1)
+        }
+        throw BackupProblem(
+            .refused, "other writers keep extending the chain in \(store); try again")
+    }
+
+    /// A creation succeeds over a delete marker, and fails when a retry meets the first attempt's object.
+    private func isOldest(_ file: Bytes, under key: String, isCreated: Bool) async throws -> Bool {
+        var versions: [ObjectVersion] = []
+        if store.hasVersions {
+            try await store.list(prefix: key, after: nil) {
+                versions += $0.filter { $0.key == key && !$0.isDeleteMarker }
+            }
+        }
+        if isCreated, versions.count <= 1 { return true }
+        return try await store.read(key, version: versions.first?.id, limit: file.count)
+            == .bytes(file)
+    }
+
+    /// The archive goes on while a point is uploaded, so segments after the point's cut may precede it in the chain.
+    private func archiveStart(of point: ChainManifest) async throws -> UInt64 {
+        var (start, current) = (point.sequence, head?.manifest)
+        let earliest = point.covered.adding(seconds: -Self.clockMarginSeconds)
+        for _ in 0..<Self.searchMax {
+            guard let manifest = current, manifest.created > earliest else { break }
+            if manifest.kind == .segment {
+                let isLater = zip(manifest.keyspaces, point.keyspaces).contains {
+                    $0.revision > $1.revision
+                }
+                guard isLater else { break }
+                start = manifest.sequence
+            }
+            current = try await predecessor(of: manifest)
+        }
+        return start
+    }
+
+    private func predecessor(of manifest: ChainManifest) async throws -> ChainManifest? {
+        guard let sequence = manifest.previous?.sequence else { return nil }
+        var version: String?
+        if store.hasVersions {
+            try await store.list(prefix: ChainManifest.key(sequence), after: nil) {
+                version = version ?? $0.first { !$0.isDeleteMarker }?.id
+            }
+        }
+        do {
+            return try await StoredManifest.read(sequence, version: version, from: store).manifest
+        } catch is BackupProblem {
+            return nil
+        }
+    }
+}

@@ -1,0 +1,124 @@
+import Glibc
+import ObjectStorage
+import Primitives
+import SnapshotArchive
+import Threading
+
+/// Objects as files. There are no versions or locks, and an object's timestamp is its modification time.
+///
+/// The directory itself must exist, so that an unmounted volume is an error instead of a second repository on the
+/// local disk.
+package struct DirectoryStore: ObjectStore {
+    private let path: String
+
+    package init(path: String) { self.path = path }
+
+    package var description: String { path }
+    package var hasVersions: Bool { false }
+
+    /// Creates the directory if necessary. Refuses one that holds anything but a repository.
+    package func prepare() async throws {
+        try await files {
+            let names = try ArchiveDirectory.create(at: path).names()
+            guard
+                names.contains("manifests")
+                    || names.allSatisfy({ $0 == "packs" || StrayFiles.isHarmless($0) })
+            else {
+                throw ObjectStoreError(
+                    "\(path) is not a backup repository and is not empty; use a new or empty directory"
+                )
+            }
+            _ = try ArchiveDirectory.create(at: "\(path)/manifests")
+        }
+    }
+
+    private func files<Value: Sendable>(_ work: @escaping @Sendable () throws -> Value) async throws
+        -> Value
+    {
+        do {
+            return try await offload(work)
+        } catch let error as ArchiveError {
+            throw ObjectStoreError(error.description)
+        }
+    }
+
+    private static func split(_ key: String) -> (folder: String, name: String) {
+        let folder = key.prefix { $0 != "/" }
+        return (String(folder), String(key.dropFirst(folder.count + 1)))
+    }
+
+    /// nil if nothing has been stored in it yet.
+    private func open(_ folder: String) throws(ArchiveError) -> ArchiveDirectory? {
+        let root = try ArchiveDirectory.open(at: path)
+        do throws(ArchiveError) {
+            return try root.open(subdirectory: folder)
+        } catch {
+            guard error.isMissingFile else { throw error }
+            return nil
+        }
+    }
+
+    package func create(_ key: String, _ bytes: Bytes, lock: ObjectLock?) async throws -> Bool {
+        let (folder, name) = Self.split(key)
+        return try await files {
+            let directory = try open(folder) ?? ArchiveDirectory.create(at: "\(path)/\(folder)")
+            do throws(ArchiveError) {
+                try directory.create(
+                    object: name, bytes,
+                    attempt: "-" + String(UInt64.random(in: 0 ... .max), radix: 16))
+                return true
+            } catch {
+                guard case .file(_, _, EEXIST) = error else { throw error }
+                return false
+            }
+        }
+    }
+
+    package func list(
+        prefix: String, after: String?, _ body: ([ObjectVersion]) async throws -> Void
+    ) async throws {
+        let (folder, start) = Self.split(prefix)
+        let first = after.map { Self.split($0).name } ?? ""
+        guard let directory = try await files({ try open(folder) }) else { return }
+        let names = try await files {
+            try directory.names().filter {
+                $0.hasPrefix(start) && $0 > first && !$0.hasPrefix(".partial-")
+            }
+        }
+        for offset in stride(from: 0, to: names.count, by: 1_000) {
+            let page = try await files {
+                try names[offset...].prefix(1_000).compactMap { name in
+                    try directory.attributes(of: name).map {
+                        ObjectVersion(
+                            key: "\(folder)/\(name)", id: nil, stored: $0.modified, bytes: $0.bytes,
+                            isDeleteMarker: false)
+                    }
+                }
+            }
+            for version in page { try await body([version]) }
+        }
+    }
+
+    package func read(_ key: String, version: String?, limit: Int) async throws -> ObjectContent {
+        let (folder, name) = Self.split(key)
+        return try await files {
+            guard let directory = try open(folder) else { return .missing }
+            do throws(ArchiveError) {
+                return .bytes(try directory.read(object: name, limit: limit))
+            } catch {
+                if case .tooLarge = error { return .tooLarge }
+                if case .notRegularFile = error { return .missing }
+                guard error.isMissingFile else { throw error }
+                return .missing
+            }
+        }
+    }
+
+    package func supportsLocks() -> Bool { false }
+    package func lock(of version: ObjectVersion) -> ObjectLock? { nil }
+
+    package func delete(_ version: ObjectVersion) async throws {
+        let (folder, name) = Self.split(version.key)
+        try await files { try open(folder)?.remove(name) }
+    }
+}

@@ -1,0 +1,100 @@
+import Cryptography
+import Foundation
+import Primitives
+import RecordModel
+
+/// The part of a manifest that only an identity opens.
+///
+/// Row digests are here because they are not cryptographic: in clear text, the digest of a small segment would
+/// confirm a guess at its records. The manifest states a salted hash of each instead.
+package struct SealedDetails: Sendable {
+    private static let version: UInt8 = 1
+
+    package struct Keyspace: Sendable {
+        package var digest: LogicalDigest
+        package var metadata: KeyspaceMetadata
+        /// False for a segment that lists only the leases that its rows name.
+        package var hasAllLeases: Bool
+        /// Of each pack of a point.
+        package var lastKeys: [Bytes]
+    }
+
+    var salt: Bytes
+    /// In the manifest's order.
+    package var keyspaces: [Keyspace]
+
+    init(keyspaces: [Keyspace]) throws(CryptoError) {
+        salt = try Crypto.randomBytes(32)
+        self.keyspaces = keyspaces
+    }
+
+    func commitment(_ index: Int, rowCount: UInt64) throws(CryptoError) -> String {
+        var writer = ByteWriter()
+        writer.writeRaw(salt)
+        writer.writeBigEndian(rowCount)
+        writer.writeRaw(keyspaces[index].digest.bytes)
+        return Hex.encode(try Crypto.sha256(writer.bytes))
+    }
+
+    func sealed(to recipients: [AgeRecipient]) throws(CryptoError) -> String {
+        var writer = ByteWriter()
+        writer.write(Self.version)
+        writer.writeRaw(salt)
+        for keyspace in keyspaces {
+            writer.writeRaw(keyspace.digest.bytes)
+            writer.write(keyspace.hasAllLeases)
+            writer.writeLengthPrefixed(keyspace.metadata.encoded)
+            writer.writeVarint(UInt64(keyspace.lastKeys.count))
+            for key in keyspace.lastKeys { writer.writeLengthPrefixed(key) }
+        }
+        return Data(try Age.encrypt(writer.bytes, to: recipients)).base64EncodedString()
+    }
+
+    package init(opening manifest: ChainManifest, with identities: [AgeIdentity])
+        throws(BackupProblem)
+    {
+        let object = ChainManifest.key(manifest.sequence)
+        do {
+            let file = Bytes(Data(base64Encoded: manifest.sealed) ?? Data())
+            try self.init(try Age.decrypt(file, with: identities), count: manifest.keyspaces.count)
+        } catch AgeError.wrongIdentity {
+            throw BackupProblem(
+                .wrongKey, object: object,
+                "wrong key: it is sealed to \(manifest.recipients.prefix(4).joined(separator: ", ")), and "
+                    + "the identity given is that of "
+                    + identities.prefix(4).map { "\($0.recipient)" }.joined(separator: ", "))
+        } catch {
+            throw BackupProblem(.malformed, object: object, "its sealed part is invalid: \(error)")
+        }
+        for (index, keyspace) in manifest.keyspaces.enumerated()
+        where (try? commitment(index, rowCount: keyspace.rowCount)) != keyspace.stateDigest {
+            throw BackupProblem(
+                .digestMismatch, object: object,
+                "the state digest of keyspace \(keyspace.name) does not match its sealed part")
+        }
+    }
+
+    private init(_ bytes: Bytes, count: Int) throws(DecodingFailure) {
+        var reader = ByteReader(bytes)
+        let version = try reader.read(UInt8.self, "version")
+        guard version == Self.version else { throw .unsupportedVersion(UInt64(version)) }
+        salt = Bytes(try reader.readRaw(count: 32, "salt"))
+        keyspaces = []
+        for _ in 0..<count {
+            let digest = LogicalDigest(
+                high: try reader.readBigEndian(UInt64.self, "digest"),
+                low: try reader.readBigEndian(UInt64.self, "digest"))
+            let hasAllLeases = try reader.readBool("hasAllLeases")
+            let metadata = try KeyspaceMetadata(decoding: try reader.readLengthPrefixed("metadata"))
+            var lastKeys: [Bytes] = []
+            for _ in 0..<(try reader.readCount("lastKeys")) {
+                lastKeys.append(Bytes(try reader.readLengthPrefixed("lastKey")))
+            }
+            keyspaces.append(
+                Keyspace(
+                    digest: digest, metadata: metadata, hasAllLeases: hasAllLeases,
+                    lastKeys: lastKeys))
+        }
+        try reader.expectEnd()
+    }
+}

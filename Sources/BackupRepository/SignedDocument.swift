@@ -1,0 +1,85 @@
+import Cryptography
+import Foundation
+import JSON
+import Primitives
+import SnapshotArchive
+
+/// `{"content": …, "signer": …, "signature": …}`. The Ed25519 signature covers the content as compact JSON, so a copy
+/// with other white space, line ends or a byte order mark is still valid.
+package struct SignedDocument: Sendable {
+    package typealias Signing = @Sendable (Bytes) async throws -> (signer: Signer, signature: Bytes)
+
+    /// Bounds the memory that a hostile document can take.
+    private static let valuesMax = 4_000_000
+
+    /// Compact JSON.
+    package let content: Bytes
+    package let signer: Signer
+    private let signature: Bytes
+
+    package init(signing value: some Encodable, with sign: Signing) async throws {
+        let encoder = JSONEncoder()
+        encoder.outputFormatting = [.sortedKeys]
+        content = try JSONParser.parse(try encoder.encode(value)).serialized()
+        (signer, signature) = try await sign(content)
+    }
+
+    /// Checks the signature against the signer that the document names. The caller decides whether to trust that one.
+    package init(verifying file: Bytes, named object: String) throws(BackupProblem) {
+        let json: JSONValue
+        do throws(JSONParseError) {
+            let text = file.starts(with: [0xEF, 0xBB, 0xBF]) ? file.dropFirst(3) : file[...]
+            json = try JSONParser.parse(text, valuesMax: Self.valuesMax)
+        } catch {
+            throw BackupProblem(
+                .altered, object: object, "altered or truncated: it is not JSON (\(error))")
+        }
+        guard json.object?.members.count == 3, let content = json["content"],
+            let name = json["signer"]?.string, let signer = Signer(parsing: name),
+            "\(signer)" == name,
+            let signature = json["signature"]?.string.flatMap(Hex.decode)
+        else {
+            throw BackupProblem(.altered, object: object, "altered, or not a signed document")
+        }
+        (self.content, self.signer, self.signature) = (content.serialized(), signer, signature)
+        guard signer.signed(self.content, with: signature) else {
+            throw BackupProblem(.altered, object: object, "altered: its signature does not match")
+        }
+    }
+
+    /// The file as it is written.
+    package var bytes: Bytes {
+        Bytes("{\"content\":".utf8) + content
+            + Bytes(",\"signer\":\"\(signer)\",\"signature\":\"\(Hex.encode(signature))\"}\n".utf8)
+    }
+
+    private struct Header: Decodable {
+        var format: String
+        var formatVersion: Int
+    }
+
+    package static func decode<Value: Decodable>(
+        _ content: Bytes, format: String, version: Int, named object: String
+    ) throws(BackupProblem) -> Value {
+        let data = Data(content)
+        if let value = try? JSONDecoder().decode(Value.self, from: data),
+            let header = try? JSONDecoder().decode(Header.self, from: data),
+            header.format == format, header.formatVersion == version
+        {
+            return value
+        }
+        if let header = try? JSONDecoder().decode(Header.self, from: data), header.format == format,
+            header.formatVersion > version
+        {
+            throw BackupProblem(
+                .malformed, object: object,
+                "has format version \(header.formatVersion); this program reads \(version): use a newer one"
+            )
+        }
+        throw BackupProblem(.malformed, object: object, "is not a valid \(format)")
+    }
+}
+
+extension SigningKey {
+    package var signing: SignedDocument.Signing { { (signer, try signature(of: $0)) } }
+}

@@ -1,0 +1,122 @@
+import Foundation
+import Primitives
+import RecordModel
+import RecordStore
+import ReplicatedLog
+import RocksDBEngine
+
+/// The records of a node that is not running. Its directory is evidence, and is never written to: the log is replayed
+/// onto a scratch copy, whose table files are symbolic links.
+package final class StoppedNode {
+    package let cluster: ClusterID
+    /// Entries that were replayed although the node did not know them to be committed.
+    package private(set) var unconfirmedEntries = 0
+    package private(set) var warnings: [String] = []
+
+    private let path: String
+    private let scratch: String
+    private let lock: Int32
+    private var engine: RocksDBEngine?
+
+    /// - Parameter scratch: an empty directory, which the caller deletes.
+    package init(path: String, scratch: String) throws(ConfigurationError) {
+        cluster = try DataDirectory.readIdentity(in: path).cluster
+        self.path = URL(fileURLWithPath: path).path
+        self.scratch = scratch
+        lock = open("\(path)/lock", O_RDONLY | O_CLOEXEC)
+        guard lock < 0 || flock(lock, LOCK_EX | LOCK_NB) == 0 else {
+            throw ConfigurationError(
+                "--data-dir \(path) is in use by spined; stop it first, or use --stale instead")
+        }
+    }
+
+    deinit { if lock >= 0 { Glibc.close(lock) } }
+
+    /// Call it once. The readers must be released before `close`.
+    package func readers(of keyspaces: [KeyspaceID]) throws -> [RecordReader] {
+        let mark = try RebuildMark.read(in: path)
+        if let lost = keyspaces.first(where: { mark.isEverything || mark.groups.contains($0.group) }
+        ) {
+            throw ConfigurationError(
+                "--data-dir \(path): the node had given up its copy of keyspace \(lost) as damaged; "
+                    + "use another member's directory")
+        }
+        if try !Dispute.read(in: path).isEmpty {
+            warnings.append("the other members disputed this node's records")
+        }
+        try mirror("\(try DataLayout.stateParent(in: path))/state", as: "state")
+        var settings = RocksDBSettings()
+        settings.createIfMissing = false
+        settings.cacheBytes = 128 << 20
+        settings.memtableBytes = 16 << 20
+        let engine = try RocksDBEngine.open(directory: "\(scratch)/state", settings: settings)
+        self.engine = engine
+        let stores = try keyspaces.map {
+            try RecordStore(engine: engine, group: $0.group, keyspace: $0)
+        }
+        do {
+            try replay(onto: stores)
+        } catch let error as RecordStoreError {
+            throw error
+        } catch {
+            warnings.append("the log cannot be replayed, so recent writes are missing: \(error)")
+        }
+        return try stores.map { try $0.makeReader(once: true) }
+    }
+
+    package func close() { try? engine?.close(flushing: false) }
+
+    private func mirror(_ source: String, as name: String) throws {
+        let files = FileManager.default
+        try files.createDirectory(atPath: "\(scratch)/\(name)", withIntermediateDirectories: false)
+        for file in try DataLayout.names(in: source)
+        where !["lost+found", "reserve"].contains(file) {
+            let (from, to) = ("\(source)/\(file)", "\(scratch)/\(name)/\(file)")
+            if file.hasSuffix(".sst") {
+                try files.createSymbolicLink(atPath: to, withDestinationPath: from)
+            } else {
+                try files.copyItem(atPath: from, toPath: to)
+                chmod(to, 0o600)
+            }
+        }
+    }
+
+    /// RocksDB has no WAL, so after a crash the newest writes are only in the log. Its uncommitted tail is replayed
+    /// too: the leader may have acknowledged those entries before this node learned of it.
+    private func replay(onto stores: [RecordStore]) throws {
+        try mirror("\(path)/log", as: "log")
+        let device = try FileLogDevice(
+            directory: "\(scratch)/log", reserve: SpaceReserve(directory: scratch))
+        defer { device.release() }
+        let (log, groups, _) = try ReplicatedLog.open(
+            device: device,
+            identity: LogIdentity(
+                cluster: cluster, node: try DataDirectory.readIdentity(in: path).node),
+            settings: LogSettings(requireExisting: true, salvagesDamage: true))
+        for store in stores {
+            guard let known = groups[store.group], !known.isUntrusted else {
+                warnings.append(
+                    "the log has lost keyspace \(store.keyspace): recent writes are missing")
+                continue
+            }
+            let committed = max(known.hardState.commitIndex, store.appliedIndex)
+            while store.appliedIndex < known.lastIndex {
+                guard
+                    let entries = try? log.entries(
+                        of: store.group, from: store.appliedIndex.next, through: known.lastIndex,
+                        maxBytes: 4 << 20), entries[0].term >= store.appliedTerm
+                else {
+                    warnings.append(
+                        "the log of keyspace \(store.keyspace) is unreadable from entry "
+                            + "\(store.appliedIndex.next) to \(known.lastIndex): those writes are missing"
+                    )
+                    break
+                }
+                _ = try store.apply(entries)
+                unconfirmedEntries += entries.count { entry in
+                    if case .command = entry.payload { entry.index > committed } else { false }
+                }
+            }
+        }
+    }
+}

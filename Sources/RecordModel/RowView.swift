@@ -1,0 +1,43 @@
+import Primitives
+
+/// One `VersionRow` within a concatenation, read without copying its key or value. Only the fields up to the
+/// lease are checked.
+package struct RowView {
+    /// With the length prefix.
+    package let encoded: ArraySlice<UInt8>
+    package let key: ArraySlice<UInt8>
+    /// Everything after the key.
+    package let fields: ArraySlice<UInt8>
+    package let isDeletion: Bool
+    package let modRevision: Revision
+    package let subRevision: UInt32
+    /// Microseconds since 1970.
+    package let microseconds: UInt64
+    package private(set) var lease = LeaseID.none
+
+    /// Takes the first row off `rows`.
+    package init(taking rows: inout ArraySlice<UInt8>) throws(DecodingFailure) {
+        var outer = ByteReader(rows)
+        let content = try outer.readLengthPrefixed("row")
+        encoded = rows[..<content.endIndex]
+        rows = rows[content.endIndex...]
+        var reader = ByteReader(content)
+        key = try reader.readLengthPrefixed("key")
+        fields = content[key.endIndex...]
+        _ = try reader.read(UInt8.self, "kind")
+        isDeletion = RecordVersion.isDeletion(fields: fields)
+        modRevision = Revision(try reader.readPositive("modRevision"))
+        subRevision = try reader.readVarint32("subRevision")
+        microseconds = try reader.readVarint("timestamp")
+        if isDeletion { return }
+        _ = try reader.readVarint("timestamp.logical")
+        _ = try reader.readVarint("createRevision")
+        _ = try reader.readVarint("version")
+        lease = LeaseID(Int64(bitPattern: try reader.readVarint("lease")))
+    }
+
+    package func decoded() throws(DecodingFailure) -> RecordVersion {
+        var reader = ByteReader(encoded)
+        return try VersionRow.decode(from: &reader)
+    }
+}

@@ -1,0 +1,74 @@
+import Primitives
+import RecordModel
+
+/// The changes of a range of revisions, as `VersionRow`s in the order in which they were made.
+package struct ChangeExport: Sendable {
+    /// Whole rows, about 1 MiB in each element.
+    package var chunks: [Bytes] = []
+    package var count: UInt64 = 0
+    package var digest = LogicalDigest()
+    /// The last revision that is included. No revision is included in part.
+    package var through: Revision
+    /// If the export ends before the reader's revision, the timestamp of the first change left out.
+    package var nextTimestamp: HybridTimestamp?
+    /// The leases that the puts name.
+    package var leases: Set<LeaseID> = []
+}
+
+extension RecordReader {
+    package var restorePoint: RestoreCommand.Point {
+        RestoreCommand.Point(
+            revision: revision, compactRevision: compactRevision, historyFloor: statedHistoryFloor,
+            skippedRevisions: skippedRevisions)
+    }
+
+    /// - Parameter leases: the leases to include; nil for all of them.
+    package func metadata(leases: [Lease]? = nil) throws(RecordReadFailure) -> KeyspaceMetadata {
+        let status = try retentionStatus()
+        let limit = KeyspaceMetadata.leasesMax
+        let leases =
+            if let leases { leases } else { try self.leases(from: LeaseID(.min), limit: limit + 1) }
+        guard leases.count <= limit else {
+            throw .mismatch("keyspace \(keyspace) has more than \(limit) leases, a backup's limit")
+        }
+        return KeyspaceMetadata(
+            retention: status.retention == .initial(of: keyspace) ? nil : status.retention,
+            holds: status.holds.filter { !$0.isForBackup }, leases: leases)
+    }
+
+    /// Refused if history after `after` has been erased.
+    ///
+    /// - Parameter bytesTarget: the export ends with the revision in which it reaches this size.
+    package func exportChanges(
+        after: Revision, through last: Revision? = nil, bytesTarget: Int = .max
+    ) throws(RecordReadFailure) -> ChangeExport {
+        try check(max(after, last ?? after))
+        try check(after)
+        var export = ChangeExport(through: last ?? revision)
+        var read = ChangeRead(from: .first(of: after.next), range: .everything, parts: .everything)
+        var (bytes, current) = (0, after)
+        while read.from.revision <= export.through {
+            let page = try changes(read)
+            var rows = ByteWriter()
+            for change in page.changes {
+                if change.modRevision > current {
+                    if bytes + rows.count >= bytesTarget { export.through = current }
+                    guard change.modRevision <= export.through else {
+                        export.nextTimestamp = change.timestamp
+                        break
+                    }
+                    current = change.modRevision
+                }
+                VersionRow.encode(change, into: &rows)
+                if case .put(let record) = change.kind, record.lease != 0 {
+                    export.leases.insert(LeaseID(record.lease))
+                }
+            }
+            bytes += rows.count
+            export.count += export.digest.add(rows: rows.bytes[...])
+            if rows.count > 0 { export.chunks.append(rows.bytes) }
+            read.from = page.next
+        }
+        return export
+    }
+}

@@ -1,0 +1,48 @@
+import struct Foundation.Data
+import WireProtocol
+
+/// `spine.v1.Backup`. Every call may be repeated without harm.
+extension SpineClient {
+    /// nil if the servers have no backup service (etcd, or release 0.1.0).
+    package func backupStatus() async throws(SpineError) -> Spine_V1_BackupStatus? {
+        try await callWhereImplemented(
+            MethodPath.Backup.status, Spine_V1_BackupRequest(), Spine_V1_BackupStatus.self)
+    }
+
+    /// - Parameter path: one of `MethodPath.Backup` that responds with the status.
+    package func changeBackups(
+        _ path: String, _ settings: Spine_V1_BackupSettings = Spine_V1_BackupSettings()
+    ) async throws(SpineError) -> Spine_V1_BackupStatus {
+        // Empty settings encode like a `BackupRequest`.
+        guard
+            let status = try await callWhereImplemented(path, settings, Spine_V1_BackupStatus.self)
+        else { throw Self.lacksBackupService }
+        return status
+    }
+
+    /// False if the resource is not at `modRevision`, which is also the result of a repeated call.
+    package func reinstate(row: [UInt8], over modRevision: Int64) async throws(SpineError) -> Bool {
+        var request = Spine_V1_ReinstateRequest()
+        (request.row, request.expectedModRevision) = (Data(row), modRevision)
+        guard
+            let response = try await callWhereImplemented(
+                MethodPath.Backup.reinstate, request, Spine_V1_ReinstateResponse.self)
+        else { throw Self.lacksBackupService }
+        return response.written
+    }
+
+    private static let lacksBackupService = SpineError(
+        code: .refused, message: "no reachable endpoint has the backup service: upgrade the cluster"
+    )
+
+    /// nil if the servers have no backup service.
+    package func sign(manifest: [UInt8]) async throws(SpineError) -> (
+        signer: String, signature: [UInt8]
+    )? {
+        var request = Spine_V1_SignManifestRequest()
+        request.manifest = Data(manifest)
+        return try await callWhereImplemented(
+            MethodPath.Backup.sign, request, Spine_V1_SignManifestResponse.self
+        ).map { ($0.signer, [UInt8]($0.signature)) }
+    }
+}
