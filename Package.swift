@@ -257,6 +257,18 @@ let package = Package(
             ],
             swiftSettings: strict),
 
+        // What the recovery team runs. It takes identities, so the server does not link it.
+        .target(
+            name: "RecoveryTools",
+            dependencies: [
+                "BackupRepository", "BoltFile", "Cryptography", "FHIRCore", "JSON", "NodeRuntime",
+                "ObjectStorage", "Primitives", "RecordModel", "RecordStore", "SnapshotArchive",
+                "SpineClient", "StorageEngine", "Threading", "WireProtocol", heap, httpClient,
+                nioCore,
+                nioHTTP1, protobuf,
+            ],
+            swiftSettings: strict),
+
         // For the tests of services that use SpineClient, which need not install what a server needs.
         .target(
             name: "SpineTesting",
@@ -283,7 +295,7 @@ let package = Package(
             dependencies: [
                 "SpineClient", "SnapshotArchive", "RecordModel", "Primitives", "WireProtocol",
                 "FHIRTools", "Threading", "BackupRepository", "Cryptography", "ObjectStorage",
-
+                "RecoveryTools",
                 arguments, unixSignals,
             ],
             swiftSettings: strict),
@@ -375,6 +387,12 @@ let package = Package(
                 "Primitives", hummingbirdTesting,
             ]),
         test("SnapshotArchiveTests", ["SnapshotArchive", "RecordModel", "Primitives"]),
+        test(
+            "RecoveryTests",
+            [
+                "BackupRepository", "BoltFile", "Cryptography", "ObjectStorage", "Primitives",
+                "RecordModel", "RecordStore", "RecoveryTools", "SnapshotArchive", "StorageEngine",
+            ]),
         test("WireProtocolTests", ["WireProtocol", "RecordModel", "Primitives", protobuf]),
         test(
             "PeerProtocolTests",

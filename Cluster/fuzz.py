@@ -1,4 +1,4 @@
-"""Builds and runs a libFuzzer target: the HTTP/2 connection and HPACK decoder, or the FHIR parsers.
+"""Builds and runs a libFuzzer target: the HTTP/2 connection and HPACK decoder, or the FHIR or backup parsers.
 
 Only the modules under test and the harness are instrumented. They are linked against the rest of
 an existing debug build, so NIO and BoringSSL are not compiled again and that build is not changed.
@@ -14,6 +14,7 @@ import sys
 from pathlib import Path
 
 import fuzz_fhir
+import fuzz_recovery
 
 ROOT = Path(__file__).resolve().parent.parent
 SOURCE_FOLDERS = ("Sources/RPC", "Tests/RPCTests/Fuzzing", "Tests/Fuzz")
@@ -50,11 +51,11 @@ def build(debug: Path, fuzzer: Path) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="Cluster/run fuzz", description=__doc__)
     parser.add_argument("--bin", type=Path, required=True, help=argparse.SUPPRESS)
-    parser.add_argument("--target", choices=("http2", "fhir"), default="http2", help="what to fuzz")
+    parser.add_argument("--target", choices=("http2", "fhir", "recovery"), default="http2", help="what to fuzz")
     parser.add_argument("--minutes", type=float, default=10, help="run time; 0 only builds")
     parser.add_argument("--dir", type=Path, default=ROOT / ".build" / "fuzz",
                         help="directory for the fuzzer, its corpus and failing inputs; "
-                        "the fhir target uses its subdirectory fhir")
+                        "the other targets use a subdirectory")
     parser.add_argument("--replay", type=Path, metavar="FILE", help="run one saved input")
     options = parser.parse_args()
     if not 0 <= options.minutes <= 1e6:
@@ -62,14 +63,17 @@ def main() -> int:
     if options.replay and not options.replay.is_file():
         parser.error(f"--replay: {options.replay} is not a file")
     folder = options.dir.resolve()
-    if options.target == "fhir":
-        folder /= "fhir"
+    if options.target != "http2":
+        folder /= options.target
     fuzzer = folder / f"{options.target}-fuzzer"
     try:
         (folder / "corpus").mkdir(parents=True, exist_ok=True)
         if options.target == "fhir":
             fuzz_fhir.write_seeds(folder / "corpus")
             fuzz_fhir.build(options.bin, fuzzer)
+        elif options.target == "recovery":
+            fuzz_recovery.write_seeds(folder / "corpus")
+            fuzz_fhir.build(options.bin, fuzzer, fuzz_recovery.INSTRUMENTED, fuzz_recovery.HARNESS)
         else:
             build(options.bin, fuzzer)
     except subprocess.CalledProcessError as error:
@@ -81,7 +85,7 @@ def main() -> int:
     elif options.minutes == 0:
         return 0
     else:
-        words = [f"-max_total_time={max(1, round(options.minutes * 60))}", "-max_len=1024",
+        words = [f"-max_total_time={max(1, round(options.minutes * 60))}", "-max_len=2048" if options.target == "recovery" else "-max_len=1024",
                  "-timeout=60", "-print_final_stats=1", f"-artifact_prefix={folder}/",
                  str(folder / "corpus")]
     # Swift's crash handler would end the process before libFuzzer saves the failing input.

@@ -8,7 +8,7 @@ import itertools
 import json
 import shlex
 import subprocess
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -70,17 +70,17 @@ def is_current(product: Path, inputs: Iterable[Path]) -> bool:
     return product.exists() and all(p.stat().st_mtime < product.stat().st_mtime for p in inputs)
 
 
-def build(debug: Path, fuzzer: Path) -> None:
+def build(debug: Path, fuzzer: Path, modules: Sequence[str] = INSTRUMENTED, harness: Sequence[str] = HARNESS) -> None:
     description = json.loads((debug / "description.json").read_text())
     commands = {c["moduleName"]: c for c in description["swiftCommands"].values()}
-    # FHIRSearch depends on every C module that the others need.
-    imports = [word for flag, value in itertools.pairwise(commands["FHIRSearch"]["otherArguments"])
+    # The last module depends on every C module that the others need.
+    imports = [word for flag, value in itertools.pairwise(commands[modules[-1]]["otherArguments"])
                if flag in ("-Xcc", "-package-name", "-module-cache-path") for word in (flag, value)]
     compiler = ["swiftc", "-sanitize=fuzzer", "-parse-as-library", "-wmo", "-Onone",
                 "-gline-tables-only", "-swift-version", "6", "-I", str(debug / "Modules"), *imports]
 
     instrumented = []
-    for module in INSTRUMENTED:
+    for module in modules:
         product = fuzzer.with_name(f"{module}.o")
         instrumented.append(product)
         # SwiftPM rewrites a module's objects when its sources or the interfaces it uses change.
@@ -90,10 +90,10 @@ def build(debug: Path, fuzzer: Path) -> None:
                             *commands[module]["sources"], "-o", str(product)], check=True)
 
     link_list = debug / "spined.product" / "Objects.LinkFileList"
-    replaced = {f"{module}.build" for module in (*INSTRUMENTED, "spined")}
+    replaced = {f"{module}.build" for module in (*modules, "spined")}
     objects = [path for path in map(Path, shlex.split(link_list.read_text()))
                if replaced.isdisjoint(path.parts)]
-    sources = [ROOT / path for path in HARNESS]
+    sources = [ROOT / path for path in harness]
     if is_current(fuzzer, [*sources, *instrumented, *objects]):
         return
     print("Building the fuzzer", flush=True)

@@ -1,5 +1,6 @@
 import ArgumentParser
 import SpineClient
+import WireProtocol
 
 /// What stops writes, and its end: docs/operations/space.md. RPC: `etcdserverpb.Maintenance/Alarm`.
 struct AlarmCommand: AsyncParsableCommand {
@@ -20,11 +21,22 @@ struct AlarmCommand: AsyncParsableCommand {
             member = hexadecimal(clock.member)
             alarm = "CLOCK"
         }
+
+        init(backup status: Spine_V1_BackupStatus) {
+            member = hexadecimal(status.archiver)
+            alarm = "BACKUP"
+        }
     }
 
     /// CLOCK is not one of etcd's alarms, because etcdctl calls every member unhealthy during one.
     static func clockAlarms(_ client: SpineClient) async throws -> [Row] {
         (try await client.clocks() ?? []).filter(\.hasAlarm).map(Row.init)
+    }
+
+    /// BACKUP is not one of etcd's alarms either, and stops no write.
+    static func backupAlarms(_ client: SpineClient) async throws -> [Row] {
+        guard let status = try await client.backupStatus(), !status.alarm.isEmpty else { return [] }
+        return [Row(backup: status)]
     }
 
     static func print(_ rows: [Row], _ output: OutputOptions) throws {
@@ -43,7 +55,9 @@ struct AlarmListCommand: AsyncParsableCommand {
     func run() async throws {
         try await connection.run { client in
             let alarms = try await client.alarms().map(AlarmCommand.Row.init)
-            try AlarmCommand.print(alarms + (try await AlarmCommand.clockAlarms(client)), output)
+            let others =
+                try await AlarmCommand.clockAlarms(client) + AlarmCommand.backupAlarms(client)
+            try AlarmCommand.print(alarms + others, output)
         }
     }
 }
@@ -63,6 +77,9 @@ struct AlarmDisarmCommand: AsyncParsableCommand {
             try AlarmCommand.print(alarms.map(AlarmCommand.Row.init), output)
             for row in try await AlarmCommand.clockAlarms(client) {
                 complain("alarm CLOCK of member \(row.member) stays until its clock is corrected")
+            }
+            if try await !AlarmCommand.backupAlarms(client).isEmpty {
+                complain("alarm BACKUP stays until backups succeed; see `spinectl backup status`")
             }
         }
     }

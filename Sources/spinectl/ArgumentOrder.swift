@@ -7,7 +7,8 @@ enum ArgumentOrder {
     ]
     /// Verbs whose own verbs follow.
     private static let families: Set<String> = [
-        "snapshot", "member", "zones", "alarm", "retention", "hold", "upgrade", "fhir",
+        "snapshot", "member", "zones", "alarm", "retention", "hold", "upgrade", "fhir", "backup",
+        "drill",
     ]
 
     static func verbFirst(_ arguments: [String]) -> [String] {

@@ -14,12 +14,16 @@ struct OutputOptions: ParsableArguments {
     ///   - columns: headings of the table; an empty list prints rows without headings.
     ///   - rows: one string per column.
     ///   - json: the same as a value.
-    func print(columns: [String], rows: [[String]], json: some Encodable) throws {
+    ///   - inSnakeCase: convert the value's property names.
+    func print(columns: [String], rows: [[String]], json: some Encodable, inSnakeCase: Bool = false)
+        throws
+    {
         switch output {
         case .table: Self.printTable(columns, rows)
         case .json:
             let encoder = JSONEncoder()
             encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
+            if inSnakeCase { encoder.keyEncodingStrategy = .convertToSnakeCase }
             Swift.print(String(decoding: try encoder.encode(json), as: UTF8.self))
         }
     }

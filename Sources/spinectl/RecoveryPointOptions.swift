@@ -1,15 +1,62 @@
 import ArgumentParser
+import BackupRepository
 import Foundation
+import RecordModel
+import RecoveryTools
 import SnapshotArchive
 
 /// The arguments that name an existing recovery point, for `snapshot verify` and `snapshot restore`.
 struct RecoveryPointOptions: ParsableArguments {
     @Option(
         name: .customLong("manifest-sha256"),
-        help: "What `create` printed. Without it only accidents are found, not forgery.")
+        help:
+            "What `create` printed. It exposes a forged clear-text point, or a repository that was rolled back."
+    )
     var manifest: String?
-    @Argument(help: "The recovery point.")
+    @OptionGroup var trust: TrustOptions
+
+    @Argument(
+        help: ArgumentHelp(
+            "A repository, a recovery point or an etcd snapshot.", valueName: "source"))
     var directory: String
+
+    enum Kind {
+        case repository(RepositoryLocation)
+        /// Format version 1.
+        case clearText
+        case etcdSnapshot
+    }
+
+    /// Refuses trust options for a backup that has no signature, since an attacker could have put it in a
+    /// repository's place.
+    func kind() throws -> Kind {
+        let location = try RepositoryLocation(parsing: path)
+        var isDirectory: ObjCBool = true
+        let exists = FileManager.default.fileExists(atPath: path, isDirectory: &isDirectory)
+        let hasChain = FileManager.default.fileExists(atPath: "\(location)/manifests")
+        let isClearText = FileManager.default.fileExists(atPath: "\(path)/manifest.json")
+        if !location.isDirectory || hasChain
+            || trust.isGiven && !isClearText && isDirectory.boolValue
+        {
+            return .repository(location)
+        }
+        guard trust.signer.signer.isEmpty, trust.trustedBefore == nil else {
+            throw BackupProblem(
+                .unknownSigner,
+                "\(path) is not signed, so --signer and --trusted-before cannot prove its origin")
+        }
+        if !trust.identity.isEmpty {
+            complain("warning: \(path) is not sealed or signed; --identity is not needed")
+        }
+        return exists && !isDirectory.boolValue ? .etcdSnapshot : .clearText
+    }
+
+    func etcdSource(keyspace: KeyspaceID) throws -> EtcdSource {
+        guard manifest == nil else {
+            throw ValidationError("\(path) is a file, which has no manifest for --manifest-sha256")
+        }
+        return try EtcdSource(path: path, keyspace: keyspace, workspace: trust.workspace)
+    }
 
     func validate() throws {
         if manifest != nil, expectedDigest == nil {

@@ -127,6 +127,8 @@ struct TimeSpan: ExpressibleByArgument, CustomStringConvertible {
         duration = .seconds(seconds)
     }
 
+    var defaultValueDescription: String { description }
+
     /// In the largest unit that it is a multiple of.
     var description: String {
         let seconds = duration.components.seconds

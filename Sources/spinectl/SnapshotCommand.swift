@@ -6,6 +6,6 @@ struct SnapshotCommand: AsyncParsableCommand {
         abstract: "Makes, checks and restores recovery points.",
         subcommands: [
             SnapshotCreateCommand.self, SnapshotVerifyCommand.self, SnapshotRestoreCommand.self,
-            SnapshotAbortCommand.self,
+            SnapshotAbortCommand.self, SnapshotReleaseCommand.self,
         ])
 }

@@ -1,103 +1,167 @@
 import ArgumentParser
-import Foundation
+import BackupRepository
+import Cryptography
 import Primitives
 import RecordModel
-import SnapshotArchive
+import RecoveryTools
 import SpineClient
 
-/// RPC: `spine.v1.Recovery/CreateSnapshot`. Streams a recovery point of keyspaces `default` and
-/// `fhir` into DIR, each cut at one revision while writes go on, and prints the manifest's SHA-256:
-/// keep it elsewhere, it is what proves DIR later.
+/// RPC: `spine.v1.Recovery/CreateSnapshot`. Writes a recovery point of keyspaces `default` and `fhir`, each cut at one
+/// revision while writes go on, and prints the manifest's SHA-256.
 struct SnapshotCreateCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "create", abstract: "Streams a recovery point into a directory.",
-        discussion: "The directory must be new, empty, or left by an interrupted run. "
-            + "If a node fails, the stream starts over from another endpoint. "
-            + "The directory holds clear text: protect it.")
+        commandName: "create", abstract: "Writes a recovery point.",
+        discussion: """
+            With --recipient, the point is sealed, signed and added to a repository: a directory or \
+            s3://BUCKET/PREFIX. Without it, the point is clear text, in a directory that must be new, empty, or left \
+            by an interrupted run. If a node fails, the stream starts over from another endpoint.
+            """)
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
-    @Argument(help: "Where the recovery point goes.")
+    @OptionGroup var sealing: SealingOptions
+
+    @Option(
+        help: ArgumentHelp(
+            "Sign with this Ed25519 key in PEM instead of the cluster's.", valueName: "file"))
+    var signingKey: String?
+
+    @Flag(help: "After the loss of a quorum: copy what one running member has applied.")
+    var stale = false
+
+    @Option(
+        help: ArgumentHelp(
+            "After the loss of a quorum: copy a stopped node's data directory.", valueName: "dir"))
+    var dataDir: String?
+
+    @Argument(help: ArgumentHelp("Where the recovery point goes.", valueName: "dest"))
     var directory: String
 
     private struct Keyspace: Encodable {
         var name: String
-        var revision: UInt64
+        var revision: Int64
         var versions: UInt64
+        var digest: String
     }
 
     private struct Answer: Encodable {
         var directory: String
         var manifest: String
         var keyspaces: [Keyspace]
+        var sequence: UInt64?
+        var signer: String?
+        var mayBeMissing: String?
+
         enum CodingKeys: String, CodingKey {
-            case directory, keyspaces
+            case directory, keyspaces, sequence, signer
             case manifest = "manifest_sha256"
+            case mayBeMissing = "may_be_missing"
         }
     }
 
-    private func newWriter() throws -> ArchiveWriter {
-        let now = UInt64(Date().timeIntervalSince1970 * 1_000_000)
-        let writer = try ArchiveWriter(
-            creating: directory, created: HybridTimestamp(microseconds: now),
-            productVersion: Spinectl.configuration.version)
-        for warning in writer.warnings { complain("warning: \(warning)") }
-        return writer
+    private var isSealed: Bool { !sealing.recipient.isEmpty }
+    private var workspace: Workspace { Workspace(say: complain) }
+
+    func validate() throws {
+        guard !(stale && dataDir != nil) else {
+            throw ValidationError("give only one of --stale and --data-dir")
+        }
+        guard isSealed || signingKey == nil && sealing.keep == nil && sealing.objectLock == nil
+        else {
+            throw ValidationError("--signing-key, --keep and --object-lock need --recipient")
+        }
+        guard isSealed || !directory.contains("://") else {
+            throw ValidationError("only sealed points go to a URL: give --recipient")
+        }
     }
 
     func run() async throws {
-        try await connection.run { client in
-            do {
-                // Made when the cluster answers, so that a cluster that does not leaves nothing behind.
-                var begun: ArchiveWriter?
-                var keyspaces: [Keyspace] = []
-                func startOver(after failure: SpineError) throws {
-                    complain("warning: the stream failed, starting over: \(failure)")
-                    try begun?.restart()
-                    keyspaces = []
-                }
-                try await client.createSnapshot(restart: startOver) { event in
-                    let writer = try begun ?? newWriter()
-                    begun = writer
-                    switch event {
-                    case .keyspaceStart(
-                        let name, let revision, let compactRevision, let historyFloor,
-                        let skipped, let timestamp, let cluster):
-                        try writer.beginKeyspace(
-                            name, revision: Revision(Int64(clamping: revision)),
-                            compactRevision: Revision(Int64(clamping: compactRevision)),
-                            historyFloor: historyFloor.map { Revision(Int64(clamping: $0)) },
-                            skippedRevisions: skipped,
-                            timestamp: HybridTimestamp(microseconds: timestamp),
-                            clusterID: ClusterID(cluster))
-                        keyspaces.append(Keyspace(name: name, revision: revision, versions: 0))
-                    case .rows(let bytes, let count):
-                        try writer.append(rows: bytes, count: count)
-                    case .keyspaceEnd(let count, let digest):
-                        guard let digest = LogicalDigest(bytes: digest) else {
-                            throw SpineError(
-                                code: .protocolViolation,
-                                message: "the cluster's digest does not have 16 bytes")
+        try await reportingFailures {
+            guard let dataDir else {
+                return try await connection.run { client in
+                    let sink = try makeSink(
+                        stale ? .stale : .manual, signedBy: stale ? nil : client)
+                    var creator = PointCreator(sink: sink, workspace: workspace)
+                    do {
+                        try await creator.copy(
+                            from: client, isStale: stale, isConfirmed: isSealed && !stale)
+                    } catch let error as SpineError
+                        where error.code == .unavailable && error.grpcStatus == 14 && !stale
+                    {
+                        if error.message.hasPrefix("etcdserver") {
+                            complain("if the quorum is lost for good, add --stale")
                         }
-                        try writer.endKeyspace(rowCount: count, digest: digest)
-                        keyspaces[keyspaces.count - 1].versions = count
-                    case .end: break
+                        throw error
                     }
+                    try await finish(sink, creator, missing: stale ? Self.missing(creator) : nil)
                 }
-                guard let writer = begun else {
-                    preconditionFailure("a stream that had an end had no beginning")
-                }
-                let manifest = try writer.finish()
-                try output.print(
-                    columns: ["KEYSPACE", "REVISION", "VERSIONS"],
-                    rows: keyspaces.map { [$0.name, "\($0.revision)", "\($0.versions)"] }
-                        + [["manifest sha256 \(manifest)"]],
-                    json: Answer(
-                        directory: directory, manifest: "\(manifest)", keyspaces: keyspaces))
-            } catch let error as ArchiveError {
-                complain("\(error)")
-                throw ExitCode(1)
             }
+            let sink = try makeSink(.dataDirectory, signedBy: nil)
+            var creator = PointCreator(sink: sink, workspace: workspace)
+            let unconfirmed = try await creator.copy(fromStoppedNode: dataDir)
+            let extra =
+                unconfirmed == 0
+                ? ""
+                : "; its last \(unconfirmed) log entries are included, although it did not know them to be committed"
+            try await finish(sink, creator, missing: Self.missing(creator) + extra)
         }
+    }
+
+    private static func missing(_ creator: PointCreator) -> String {
+        "this is one member's state, and writes that it had not received may be missing: "
+            + creator.keyspaces.map { "in \($0.name) after revision \($0.revision) (\($0.newest))" }
+            .joined(separator: ", ")
+    }
+
+    private func makeSink(_ origin: ChainManifest.Origin, signedBy cluster: SpineClient?) throws
+        -> any PointSink
+    {
+        guard isSealed else {
+            return DirectorySink(
+                path: directory, productVersion: Spinectl.configuration.version,
+                workspace: workspace)
+        }
+        let location = try RepositoryLocation(parsing: directory)
+        let given = try signingKey.map {
+            try readFile($0, for: "--signing-key") { try SigningKey.parse(file: $0) }
+        }
+        let oneTime = try SigningKey.generate()
+        return RepositorySink(location, policy: try sealing.policy(for: location), origin: origin) {
+            content in
+            if let given { return try await given.signing(content) }
+            if let signed = try await cluster?.sign(manifest: content),
+                let signer = Signer(parsing: signed.signer)
+            {
+                return (signer, signed.signature)
+            }
+            complain("warning: signing with a one-time key; note the signer, or give --signing-key")
+            return try await oneTime.signing(content)
+        }
+    }
+
+    private func finish(_ sink: any PointSink, _ creator: PointCreator, missing: String?)
+        async throws
+    {
+        let manifest = try await sink.finish()
+        let stored = (sink as? RepositorySink)?.stored
+        if let missing { workspace.warn(missing) }
+        if missing == nil, stored?.manifest.keyspaces.allSatisfy(\.isAgreed) == false {
+            workspace.warn(
+                "the server is of an earlier release: no majority has confirmed the state digest")
+        }
+        let keyspaces = creator.keyspaces.map {
+            Keyspace(
+                name: $0.name, revision: $0.revision.rawValue, versions: $0.versions,
+                digest: "\($0.digest)")
+        }
+        try output.print(
+            columns: ["KEYSPACE", "REVISION", "VERSIONS"],
+            rows: keyspaces.map { [$0.name, "\($0.revision)", "\($0.versions)"] }
+                + (stored.map { [["point \($0.manifest.sequence)"], ["signer \($0.signer)"]] } ?? [])
+                + [["manifest sha256 \(manifest)"]],
+            json: Answer(
+                directory: directory, manifest: manifest, keyspaces: keyspaces,
+                sequence: stored?.manifest.sequence,
+                signer: stored?.signer.description, mayBeMissing: missing))
     }
 }

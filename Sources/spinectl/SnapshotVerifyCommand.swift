@@ -6,7 +6,8 @@ import SnapshotArchive
 /// with it, and then exits with 1.
 struct SnapshotVerifyCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "verify", abstract: "Checks a recovery point without a cluster.")
+        commandName: "verify",
+        abstract: "Checks a recovery point or a whole repository without a cluster.")
 
     @OptionGroup var output: OutputOptions
     @OptionGroup var point: RecoveryPointOptions
@@ -33,7 +34,19 @@ struct SnapshotVerifyCommand: AsyncParsableCommand {
         }
     }
 
+    static let columns = ["KEYSPACE", "REVISION", "RECORDS", "VERSIONS", "BYTES", "DIGEST"]
+
     func run() async throws {
+        try await reportingFailures {
+            switch try point.kind() {
+            case .repository(let location): try await verify(location)
+            case .clearText: try verifyClearText()
+            case .etcdSnapshot: try verifyEtcdSnapshot()
+            }
+        }
+    }
+
+    private func verifyClearText() throws {
         let report = point.verify(for: .audit)
         let keyspaces = report.keyspaces.map {
             Keyspace(
@@ -53,7 +66,7 @@ struct SnapshotVerifyCommand: AsyncParsableCommand {
         rows += problems.map { ["PROBLEM \($0)"] }
         rows.append([report.isValid ? "valid" : "NOT VALID"])
         try output.print(
-            columns: ["KEYSPACE", "REVISION", "RECORDS", "VERSIONS", "BYTES", "DIGEST"], rows: rows,
+            columns: Self.columns, rows: rows,
             json: Answer(
                 valid: report.isValid, manifest: digest, keyspaces: keyspaces, problems: problems,
                 warnings: report.warnings.isEmpty ? nil : report.warnings))

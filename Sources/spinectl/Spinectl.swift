@@ -16,7 +16,8 @@ struct Spinectl: AsyncParsableCommand {
             PutCommand.self, GetCommand.self, DeleteCommand.self, TxnCommand.self,
             QueryCommand.self, HistoryCommand.self, StatusCommand.self, MembersCommand.self,
             MemberCommand.self, ZonesCommand.self, AlarmCommand.self, RetentionCommand.self,
-            HoldCommand.self, SnapshotCommand.self, UpgradeCommand.self, FHIRCommand.self,
+            HoldCommand.self, SnapshotCommand.self, BackupCommand.self, DrillCommand.self,
+            UpgradeCommand.self, FHIRCommand.self,
         ])
 
     static func main() async {
@@ -28,8 +29,12 @@ struct Spinectl: AsyncParsableCommand {
 struct ConnectionOptions: ParsableArguments {
     @Option(help: "Comma-separated HOST:PORT; the first that answers is used.")
     var endpoints = "127.0.0.1:2379"
-    @Option(help: "Which keyspace is meant.")
-    var keyspace = "default"
+    @Option(
+        name: .customLong("keyspace"),
+        help: ArgumentHelp("Which keyspace is meant. (default: default)", valueName: "keyspace"))
+    var namedKeyspace: String?
+
+    var keyspace: String { namedKeyspace ?? "default" }
     @Option(help: "Seconds for a call, over all endpoints.")
     var timeout = 10.0
     @Option(help: "PEM file of the authorities that may have signed the server's certificate.")
@@ -49,7 +54,7 @@ struct ConnectionOptions: ParsableArguments {
     }
 
     /// Runs the verb with a client, and turns its failures into a line and an exit code.
-    func run(_ body: (SpineClient) async throws -> Void) async throws {
+    func run(keyspace: String? = nil, _ body: (SpineClient) async throws -> Void) async throws {
         do {
             var settings = SpineClient.Settings()
             settings.timeout = .milliseconds(Int64(timeout * 1000))
@@ -59,7 +64,8 @@ struct ConnectionOptions: ParsableArguments {
                     certificate: cert.isEmpty ? nil : cert, key: key.isEmpty ? nil : key)
             }
             let client = try SpineClient(
-                endpoints: endpoints.split(separator: ",").map(String.init), keyspace: keyspace,
+                endpoints: endpoints.split(separator: ",").map(String.init),
+                keyspace: keyspace ?? self.keyspace,
                 settings: settings)
             do {
                 try await body(client)
@@ -75,6 +81,6 @@ struct ConnectionOptions: ParsableArguments {
     }
 }
 
-func complain(_ line: String) {
+@Sendable func complain(_ line: String) {
     FileHandle.standardError.write(Data("spinectl: \(line)\n".utf8))
 }

@@ -1,0 +1,133 @@
+import NodeRuntime
+import Primitives
+import RecordModel
+import RecordStore
+import SpineClient
+import WireProtocol
+
+/// Copies a recovery point from a running cluster or a stopped node into a sink.
+package struct PointCreator {
+    package struct Keyspace: Sendable {
+        package var name: String
+        package var revision: Revision
+        package var versions: UInt64 = 0
+        package var digest = LogicalDigest()
+        /// The timestamp of the last log entry that the source had applied.
+        package var newest: UTCTime
+    }
+
+    private let sink: any PointSink
+    private let workspace: Workspace
+    package private(set) var keyspaces: [Keyspace] = []
+
+    package init(sink: any PointSink, workspace: Workspace) {
+        self.sink = sink
+        self.workspace = workspace
+    }
+
+    /// - Parameter isConfirmed: have a majority of the replicas confirm the rows.
+    package mutating func copy(from client: SpineClient, isStale: Bool, isConfirmed: Bool)
+        async throws
+    {
+        var request = Spine_V1_CreateSnapshotRequest()
+        (request.stale, request.confirm, request.withMetadata) = (isStale, isConfirmed, true)
+        let (sink, workspace) = (sink, workspace)
+        var copied: [Keyspace] = []
+        var head: KeyspaceHead?
+        var agreement = (agreeing: 0, voters: 0)
+        try await client.createSnapshot(request) { failure in
+            workspace.warn("the stream failed, starting over: \(failure)")
+            try sink.restart()
+            (copied, head) = ([], nil)
+        } _: { event in
+            if case .details(let metadata, let covered) = event {
+                head?.metadata = metadata
+                head?.covered = covered
+            }
+            if let begun = head {
+                if case .details = event {
+                } else if copied.isEmpty {
+                    workspace.warn(
+                        "the server is of an earlier release: leases, retention and holds are not included"
+                    )
+                }
+                try await sink.begin(begun)
+                copied.append(
+                    Keyspace(name: begun.name, revision: begun.point.revision, newest: begun.newest)
+                )
+                head = nil
+            }
+            switch event {
+            case .keyspaceStart(
+                let name, let revision, let compactRevision, let historyFloor, let skipped,
+                let timestamp, let cluster):
+                let point = RestoreCommand.Point(
+                    revision: Revision(Int64(clamping: revision)),
+                    compactRevision: Revision(Int64(clamping: compactRevision)),
+                    historyFloor: historyFloor.map { Revision(Int64(clamping: $0)) },
+                    skippedRevisions: skipped)
+                head = KeyspaceHead(
+                    name: name, cluster: ClusterID(cluster), point: point,
+                    newest: UTCTime(microseconds: timestamp))
+                agreement = (0, 0)
+            case .rows(let rows, let count):
+                try await sink.append(rows, count: count)
+                copied[copied.count - 1].versions += count
+                workspace.progress(
+                    "copying the versions of \(copied[copied.count - 1].name)",
+                    copied[copied.count - 1].versions, of: 0)
+            case .confirmed(let agreeing, let voters): agreement = (agreeing, voters)
+            case .keyspaceEnd(let count, let bytes):
+                guard let digest = LogicalDigest(bytes: bytes) else {
+                    throw SpineError(
+                        code: .protocolViolation,
+                        message: "the cluster's digest does not have 16 bytes")
+                }
+                try await sink.end(
+                    rowCount: count, digest: digest, agreeing: agreement.agreeing,
+                    voters: agreement.voters)
+                copied[copied.count - 1].digest = digest
+            case .details, .end: break
+            }
+        }
+        keyspaces = copied
+    }
+
+    /// - Returns: the number of log entries that are included although the node did not know them to be committed.
+    package mutating func copy(fromStoppedNode path: String) async throws -> Int {
+        let workspace = workspace
+        return try await workspace.withDirectory { scratch in
+            let node = try StoppedNode(path: path, scratch: scratch)
+            defer { node.close() }
+            try await copy(
+                try node.readers(of: KeyspaceID.all.filter { $0 != .system }), of: node.cluster)
+            node.warnings.forEach(workspace.warn)
+            return node.unconfirmedEntries
+        }
+    }
+
+    private mutating func copy(_ readers: [RecordReader], of cluster: ClusterID) async throws {
+        for reader in readers {
+            let newest = UTCTime(microseconds: reader.newestTimestamp.microseconds)
+            var export = try reader.exportRows()
+            try await sink.begin(
+                KeyspaceHead(
+                    name: reader.keyspace.name, cluster: cluster, point: reader.restorePoint,
+                    newest: newest,
+                    metadata: try reader.metadata()))
+            while !export.isAtEnd {
+                let before = export.count
+                let rows = try export.nextRows(maxBytes: 1 << 20)
+                if !rows.isEmpty { try await sink.append(rows, count: export.count - before) }
+                workspace.progress(
+                    "copying the versions of \(reader.keyspace)", export.count, of: 0)
+            }
+            try await sink.end(
+                rowCount: export.count, digest: export.digest, agreeing: 0, voters: 0)
+            keyspaces.append(
+                Keyspace(
+                    name: reader.keyspace.name, revision: reader.revision, versions: export.count,
+                    digest: export.digest, newest: newest))
+        }
+    }
+}

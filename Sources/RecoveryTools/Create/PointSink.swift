@@ -1,0 +1,137 @@
+import BackupRepository
+import Cryptography
+import ObjectStorage
+import Primitives
+import RecordModel
+import SnapshotArchive
+
+/// What the source of a recovery point states before a keyspace's rows.
+package struct KeyspaceHead: Sendable {
+    var name: String
+    var cluster: ClusterID
+    var point: RestoreCommand.Point
+    var newest: UTCTime
+    var metadata = KeyspaceMetadata()
+    /// Every write acknowledged before this time is included; nil if that is not known.
+    var covered: UTCTime?
+}
+
+/// Where a recovery point is written: `begin`, `append`…, `end` for each keyspace, then `finish`.
+package protocol PointSink: AnyObject {
+    /// Discards what has been received, for a stream that starts again.
+    func restart() throws
+    func begin(_ head: KeyspaceHead) async throws
+    func append(_ rows: Bytes, count: UInt64) async throws
+    func end(rowCount: UInt64, digest: LogicalDigest, agreeing: Int, voters: Int) async throws
+    /// - Returns: the manifest's SHA-256.
+    func finish() async throws -> String
+}
+
+/// A clear-text directory of format version 1. It is made when the first rows arrive, so that an unreachable cluster
+/// leaves nothing behind.
+package final class DirectorySink: PointSink {
+    private let path: String
+    private let productVersion: String
+    private let workspace: Workspace
+    private var writer: ArchiveWriter?
+
+    package init(path: String, productVersion: String, workspace: Workspace) {
+        self.path = path
+        self.productVersion = productVersion
+        self.workspace = workspace
+    }
+
+    private func opened() throws -> ArchiveWriter {
+        if let writer { return writer }
+        let made = try ArchiveWriter(
+            creating: path, created: HybridTimestamp(microseconds: UTCTime.now.microseconds),
+            productVersion: productVersion)
+        made.warnings.forEach(workspace.warn)
+        writer = made
+        return made
+    }
+
+    package func restart() throws { try writer?.restart() }
+
+    package func begin(_ head: KeyspaceHead) throws {
+        try opened().beginKeyspace(
+            head.name, revision: head.point.revision, compactRevision: head.point.compactRevision,
+            historyFloor: head.point.historyFloor, skippedRevisions: head.point.skippedRevisions,
+            timestamp: HybridTimestamp(microseconds: head.newest.microseconds),
+            clusterID: head.cluster, metadata: head.metadata)
+    }
+
+    package func append(_ rows: Bytes, count: UInt64) throws {
+        try opened().append(rows: rows, count: count)
+    }
+
+    package func end(rowCount: UInt64, digest: LogicalDigest, agreeing: Int, voters: Int) throws {
+        try opened().endKeyspace(rowCount: rowCount, digest: digest)
+    }
+
+    package func finish() throws -> String { "\(try opened().finish())" }
+}
+
+/// A sealed and signed point at the end of a repository's chain.
+package final class RepositorySink: PointSink {
+    private let location: RepositoryLocation
+    private let policy: SealingPolicy
+    private let origin: ChainManifest.Origin
+    private let signing: SignedDocument.Signing
+    private var open: (chain: ChainWriter, builder: ManifestBuilder, head: KeyspaceHead)?
+    /// Set by `finish`.
+    package private(set) var stored: StoredManifest?
+
+    package init(
+        _ location: RepositoryLocation, policy: SealingPolicy, origin: ChainManifest.Origin,
+        signing: @escaping SignedDocument.Signing
+    ) {
+        self.location = location
+        self.policy = policy
+        self.origin = origin
+        self.signing = signing
+    }
+
+    package func restart() {
+        open?.builder.abandon()
+        open = nil
+    }
+
+    package func begin(_ head: KeyspaceHead) async throws {
+        if open == nil {
+            var chain = try await ChainWriter.prepare(location, locking: policy.lockMode != nil)
+            try await chain.synchronize()
+            try chain.requireCluster(head.cluster)
+            open = (
+                chain,
+                ManifestBuilder(
+                    .point, origin: origin, store: chain.store, policy: policy, now: .now), head
+            )
+        }
+        open?.builder.begin(head.name, head.point, newest: head.newest, metadata: head.metadata)
+    }
+
+    package func append(_ rows: Bytes, count: UInt64) async throws {
+        try await open?.builder.append(rows)
+    }
+
+    package func end(rowCount: UInt64, digest: LogicalDigest, agreeing: Int, voters: Int)
+        async throws
+    {
+        try await open?.builder.end(
+            rowCount: rowCount, digest: digest, agreeing: agreeing, voters: voters)
+    }
+
+    package func finish() async throws -> String {
+        guard let (opened, builder, head) = open else {
+            preconditionFailure("a point without a keyspace")
+        }
+        var chain = opened
+        let draft = try builder.finish(
+            cluster: head.cluster, covered: origin.isCurrent ? head.covered : nil, now: .now)
+        let appended = try await chain.append(
+            draft, lock: policy.lock(keepingUntil: draft.keepUntil), signing: signing)
+        stored = appended
+        return appended.sha256
+    }
+}

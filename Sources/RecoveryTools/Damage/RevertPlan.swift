@@ -1,0 +1,283 @@
+import BackupRepository
+import Cryptography
+import FHIRCore
+import Foundation
+import Primitives
+import RecordModel
+import SpineClient
+
+/// Undoes the writes of a period in a live cluster, by writing the earlier contents as new versions.
+///
+/// The plan is kept in a scratch file. Each write is conditional on the record's revision, so a record that changes
+/// meanwhile is kept.
+package final class RevertPlan {
+    package enum Action: UInt8, CaseIterable, Sendable {
+        /// Write the earlier contents.
+        case restore
+        /// The record was created in the period.
+        case delete
+        /// It was changed again after the period.
+        case keepChangedLater
+        /// It belonged to a lease, whose owner decides about it.
+        case keepLeased
+        /// It already has the earlier contents, as after an interrupted revert.
+        case none
+    }
+
+    package struct Step: Sendable {
+        package var keyspace: KeyspaceID
+        package var key: Bytes
+        package var action: Action
+        /// The record's modRevision at the end of the period; 0 if it was deleted.
+        var expected: Int64
+        /// nil if it did not exist before the period.
+        var earlier: Record?
+    }
+
+    private static let concurrency = 32
+
+    private let steps: ExternalSorter
+    private let clients: [KeyspaceID: SpineClient]
+    private let workspace: Workspace
+    package private(set) var counts: [Action: Int] = [:]
+    /// Covers the cluster and every step. It stays the same while the plan is being applied.
+    package private(set) var hash = ""
+
+    /// - Parameter clients: one for each keyspace of the source.
+    package init(
+        undoing period: ClosedRange<UTCTime>, of source: any RestoreSource, selection: RecordScope,
+        cluster: UInt64,
+        clients: [KeyspaceID: SpineClient], workspace: Workspace
+    ) async throws {
+        self.clients = clients
+        self.workspace = workspace
+        steps = ExternalSorter(scratch: workspace.scratch)
+        let hasher = try RunningSHA256()
+        try hasher.update(Bytes("spine revert plan 1 \(cluster)\n".utf8))
+        var batch: [Step] = []
+        func flush() async throws {
+            for step in try await concurrently(batch, Self.checked) {
+                var hashed = step
+                if step.action == .none { hashed.action = step.earlier == nil ? .delete : .restore }
+                try hasher.update(Self.key(step) + Self.encode(hashed))
+                try steps.add(key: Self.key(step)[...], value: Self.encode(step)[...])
+                counts[step.action, default: 0] += 1
+            }
+            batch = []
+            workspace.progress("comparing records with the cluster", steps.count, of: 0)
+        }
+        for keyspace in source.keyspaces.map(\.id) where selection.includes(keyspace) {
+            let cursor = try RowCursor(source, keyspace)
+            while true {
+                var (before, within): (RowView?, RowView?)
+                let newest = try await cursor.nextKey { row in
+                    if row.microseconds < period.lowerBound.microseconds { before = row }
+                    if period.contains(UTCTime(microseconds: row.microseconds)) { within = row }
+                }
+                guard let newest else { break }
+                // Keys that start with `$` are the FHIR layer's own: delivery positions and export jobs.
+                guard let within, within.key.starts(with: selection.prefix),
+                    keyspace != .fhir || within.key.first != UInt8(ascii: "$")
+                else { continue }
+                let earlier = try before?.record().map {
+                    keyspace == .fhir ? Self.asNewFHIRVersion($0) : $0
+                }
+                var action: Action = earlier == nil ? .delete : .restore
+                if newest.modRevision != within.modRevision { action = .keepChangedLater }
+                if (earlier == nil ? within.lease : before?.lease) != LeaseID.none {
+                    action = .keepLeased
+                }
+                // Created and deleted within the period, and not seen since.
+                if earlier == nil, within.isDeletion, action == .delete { continue }
+                batch.append(
+                    Step(
+                        keyspace: keyspace, key: Bytes(within.key), action: action,
+                        expected: within.isDeletion ? 0 : within.modRevision.rawValue,
+                        earlier: earlier))
+                if batch.count == Self.concurrency { try await flush() }
+            }
+        }
+        try await flush()
+        hash = Hex.encode(try hasher.finish())
+    }
+
+    /// A reference to a version from the same transaction is stored relative to the record's own revision
+    /// (docs/formats/fhir-records.md).
+    private static func asNewFHIRVersion(_ record: Record) -> Record {
+        guard let resource = ResourceKey(record.key) else { return record }
+        var record = record
+        record.terms.removeAll { $0.name == fhirMethodTerm }
+        // Release 0.1.0 let the key-value APIs put a resource.
+        record.contentType = []
+        if record.terms.isEmpty {
+            record.terms = [
+                IndexTerm(name: Bytes("\(resource.type)._id".utf8), value: Bytes(resource.id.utf8))
+            ]
+        }
+        if let text = String(validating: record.value, as: UTF8.self),
+            text.contains("/_history/this-revision\"")
+        {
+            record.value = Bytes(
+                text.replacingOccurrences(
+                    of: "/_history/this-revision\"", with: "/_history/\(record.modRevision)\""
+                ).utf8)
+        }
+        return record
+    }
+
+    /// The archive is a few seconds behind the cluster.
+    @Sendable private static func checked(_ step: Step, _ client: SpineClient) async throws -> Step
+    {
+        guard step.action != .keepLeased else { return step }
+        var step = step
+        let live = try await client.record(step.key).map { found in
+            Record(
+                key: found.key, value: found.value, createRevision: .none,
+                modRevision: Revision(found.modRevision), version: 0,
+                timestamp: .zero,
+                terms: found.terms.map { IndexTerm(name: $0.name, value: $0.value) },
+                contentType: Bytes(found.contentType.utf8))
+        }
+        if haveSameContents(live, step.earlier) {
+            step.action = .none
+        } else if live?.modRevision.rawValue ?? 0 != step.expected {
+            step.action = .keepChangedLater
+        }
+        return step
+    }
+
+    private func concurrently(
+        _ batch: [Step], _ work: @escaping @Sendable (Step, SpineClient) async throws -> Step
+    ) async throws -> [Step] {
+        var results = Prefetcher(batch, countMax: Self.concurrency) { [clients] step in
+            guard let client = clients[step.keyspace] else {
+                preconditionFailure("no client for \(step.keyspace)")
+            }
+            return try await work(step, client)
+        }
+        var done: [Step] = []
+        while let step = try await results.next() { done.append(step) }
+        return done
+    }
+
+    /// In key order.
+    package func forEach(_ body: (Step) async throws -> Void) async throws {
+        let cursor = try steps.cursor()
+        while let (key, value) = try cursor.next() {
+            var reader = ByteReader(value)
+            let action = Action(rawValue: try reader.read(UInt8.self, "action")) ?? .none
+            let expected = try reader.read(Int64.self, "revision")
+            var row = try reader.readLengthPrefixed("row")
+            try await body(
+                Step(
+                    keyspace: KeyspaceID(UInt32(key[key.startIndex])), key: Bytes(key.dropFirst()),
+                    action: action,
+                    expected: expected,
+                    earlier: row.isEmpty ? nil : try RowView(taking: &row).record()))
+        }
+    }
+
+    /// - Parameter each: receives every step with what became of it.
+    package func apply(_ each: (Step) -> Void) async throws {
+        var sessions: [KeyspaceID: SpineSession] = [:]
+        for (keyspace, client) in clients { sessions[keyspace] = try await client.openSession() }
+        var (batch, done) = ([Step](), [Action: Int]())
+        func flush() async throws {
+            for step in try await concurrently(
+                batch,
+                { [sessions] step, client in
+                    try await Self.write(step, client, sessions[step.keyspace])
+                }
+            ) {
+                done[step.action, default: 0] += 1
+                each(step)
+            }
+            batch = []
+            workspace.progress("reverting records", done.values.reduce(0, +), of: steps.count)
+        }
+        var failure: (any Error)?
+        do {
+            try await forEach { step in
+                batch.append(step)
+                if batch.count == Self.concurrency { try await flush() }
+            }
+            try await flush()
+        } catch {
+            workspace.note("the revert is not finished: run this command again")
+            failure = error
+        }
+        for session in sessions.values { await session.close() }
+        if let failure { throw failure }
+        counts = done
+    }
+
+    private static func write(_ step: Step, _ client: SpineClient, _ session: SpineSession?)
+        async throws -> Step
+    {
+        guard step.action == .restore || step.action == .delete else { return step }
+        if step.keyspace == .fhir, ResourceKey(step.key) != nil, let earlier = step.earlier {
+            if try await client.reinstate(row: row(earlier), over: step.expected) { return step }
+            // The call may have been repeated after it took effect.
+            var step = step
+            if try await checked(step, client).action != .none { step.action = .keepChangedLater }
+            return step
+        }
+        let condition = [SpineCondition.modRevision(step.expected)]
+        let write =
+            step.earlier.map {
+                SpineWrite.put(
+                    step.key, $0.value,
+                    contentType: String(decoding: $0.contentType, as: UTF8.self),
+                    terms: $0.terms.map { SpineTerm(name: $0.name, value: $0.value) }, if: condition
+                )
+            } ?? .delete(step.key, if: condition)
+        var step = step
+        if case .conflict = try await session?.write([write]) { step.action = .keepChangedLater }
+        return step
+    }
+
+    private static func key(_ step: Step) -> Bytes { [UInt8(step.keyspace.rawValue)] + step.key }
+
+    private static func encode(_ step: Step) -> Bytes {
+        var writer = ByteWriter()
+        writer.write(step.action.rawValue)
+        writer.write(step.expected)
+        writer.writeLengthPrefixed(step.earlier.map(row) ?? [])
+        return writer.bytes
+    }
+
+    private static func row(_ record: Record) -> Bytes {
+        VersionRow.encode(
+            RecordVersion(
+                key: record.key, modRevision: record.modRevision, subRevision: 0,
+                timestamp: record.timestamp, kind: .put(record)))
+    }
+}
+
+extension RestorePlan {
+    /// Everything that the archive knows, from a point that was cut before `from`.
+    ///
+    /// - Parameter from: nil for the earliest point that leads to `to`.
+    /// - Parameter to: nil for the end of the archive.
+    /// - Parameter allowsLaterPoint: accept the earliest point if none is old enough.
+    package init(covering from: UTCTime?, _ to: UTCTime?, in chain: Chain, allowsLaterPoint: Bool)
+        throws(BackupProblem)
+    {
+        try chain.requireNoFork()
+        let spans = chain.spans
+        guard let end = to ?? spans.map(\.end).max() else {
+            throw chain.problems.first?.problem
+                ?? BackupProblem(.unreachable, "the repository has no complete recovery point")
+        }
+        let reaching = spans.filter { $0.end >= end }
+        guard let earliest = reaching.first else { throw chain.unreachable(end, spans) }
+        let fitting = from.flatMap { from in reaching.last { $0.start < from } }
+        guard fitting != nil || allowsLaterPoint else {
+            throw BackupProblem(
+                .unreachable,
+                "the archive does not lead from \(from ?? end) to \(end); the earliest reachable start is \(earliest.start.adding(microseconds: 1))"
+            )
+        }
+        self.init(fitting ?? earliest, chain)
+    }
+}

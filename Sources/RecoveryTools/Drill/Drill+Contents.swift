@@ -1,0 +1,110 @@
+import Primitives
+import RecordModel
+import SpineClient
+
+/// The checks of the running node.
+extension Drill {
+    func inspect(_ node: DisposableNode, restoredFrom source: any RestoreSource) async throws {
+        let fhir = FHIRInspection(scratch: workspace.scratch)
+        var miscounted: [String] = []
+        for keyspace in source.keyspaces {
+            let cursor = try RowCursor(source, keyspace.id)
+            var records = 0
+            while let newest = try await cursor.nextKey() {
+                guard !newest.isDeletion else { continue }
+                records += 1
+                if keyspace.id == .fhir, let record = try newest.record() { try fhir.add(record) }
+                if records % 1_024 == 0 {
+                    workspace.progress("inspecting the records of \(keyspace.id)", records, of: 0)
+                }
+            }
+            let served = try await using(node, keyspace.id) { client in
+                var options = GetOptions()
+                options.countOnly = true
+                return try await client.get(.prefix([]), options).count
+            }
+            if served != records {
+                miscounted.append("\(keyspace.id) serves \(served) of \(records) records")
+            }
+            report.keyspaces.append(
+                DrillReport.Keyspace(
+                    name: keyspace.id.name, revision: keyspace.point.revision.rawValue,
+                    versions: keyspace.rowCount,
+                    records: records, digest: "\(keyspace.digest)"))
+        }
+        try await compareDigests(node, source)
+        let total = report.keyspaces.reduce(0) { $0 + $1.records }
+        record(
+            "Counts", miscounted.isEmpty ? .pass : .fail, principle: 3,
+            miscounted.isEmpty
+                ? "The node serves all \(total) records of the backup."
+                : miscounted.joined(separator: "; "))
+        try await check(fhir, at: node)
+    }
+
+    private func using<Value>(
+        _ node: DisposableNode, _ keyspace: KeyspaceID, _ body: (SpineClient) async throws -> Value
+    ) async throws -> Value {
+        var settings = SpineClient.Settings()
+        settings.timeout = .seconds(3_600)
+        let client = try SpineClient(
+            endpoints: [node.endpoint], keyspace: keyspace.name, settings: settings)
+        do {
+            let value = try await body(client)
+            await client.close()
+            return value
+        } catch {
+            await client.close()
+            throw error
+        }
+    }
+
+    /// The node streams its rows, and the digest is computed here.
+    private func compareDigests(_ node: DisposableNode, _ source: any RestoreSource) async throws {
+        var served: [String: LogicalDigest] = [:]
+        var name = ""
+        try await using(node, .default) { client in
+            try await client.createSnapshot { event in
+                if case .keyspaceStart(let started, _, _, _, _, _, _) = event { name = started }
+                if case .rows(let rows, _) = event {
+                    served[name, default: LogicalDigest()].add(rows: rows[...])
+                }
+            }
+        }
+        let different = source.keyspaces.filter {
+            served[$0.id.name] ?? LogicalDigest() != $0.digest
+        }
+        record(
+            "Digest", different.isEmpty ? .pass : .fail, principle: 3,
+            different.isEmpty
+                ? "The rows that the node serves have the backup's state digest in every keyspace."
+                : "The node's digest differs in \(different.map(\.id.name).joined(separator: " and "))."
+        )
+    }
+
+    private func check(_ fhir: FHIRInspection, at node: DisposableNode) async throws {
+        guard fhir.resources > 0 else {
+            return record("FHIR", .pass, principle: 3, "The backup holds no FHIR resources.")
+        }
+        record(
+            "FHIR resources", fhir.unreadable == 0 ? .pass : .fail, principle: 3,
+            fhir.unreadable == 0
+                ? "All \(fhir.resources) resources are JSON of their type."
+                : "\(fhir.unreadable) of \(fhir.resources) resources are not JSON of their type; restore an earlier moment."
+        )
+        let (total, dangling) = try fhir.references()
+        // The server accepts dangling references unless it is told otherwise, so they need not be damage.
+        record(
+            "FHIR references", dangling == 0 ? .pass : .warn, principle: 3,
+            dangling == 0
+                ? "All \(total) local references resolve."
+                : "\(dangling) of \(total) local references do not resolve.")
+        let (requests, failures) = try await fhir.search(
+            at: node.fhirBase, deadline: .now + .seconds(max(settings.rtoSeconds, 600)))
+        record(
+            "FHIR searches", failures.isEmpty && requests > 0 ? .pass : .fail, principle: 3,
+            "\(requests - failures.count) of \(requests) sample reads, counts and searches gave the expected result."
+                + (failures.isEmpty
+                    ? "" : " Failed: \(failures.prefix(10).joined(separator: ", "))."))
+    }
+}

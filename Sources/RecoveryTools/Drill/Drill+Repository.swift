@@ -1,0 +1,120 @@
+import BackupRepository
+import Cryptography
+import ObjectStorage
+import Primitives
+
+/// The checks of the repository.
+extension Drill {
+    func checkChain(_ chain: Chain) async throws {
+        report.manifestSigners = chain.signers.map(\.description)
+        var verifier = ChainVerifier(chain, identities: [], workspace: workspace)
+        let warnings = try await verifier.verifyAll()
+        let points = chain.entries.count { $0.kind == .point }
+        let findings = verifier.problems.map(\.description) + warnings
+        record(
+            "Chain", !verifier.problems.isEmpty ? .fail : warnings.isEmpty ? .pass : .warn,
+            principle: 3,
+            findings.isEmpty
+                ? "The chain of \(points.counting("point")) and \((chain.entries.count - points).counting("segment")) is whole, and every pack has its hash."
+                : findings.prefix(5).joined(separator: "; "))
+        let proved = "Every manifest that was used is signed by a key known offline"
+        record(
+            "Origin", settings.trust.signers.isEmpty ? .warn : .pass, principle: 4,
+            settings.trust.signers.isEmpty
+                ? "The origin is unproved: no --signer was given."
+                : settings.trust.trustedBefore.map {
+                    "\(proved), and was stored before \($0). \(chain.untrusted) later ones were ignored."
+                } ?? "\(proved).")
+        guard chain.overlaid > 0 else { return }
+        record(
+            "Tampering", .warn, principle: 5,
+            "\(chain.overlaid) manifests have a delete marker or a newer version laid over them. The originals were used."
+        )
+    }
+
+    func checkLocks(_ chain: Chain) async throws {
+        let audit = try await LockAudit(chain, now: .now, workspace: workspace)
+        let count = audit.findings.count + audit.findingsOmitted
+        if !audit.supportsLocks {
+            record(
+                "Locks", chain.store.hasVersions ? .fail : .warn, principle: 1,
+                "The repository has no Object Lock, so anybody who can write to it can delete the backups."
+            )
+        } else if let first = audit.findings.first {
+            record(
+                "Locks", .fail, principle: 1,
+                "\(count) of \(audit.objects) objects are not locked for long enough. \(first.object) \(first.finding)."
+            )
+        } else if audit.governed > 0 {
+            record(
+                "Locks", .warn, principle: 1,
+                "\(audit.governed) of \(audit.objects) objects have a governance lock, which a privileged user can lift."
+            )
+        } else {
+            record(
+                "Locks", .pass, principle: 1,
+                "All \(audit.objects) objects have a compliance lock for as long as they are needed."
+            )
+        }
+    }
+
+    /// Shows that the checks can fail: one bit is flipped in a copy of one pack, and both the hash check and the
+    /// decryption must reject it.
+    func checkDamagedCopy(_ plan: RestorePlan, _ chain: Chain) async throws {
+        guard let entry = ([plan.point] + plan.segments).first(where: { $0.rowCount > 0 }),
+            let pack = try await chain.manifest(of: entry).packs.randomElement()
+        else {
+            return record(
+                "Damaged copy", .warn, principle: 3,
+                "The backup is empty, so there is no pack to damage.")
+        }
+        var copy = try await pack.fetch(from: chain.store)
+        let offset = Int.random(in: 0..<copy.count)
+        copy[offset] ^= 1
+        let problem = try await workspace.withDirectory { directory -> BackupProblem? in
+            let store = DirectoryStore(path: directory)
+            _ = try await store.create(pack.key, copy, lock: nil)
+            do { _ = try await pack.fetch(from: store) } catch let problem as BackupProblem {
+                return problem
+            }
+            return nil
+        }
+        let isFound =
+            problem?.kind == .altered && (try? pack.open(copy, with: settings.identities)) == nil
+        record(
+            "Damaged copy", isFound ? .pass : .fail, principle: 3,
+            "A copy of a pack with one bit flipped at byte \(offset) was "
+                + (isFound ? "rejected by its hash and by decryption." : "accepted."))
+    }
+
+    /// From the restored point to the end of the archive. Untrusted manifests are included, since they may show the attack.
+    func readTimeline(_ restored: RestorePlan, _ trusted: Chain) async throws {
+        var chain = trusted
+        if trusted.untrusted > 0 {
+            let all = try await Chain(
+                reading: store, trust: Trust(signers: settings.trust.signers), workspace: workspace)
+            if (try? all.requireNoFork()) != nil { chain = all }
+        }
+        guard let span = chain.spans.first(where: { $0.point.sequence == restored.point.sequence })
+        else { return }
+        let source = try await ChainSource(
+            RestorePlan(span, chain), in: chain, identities: settings.identities,
+            workspace: workspace)
+        let timeline = try await Timeline(
+            of: source, from: max(span.point.covered, span.start.adding(microseconds: 1)),
+            to: span.end, intervalSeconds: nil, workspace: workspace)
+        report.intervalSeconds = timeline.intervalSeconds
+        report.timeline = DrillReport.Interval.totals(of: timeline)
+        report.lastClean = timeline.lastClean
+        guard let clean = timeline.lastClean else {
+            return record(
+                "Timeline", .pass, principle: 5,
+                "No mass deletion or encryption was found since the point.")
+        }
+        let kinds = Set(timeline.outliers.map(\.kind.rawValue)).sorted().joined(separator: " and ")
+        record(
+            "Timeline", restored.time <= clean ? .pass : .warn, principle: 5,
+            "Found \(kinds) after \(clean). The restored state is from \(restored.time <= clean ? "before" : "after") that."
+        )
+    }
+}

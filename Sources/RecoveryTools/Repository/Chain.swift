@@ -1,0 +1,225 @@
+import BackupRepository
+import Cryptography
+import ObjectStorage
+import Primitives
+
+/// What the recovery team knows from outside the repository.
+package struct Trust: Sendable {
+    /// Empty: any valid signature is accepted, which proves nothing about the origin.
+    package var signers: [Signer]
+    /// Manifests that the repository stored at this time or later are ignored.
+    package var trustedBefore: UTCTime?
+
+    package init(signers: [Signer] = [], trustedBefore: UTCTime? = nil) {
+        self.signers = signers
+        self.trustedBefore = trustedBefore
+    }
+}
+
+/// A repository's trusted manifests, with their links checked. Only a summary of each is kept in memory.
+package struct Chain: Sendable {
+    package struct Entry: Sendable {
+        package var listed: ListedManifest
+        package var sha256: String
+        package var kind: ChainManifest.Kind
+        package var origin: ChainManifest.Origin
+        package var archiveFrom: UInt64?
+        package var cluster: UInt64
+        package var covered: UTCTime
+        package var keepUntil: UTCTime
+        package var firstWrite: UTCTime?
+        package var lastWrite: UTCTime
+        /// In the order of `Chain.keyspaces`.
+        package var revisions: [ClosedRange<Int64>]
+        package var rowCount: UInt64
+        package var bytes: Int
+        package var uncompressedBytes: Int
+        package var isAgreed: Bool
+        /// The manifest before it is missing or invalid.
+        package var followsBreak = false
+
+        package var sequence: UInt64 { listed.sequence }
+        package var key: String { ChainManifest.key(sequence) }
+    }
+
+    package let store: any ObjectStore
+    package let trust: Trust
+    package private(set) var entries: [Entry] = []
+    package private(set) var keyspaces: [String] = []
+    package private(set) var signers: [Signer] = []
+    /// Each with the sequence number that it concerns.
+    package private(set) var problems: [(sequence: UInt64, problem: BackupProblem)] = []
+    package private(set) var warnings: [String] = []
+    /// Manifests with a delete marker or a newer version laid over them.
+    package private(set) var overlaid = 0
+    /// Manifests that `trustedBefore` excludes.
+    package private(set) var untrusted = 0
+
+    package init(reading store: any ObjectStore, trust: Trust, workspace: Workspace) async throws {
+        self.store = store
+        self.trust = trust
+        var strays: [String] = []
+        var overlaid = 0
+        let all = try await StoredManifest.list(in: store) { versions, isManifest in
+            if !isManifest, strays.count < 10 { strays.append(versions[0].key) }
+            if isManifest, versions.count > 1 || versions[0].isDeleteMarker { overlaid += 1 }
+        }
+        let listed = all.filter { $0.stored < trust.trustedBefore ?? UTCTime(microseconds: .max) }
+        guard !listed.isEmpty else {
+            throw BackupProblem(
+                .missing,
+                all.map(\.stored).min().map {
+                    "\(store) has no manifest from before --trusted-before; its first was stored at \($0)"
+                }
+                    ?? "\(store) is not a complete recovery point or repository: it has no manifest"
+            )
+        }
+        (self.overlaid, untrusted) = (overlaid, all.count - listed.count)
+
+        var manifests = Prefetcher(listed, countMax: 32, bytes: \.bytes) { entry in
+            do {
+                return Result<StoredManifest, BackupProblem>.success(
+                    try await entry.read(from: store))
+            } catch let problem as BackupProblem {
+                return .failure(problem)
+            }
+        }
+        for (index, entry) in listed.enumerated() {
+            workspace.progress("reading manifests", index, of: listed.count)
+            do {
+                if let stored = try await manifests.next()?.get() { try take(stored, entry, all) }
+            } catch let problem as BackupProblem {
+                problems.append((entry.sequence, problem))
+            }
+        }
+        warnings =
+            strays.map { "\(BackupProblem(.malformed, object: $0, "not a manifest; ignored"))" }
+            + trustWarnings
+    }
+
+    private var trustWarnings: [String] {
+        var warnings: [String] = []
+        if trust.signers.isEmpty {
+            warnings.append(
+                "the origin is unproved: without --signer, anybody who can write to the repository could have made it"
+                    + (signers.isEmpty
+                        ? ""
+                        : " (signed by \(signers.prefix(3).map(\.description).joined(separator: ", ")))")
+            )
+        }
+        if overlaid > 0 {
+            warnings.append(
+                "\(overlaid) manifests have a delete marker or a newer version laid over them, which suggests an "
+                    + "attack; the oldest versions were used")
+        }
+        if untrusted > 0 {
+            warnings.append("\(untrusted) manifests stored after --trusted-before were ignored")
+        }
+        if trust.trustedBefore != nil, !store.hasVersions {
+            warnings.append(
+                "a directory's timestamps are modification times, which a writer can forge")
+        }
+        return warnings
+    }
+
+    private mutating func take(
+        _ stored: StoredManifest, _ listed: ListedManifest, _ all: [ListedManifest]
+    ) throws(BackupProblem) {
+        let manifest = stored.manifest
+        let key = ChainManifest.key(listed.sequence)
+        guard trust.signers.isEmpty || trust.signers.contains(stored.signer) else {
+            throw BackupProblem(
+                .unknownSigner, object: key, "signed by \(stored.signer), which is not a --signer")
+        }
+        if keyspaces.isEmpty { keyspaces = manifest.keyspaces.map(\.name) }
+        guard keyspaces == manifest.keyspaces.map(\.name) else {
+            throw BackupProblem(
+                .malformed, object: key, "has other keyspaces than the manifests before it")
+        }
+        if signers.count < 100, !signers.contains(stored.signer) { signers.append(stored.signer) }
+        let packs = manifest.packs
+        var entry = Entry(
+            listed: listed, sha256: stored.sha256, kind: manifest.kind, origin: manifest.origin,
+            archiveFrom: manifest.archiveFrom, cluster: UInt64(manifest.clusterId, radix: 16) ?? 0,
+            covered: manifest.covered, keepUntil: manifest.keepUntil,
+            firstWrite: manifest.keyspaces.compactMap(\.firstWrite).min(),
+            lastWrite: manifest.keyspaces.map(\.lastWrite).max() ?? manifest.covered,
+            revisions: manifest.keyspaces.map { $0.afterRevision...$0.revision },
+            rowCount: manifest.keyspaces.reduce(0) { $0 + $1.rowCount },
+            bytes: packs.reduce(0) { $0 + $1.bytes },
+            uncompressedBytes: packs.reduce(0) { $0 + $1.uncompressedBytes },
+            isAgreed: manifest.keyspaces.allSatisfy {
+                $0.isAgreed || manifest.kind == .segment && $0.rowCount == 0
+            })
+        entry.followsBreak = !checkLink(manifest, key: key, all)
+        entries.append(entry)
+    }
+
+    /// - Returns: whether the manifest continues the last one that was taken.
+    private mutating func checkLink(_ manifest: ChainManifest, key: String, _ all: [ListedManifest])
+        -> Bool
+    {
+        let (link, last) = (manifest.previous, entries.last)
+        if link?.sequence == last?.sequence, link?.sha256 == last?.sha256 { return true }
+        guard let link, link.sequence > last?.sequence ?? 0 else {
+            let reason =
+                if let link, link.sequence == last?.sequence {
+                    "it names a different manifest \(link.sequence) than the one stored, so one of the two was swapped in"
+                } else {
+                    "it and an earlier manifest both continue from "
+                        + (link.map { "manifest \($0.sequence)" } ?? "the start")
+                }
+            problems.append(
+                (
+                    manifest.sequence,
+                    BackupProblem(.fork, object: key, "fork in the chain: \(reason)")
+                ))
+            return false
+        }
+        let isReported = problems.contains { $0.sequence == link.sequence }
+        let isPruned = last == nil && link.keepUntil < .now
+        guard !isReported, !isPruned else { return false }
+        let first = last.map { $0.sequence + 1 } ?? link.sequence
+        let reason =
+            all.contains { $0.sequence == link.sequence }
+            ? "was stored after --trusted-before, and so after its successor"
+            : "is missing" + (first < link.sequence ? ", as are all from \(first) on" : "")
+        problems.append(
+            (
+                link.sequence,
+                BackupProblem(
+                    .gap, object: ChainManifest.key(link.sequence),
+                    "gap in the archive: this manifest \(reason)")
+            ))
+        return false
+    }
+
+    /// A fork means that the repository tells two stories, so nothing in it may be used.
+    package func requireNoFork() throws(BackupProblem) {
+        guard var fork = problems.first(where: { $0.problem.kind == .fork })?.problem else {
+            return
+        }
+        fork.reason +=
+            "; use --trusted-before with a time before the fork (see `spinectl backup list --all`)"
+        throw fork
+    }
+
+    /// Reads an entry's manifest again.
+    package func manifest(of entry: Entry) async throws -> ChainManifest {
+        let stored = try await entry.listed.read(from: store)
+        guard stored.sha256 == entry.sha256 else {
+            throw BackupProblem(.swapped, object: entry.key, "was swapped while it was being read")
+        }
+        return stored.manifest
+    }
+
+    package func entry(withSHA256 digest: String) throws(BackupProblem) -> Entry {
+        guard let found = entries.last(where: { $0.sha256 == digest }) else {
+            throw BackupProblem(
+                .swapped,
+                "no trusted manifest has SHA-256 \(digest): it was swapped, or the repository was rolled back"
+            )
+        }
+        return found
+    }
+}

@@ -1,0 +1,223 @@
+import BackupRepository
+import Cryptography
+import ObjectStorage
+import Primitives
+import RecordModel
+import Threading
+
+/// Reads every pack of some manifests. Without identities it checks presence and hashes; with them also every row and
+/// the state digests.
+package struct ChainVerifier {
+    /// Problems that are listed; further ones are counted.
+    private static let problemsMax = 1_000
+
+    /// What the rows of a point's keyspace hold. Only known with an identity.
+    package struct Contents: Sendable {
+        package var records: UInt64
+        package var digest: LogicalDigest
+    }
+
+    private struct Rows: Sendable {
+        var count = 0
+        var digest = LogicalDigest()
+        var first: Position?
+        var last: Position?
+        /// Keys before the last one whose newest version is a put.
+        var records: UInt64 = 0
+    }
+
+    private struct Position: Sendable {
+        var key: Bytes
+        var revision: Revision
+        var subRevision: UInt32
+        var isDeletion: Bool
+
+        /// Points are in key order, and segments in revision order.
+        func precedes(_ next: Position, in kind: ChainManifest.Kind) -> Bool {
+            if kind == .point, key != next.key { return key.lexicographicallyPrecedes(next.key) }
+            return (revision, subRevision) < (next.revision, next.subRevision)
+        }
+    }
+
+    private struct Outcome: Sendable {
+        var problems: [BackupProblem] = []
+        var contents: [String: Contents] = [:]
+        var packs: [String] = []
+    }
+
+    private let chain: Chain
+    private let identities: [AgeIdentity]
+    private let workspace: Workspace
+    package private(set) var problems: [BackupProblem] = []
+    package private(set) var problemsOmitted = 0
+    /// Of the last point that was checked, by keyspace.
+    package private(set) var contents: [String: Contents] = [:]
+    /// Hashes of the keys of the packs that manifests name; exact enough for a count.
+    private var packs: Set<Int> = []
+
+    package init(_ chain: Chain, identities: [AgeIdentity], workspace: Workspace) {
+        self.chain = chain
+        self.identities = identities
+        self.workspace = workspace
+    }
+
+    /// The chain, and everything that it names.
+    ///
+    /// - Returns: warnings.
+    package mutating func verifyAll() async throws -> [String] {
+        add(chain.problems.map(\.problem))
+        try await verify(chain.entries)
+        let periods = chain.restorable
+        if periods.isEmpty, problems.isEmpty {
+            add([BackupProblem(.missing, "the repository has no complete recovery point")])
+        }
+        var warnings = chain.entries.filter { !$0.isAgreed }.prefix(10).map {
+            "\($0.key): no majority of replicas confirmed its state digest"
+        }
+        if let covered = chain.entries.map(\.covered).max(), let end = periods.last?.upperBound,
+            end < covered
+        {
+            warnings.append("nothing after \(end) can be restored until the next recovery point")
+        }
+        if chain.entries.contains(where: { $0.kind == .segment }) {
+            warnings += zip(periods, periods.dropFirst()).map {
+                "gap in the archive: no time between \($0.upperBound) and \($1.lowerBound) can be restored"
+            }
+        }
+        guard chain.untrusted == 0, chain.problems.isEmpty else { return warnings }
+        var unnamed = 0
+        try await chain.store.list(prefix: Pack.prefix, after: nil) { [packs] in
+            if !packs.contains($0[0].key.hashValue) { unnamed += 1 }
+        }
+        if unnamed > 0 {
+            warnings.append(
+                "\(unnamed) objects under packs/ belong to no manifest: a backup is running or was interrupted, or the "
+                    + "newest manifests were removed (a rollback)")
+        }
+        return warnings
+    }
+
+    package mutating func verify(_ entries: [Chain.Entry]) async throws {
+        var outcomes = Prefetcher(
+            entries, bytes: { $0.kind == .point ? 1 << 40 : $0.uncompressedBytes }
+        ) {
+            [chain, identities, workspace] entry in
+            try await Self.verify(entry, chain, identities, workspace)
+        }
+        for (index, entry) in entries.enumerated() {
+            workspace.progress("verifying manifests", index, of: entries.count)
+            guard let outcome = try await outcomes.next() else { break }
+            add(outcome.problems)
+            packs.formUnion(outcome.packs.map(\.hashValue))
+            if entry.kind == .point { contents = outcome.contents }
+        }
+    }
+
+    private mutating func add(_ found: [BackupProblem]) {
+        for problem in found {
+            // The same wrong key would be reported for every manifest.
+            let isRepeated =
+                problem.kind == .wrongKey && problems.contains { $0.reason == problem.reason }
+            if problems.count < Self.problemsMax, !isRepeated {
+                problems.append(problem)
+            } else {
+                problemsOmitted += 1
+            }
+        }
+    }
+
+    private static func verify(
+        _ entry: Chain.Entry, _ chain: Chain, _ identities: [AgeIdentity], _ workspace: Workspace
+    ) async throws -> Outcome {
+        var outcome = Outcome()
+        guard entry.rowCount > 0 || !identities.isEmpty else { return outcome }
+        let manifest = try await chain.manifest(of: entry)
+        outcome.packs = manifest.packs.map(\.key)
+        var details: SealedDetails?
+        do throws(BackupProblem) {
+            if !identities.isEmpty {
+                details = try SealedDetails(opening: manifest, with: identities)
+            }
+        } catch {
+            outcome.problems.append(error)
+        }
+        for (index, keyspace) in manifest.keyspaces.enumerated() {
+            let keys = details == nil ? [] : identities
+            var packs = Prefetcher(keyspace.packs, bytes: \.uncompressedBytes) { pack in
+                do {
+                    let file = try await pack.fetch(from: chain.store)
+                    if keys.isEmpty { return Result<Rows, BackupProblem>.success(Rows()) }
+                    return .success(
+                        try await offload {
+                            try rows(try pack.open(file, with: keys), pack, keyspace, manifest.kind)
+                        })
+                } catch var problem as BackupProblem {
+                    problem.reason += " (named by manifest \(entry.sequence))"
+                    return .failure(problem)
+                }
+            }
+            var (total, isWhole) = (Rows(), true)
+            for (number, pack) in keyspace.packs.enumerated() {
+                workspace.progress(
+                    "verifying packs of \(keyspace.name)", number, of: keyspace.packs.count)
+                do {
+                    guard let rows = try await packs.next()?.get() else { break }
+                    try follow(&total, with: rows.first, pack, manifest.kind)
+                    total.digest.add(rows.digest)
+                    total.records += rows.records
+                    total.last = rows.last
+                } catch let problem as BackupProblem {
+                    outcome.problems.append(problem)
+                    isWhole = false
+                }
+            }
+            guard isWhole, let expected = details?.keyspaces[index].digest else { continue }
+            if total.digest != expected {
+                outcome.problems.append(
+                    BackupProblem(
+                        .digestMismatch, object: entry.key,
+                        "the rows of keyspace \(keyspace.name) do not have its state digest"))
+            }
+            outcome.contents[keyspace.name] = Contents(
+                records: total.records + (total.last?.isDeletion == false ? 1 : 0),
+                digest: total.digest)
+        }
+        return outcome
+    }
+
+    private static func follow(
+        _ rows: inout Rows, with next: Position?, _ pack: Pack, _ kind: ChainManifest.Kind
+    ) throws(BackupProblem) {
+        guard let last = rows.last, let next else { return }
+        guard last.precedes(next, in: kind) else {
+            throw BackupProblem(.malformed, object: pack.key, "its rows are out of order")
+        }
+        if !last.isDeletion, last.key != next.key { rows.records += 1 }
+    }
+
+    private static func rows(
+        _ bytes: Bytes, _ pack: Pack, _ keyspace: ChainManifest.Keyspace, _ kind: ChainManifest.Kind
+    ) throws(BackupProblem) -> Rows {
+        var (rows, reader) = (Rows(), ByteReader(bytes))
+        while reader.remaining > 0 {
+            guard let row = try? VersionRow.decode(from: &reader), !row.key.isEmpty,
+                row.modRevision.rawValue > keyspace.afterRevision,
+                row.modRevision.rawValue <= keyspace.revision
+            else {
+                throw BackupProblem(.malformed, object: pack.key, "row \(rows.count) is invalid")
+            }
+            let position = Position(
+                key: row.key, revision: row.modRevision, subRevision: row.subRevision,
+                isDeletion: row.kind == .deletion)
+            try follow(&rows, with: position, pack, kind)
+            (rows.first, rows.last) = (rows.first ?? position, position)
+            rows.count += 1
+        }
+        guard rows.count == pack.rowCount else {
+            throw BackupProblem(
+                .malformed, object: pack.key, "has \(rows.count) rows, not \(pack.rowCount)")
+        }
+        rows.digest.add(rows: bytes[...])
+        return rows
+    }
+}

@@ -1,0 +1,88 @@
+import BackupRepository
+import ObjectStorage
+import Primitives
+
+/// Finds the objects that could be deleted while a backup still needs them.
+package struct LockAudit: Sendable {
+    private static let listedMax = 1_000
+
+    package struct Finding: Encodable, Sendable {
+        package var object: String
+        package var finding: String
+        package var neededUntil: UTCTime
+    }
+
+    package private(set) var findings: [Finding] = []
+    package private(set) var findingsOmitted = 0
+    /// Objects that are still needed.
+    package private(set) var objects = 0
+    /// Of those, the ones whose lock a privileged user can lift.
+    package private(set) var governed = 0
+    package let supportsLocks: Bool
+
+    package init(_ chain: Chain, now: UTCTime, workspace: Workspace) async throws {
+        supportsLocks = try await chain.store.supportsLocks()
+        let needed = Self.needs(chain).filter { $0.until > now }
+        var results = Prefetcher(needed) { [supportsLocks] need in
+            try await Self.locks(of: need.entry, in: chain, supportsLocks: supportsLocks)
+        }
+        for (index, need) in needed.enumerated() {
+            workspace.progress("auditing manifests", index, of: needed.count)
+            for (key, isPresent, lock) in try await results.next() ?? [] {
+                objects += 1
+                if lock?.mode == .governance { governed += 1 }
+                if let lock, lock.until >= need.until { continue }
+                let text =
+                    lock.map { "its lock ends too early, at \($0.until.wholeSeconds)" }
+                    ?? (isPresent ? "has no lock" : "is missing")
+                if findings.count < Self.listedMax {
+                    findings.append(Finding(object: key, finding: text, neededUntil: need.until))
+                } else {
+                    findingsOmitted += 1
+                }
+            }
+        }
+    }
+
+    /// A segment needs the scheduled point before it and every segment in between. Other points need only themselves.
+    private static func needs(_ chain: Chain) -> [(entry: Chain.Entry, until: UTCTime)] {
+        var until = chain.entries.map(\.keepUntil)
+        var later = UTCTime(microseconds: 0)
+        var earlier: (from: UInt64, until: UTCTime)?
+        for (index, entry) in chain.entries.enumerated().reversed() where entry.origin == .scheduled
+        {
+            later = max(later, entry.keepUntil)
+            until[index] = later
+            if let earlier, entry.sequence >= earlier.from {
+                until[index] = max(later, earlier.until)
+            }
+            guard entry.kind == .point else { continue }
+            earlier = (entry.archiveFrom ?? entry.sequence, later)
+            later = UTCTime(microseconds: 0)
+        }
+        return Array(zip(chain.entries, until)).map { (entry: $0.0, until: $0.1) }
+    }
+
+    private static func locks(
+        of entry: Chain.Entry, in chain: Chain, supportsLocks: Bool
+    ) async throws -> [(key: String, isPresent: Bool, lock: ObjectLock?)] {
+        let packs = entry.rowCount > 0 ? try await chain.manifest(of: entry).packs : []
+        var locks: [(String, Bool, ObjectLock?)] = []
+        for key in [entry.key] + packs.map(\.key) {
+            guard supportsLocks else {
+                locks.append((key, true, nil))
+                continue
+            }
+            var oldest: ObjectVersion?
+            try await chain.store.list(prefix: key, after: nil) {
+                oldest = oldest ?? $0.first { $0.key == key && !$0.isDeleteMarker }
+            }
+            if let oldest {
+                locks.append((key, true, try await chain.store.lock(of: oldest)))
+            } else {
+                locks.append((key, false, nil))
+            }
+        }
+        return locks
+    }
+}

@@ -1,0 +1,238 @@
+import BackupRepository
+import Cryptography
+import Primitives
+import RecordModel
+import Threading
+
+/// A recovery point merged with the archived changes up to a target.
+///
+/// The changes are read, checked against their digests and sorted by key when the source is made. The point's packs
+/// are read while the rows are consumed.
+package final class ChainSource: RestoreSource {
+    /// For a lease that was granted and ended between two segments, whose own time is not known.
+    private static let unknownLeaseSeconds: Int64 = 60
+
+    private struct Segment: Sendable {
+        var manifest: ChainManifest
+        var details: SealedDetails
+        /// Of each pack of each keyspace.
+        var rows: [[Bytes]] = []
+    }
+
+    /// One keyspace while the segments are applied to it.
+    private struct Progress {
+        var keyspace: RestoredKeyspace
+        let changes: ExternalSorter
+        /// Keys that have been put with a lease since the last complete list of leases.
+        var leased: [Bytes: Lease] = [:]
+    }
+
+    private let chain: Chain
+    private let identities: [AgeIdentity]
+    private let manifest: ChainManifest
+    private let details: SealedDetails
+    private var changes: [ExternalSorter] = []
+    package private(set) var id: String
+    package let cluster: ClusterID?
+    package private(set) var keyspaces: [RestoredKeyspace] = []
+
+    package init(
+        _ plan: RestorePlan, in chain: Chain, identities: [AgeIdentity], workspace: Workspace
+    ) async throws {
+        self.chain = chain
+        self.identities = identities
+        manifest = try await chain.manifest(of: plan.point)
+        details = try SealedDetails(opening: manifest, with: identities)
+        id = plan.point.sha256
+        cluster = ClusterID(plan.point.cluster)
+        var states = try zip(manifest.keyspaces, details.keyspaces).map { stated, sealed in
+            let keyspace = RestoredKeyspace(
+                id: try RestoredKeyspace.id(named: stated.name),
+                point: stated.point
+                    ?? RestoreCommand.Point(revision: .initial, compactRevision: .none),
+                metadata: sealed.metadata, rowCount: stated.rowCount, digest: sealed.digest)
+            return Progress(keyspace: keyspace, changes: ExternalSorter(scratch: workspace.scratch))
+        }
+        // An idle segment matters only for its metadata, which a later one supersedes.
+        let wanted = plan.segments.enumerated().filter {
+            $1.rowCount > 0 || $0 >= plan.segments.count - 3
+        }.map(\.element)
+        var segments = Prefetcher(wanted, bytes: \.uncompressedBytes) {
+            try await Self.read($0, chain, identities)
+        }
+        var done = 0
+        while let segment = try await segments.next() {
+            for index in states.indices { try Self.apply(segment, index, to: &states[index], plan) }
+            done += 1
+            workspace.progress("reading the archive's segments", done, of: wanted.count)
+        }
+        for var state in states {
+            let known = Set(state.keyspace.metadata.leases.map(\.id))
+            let added = Dictionary(state.leased.values.map { ($0.id, $0) }) {
+                $0.seconds > $1.seconds ? $0 : $1
+            }
+            let metadata = state.keyspace.metadata
+            state.keyspace.metadata = KeyspaceMetadata(
+                retention: metadata.retention, holds: metadata.holds,
+                leases: metadata.leases + added.values.filter { !known.contains($0.id) })
+            keyspaces.append(state.keyspace)
+            changes.append(state.changes)
+        }
+        guard !plan.segments.isEmpty else { return }
+        let contents = keyspaces.map {
+            "\($0.point.revision) \($0.point.compactRevision) \($0.digest) \(Hex.encode($0.metadata.encoded))"
+        }
+        id = Hex.encode(try Crypto.sha256(([id] + contents).joined(separator: "\n").utf8))
+    }
+
+    private static func read(_ entry: Chain.Entry, _ chain: Chain, _ identities: [AgeIdentity])
+        async throws -> Segment
+    {
+        let manifest = try await chain.manifest(of: entry)
+        var segment = Segment(
+            manifest: manifest, details: try SealedDetails(opening: manifest, with: identities))
+        for (keyspace, sealed) in zip(manifest.keyspaces, segment.details.keyspaces) {
+            var (pieces, digest) = ([Bytes](), LogicalDigest())
+            for pack in keyspace.packs {
+                let rows = try await pack.rows(from: chain, with: identities)
+                digest.add(rows: rows[...])
+                pieces.append(rows)
+            }
+            guard digest == sealed.digest else {
+                throw BackupProblem(
+                    .digestMismatch, object: entry.key,
+                    "the rows of keyspace \(keyspace.name) do not have its state digest")
+            }
+            segment.rows.append(pieces)
+        }
+        return segment
+    }
+
+    private static func apply(
+        _ segment: Segment, _ index: Int, to state: inout Progress, _ plan: RestorePlan
+    ) throws {
+        let (stated, sealed) = (segment.manifest.keyspaces[index], segment.details.keyspaces[index])
+        let before = state.keyspace.point.revision
+        let lastRevision = plan.cutRevision.flatMap {
+            $0.keyspace == state.keyspace.id ? $0.revision : nil
+        }
+        let leases = Dictionary(uniqueKeysWithValues: sealed.metadata.leases.map { ($0.id, $0) })
+        for piece in segment.rows[index] {
+            var (rest, taken) = (piece[...], piece[..<0])
+            while !rest.isEmpty {
+                let row = try RowView(taking: &rest)
+                guard row.modRevision > before else { continue }
+                guard
+                    lastRevision.map({ row.modRevision <= $0 })
+                        ?? (row.microseconds <= plan.cutTime?.microseconds ?? .max)
+                else { break }
+                taken =
+                    piece[
+                        (taken.isEmpty ? row.encoded.startIndex : taken.startIndex)..<row.encoded
+                            .endIndex]
+                try state.changes.add(key: row.key, value: row.encoded)
+                state.keyspace.point.revision = row.modRevision
+                if row.lease != .none {
+                    state.leased[Bytes(row.key)] =
+                        leases[row.lease]
+                        ?? Lease(id: row.lease, seconds: unknownLeaseSeconds, generation: .zero)
+                } else if !state.leased.isEmpty {
+                    state.leased[Bytes(row.key)] = nil
+                }
+            }
+            state.keyspace.rowCount += state.keyspace.digest.add(rows: taken)
+        }
+        // The segment's metadata was read when it was made, which must be after the point and not after the target.
+        guard stated.revision == state.keyspace.point.revision.rawValue,
+            segment.manifest.covered > plan.point.covered,
+            segment.manifest.created <= plan.cutTime ?? segment.manifest.created
+        else { return }
+        state.keyspace.metadata.retention = sealed.metadata.retention
+        state.keyspace.metadata.holds = sealed.metadata.holds
+        if sealed.hasAllLeases {
+            (state.keyspace.metadata.leases, state.leased) = (sealed.metadata.leases, [:])
+        }
+        // The point's history is restored whole, so that its digest can be reproduced; retention then catches up.
+        var point = state.keyspace.point
+        let keepsAll = state.keyspace.id.retainsAllVersions
+        let floor = point.historyFloor ?? (keepsAll ? .none : point.compactRevision)
+        point.compactRevision = max(
+            point.compactRevision, min(Revision(stated.compactRevision), point.revision))
+        point.historyFloor = floor == (keepsAll ? .none : point.compactRevision) ? nil : floor
+        state.keyspace.point = point
+    }
+
+    package func rows(of keyspace: KeyspaceID, skippingThrough key: Bytes?) throws -> any RowStream
+    {
+        guard let index = keyspaces.firstIndex(where: { $0.id == keyspace }) else {
+            throw BackupProblem(.missing, "the backup holds no keyspace \(keyspace)")
+        }
+        let skipped = details.keyspaces[index].lastKeys.prefix { last in
+            key.map { !$0.lexicographicallyPrecedes(last) } ?? false
+        }
+        let packs = Prefetcher(
+            Array(manifest.keyspaces[index].packs.dropFirst(skipped.count)),
+            bytes: \.uncompressedBytes
+        ) {
+            [chain, identities] in try await $0.rows(from: chain, with: identities)
+        }
+        return try MergedRows(packs: packs, changes: try changes[index].cursor())
+    }
+}
+
+extension Pack {
+    /// - Returns: bytes that consist of `rowCount` rows.
+    fileprivate func rows(from chain: Chain, with identities: [AgeIdentity]) async throws -> Bytes {
+        let file = try await fetch(from: chain.store)
+        return try await offload {
+            let rows = try open(file, with: identities)
+            var (rest, count) = (rows[...], 0)
+            while !rest.isEmpty, (try? RowView(taking: &rest)) != nil { count += 1 }
+            guard rest.isEmpty, count == rowCount else {
+                throw BackupProblem(
+                    .malformed, object: key,
+                    "does not hold the \(rowCount) rows that its manifest states")
+            }
+            return rows
+        }
+    }
+}
+
+/// A point's rows with later changes, both in key order. For the same key, the point's rows come first.
+final class MergedRows: RowStream {
+    private static let pieceBytes = 1 << 20
+
+    private var packs: Prefetcher<Pack, Bytes>?
+    private let changes: ExternalSorter.Cursor
+    private var change: ExternalSorter.Entry?
+    private var rest: ArraySlice<UInt8> = []
+
+    init(packs: Prefetcher<Pack, Bytes>?, changes: ExternalSorter.Cursor) throws {
+        self.packs = packs
+        self.changes = changes
+        change = try changes.next()
+    }
+
+    func next() async throws -> Bytes? {
+        var piece: Bytes = []
+        piece.reserveCapacity(Self.pieceBytes + (64 << 10))
+        while piece.count < Self.pieceBytes {
+            if rest.isEmpty {
+                rest = []
+                rest = try await packs?.next()?[...] ?? []
+            }
+            var remainder = rest
+            let row = remainder.isEmpty ? nil : try RowView(taking: &remainder)
+            if let (key, value) = change, row.map({ compareBytes(key, $0.key) < 0 }) ?? true {
+                piece += value
+                change = try changes.next()
+            } else if let row {
+                piece += row.encoded
+                rest = remainder
+            } else {
+                break
+            }
+        }
+        return piece.isEmpty ? nil : piece
+    }
+}

@@ -1,0 +1,131 @@
+import BackupRepository
+import Foundation
+import NodeRuntime
+import Primitives
+import RecordModel
+import RecordStore
+import StorageEngine
+
+/// Restores into the data directories of nodes that have never run, by ingesting table files.
+///
+/// Every directory gets the same state, also from separate runs. A node starts only from a directory that is complete.
+package struct OfflineRestore {
+    private let source: any RestoreSource
+    private let workspace: Workspace
+    /// Bytes of rows between two checkpoints.
+    private let batchBytes: Int
+
+    package init(_ source: any RestoreSource, workspace: Workspace, batchBytes: Int = 256 << 20) {
+        self.source = source
+        self.workspace = workspace
+        self.batchBytes = batchBytes
+    }
+
+    private var id: String { ShardLoader.restoreIDPrefix + source.id }
+
+    package func run(into paths: [String]) async throws {
+        // RocksDB creates its files with 0644.
+        umask(0o077)
+        let directories = try paths.map { try RestoredDirectory(path: $0, restoreID: id) }
+        guard let first = directories.first else { return }
+        if !first.isComplete {
+            let engine = try first.openEngine()
+            do {
+                for keyspace in source.keyspaces { try await load(keyspace, engine, first) }
+            } catch {
+                try? engine.close()
+                throw error
+            }
+            try engine.close()
+            try first.complete()
+        }
+        for directory in directories.dropFirst() where !directory.isComplete {
+            workspace.note("copying to \(directory.path)")
+            try Self.copy(try first.statePath(), to: try directory.statePath())
+            try directory.complete()
+        }
+    }
+
+    private func load(
+        _ keyspace: RestoredKeyspace, _ engine: any StorageEngine, _ directory: RestoredDirectory
+    ) async throws {
+        let resumed = directory.checkpoint(of: keyspace.id)
+        let loader = ShardLoader(
+            engine: engine, keyspace: keyspace.id, checkpoint: resumed, batchBytes: batchBytes)
+        guard try !loader.isInstalled() else { return }
+        if resumed != nil {
+            workspace.note("keyspace \(keyspace.id): resuming from the last checkpoint")
+        }
+        let stream = try source.rows(of: keyspace.id, skippingThrough: resumed)
+        var (recorded, megabytes) = (resumed, 0.0)
+        func record() throws {
+            guard let checkpoint = loader.checkpoint, checkpoint != recorded else { return }
+            try directory.setCheckpoint(checkpoint, of: keyspace.id)
+            recorded = checkpoint
+        }
+        while let piece = try await stream.next() {
+            try Task.checkCancellation()
+            try loader.add(try resumed.map { try Self.rows(piece, after: $0) } ?? piece)
+            try record()
+            megabytes += Double(piece.count) / 1e6
+            workspace.progress("loading \(keyspace.id), in MB", Int(megabytes), of: 0)
+        }
+        try loader.flush()
+        try record()
+
+        let derived = ExternalSorter(scratch: workspace.scratch)
+        let found = try loader.readBack(
+            restoreID: id, point: keyspace.point, metadata: keyspace.metadata
+        ) {
+            workspace.progress("checking the versions of \(keyspace.id)", $0, of: keyspace.rowCount)
+        } emit: {
+            try derived.add(key: $0[...], value: $1[...])
+        }
+        guard found.rowCount == keyspace.rowCount, found.digest == keyspace.digest else {
+            throw BackupProblem(
+                .digestMismatch,
+                "keyspace \(keyspace.id): \(found.rowCount) versions with digest \(found.digest) were restored, and the "
+                    + "backup states \(keyspace.rowCount) with \(keyspace.digest); delete \(directory.path)"
+            )
+        }
+        let cursor = try derived.cursor()
+        var done = 0
+        try loader.install {
+            done += 1
+            if done % 4_096 == 0 {
+                workspace.progress("indexing \(keyspace.id)", done, of: derived.count)
+            }
+            return try cursor.next().map { (Bytes($0.key), Bytes($0.value)) }
+        }
+    }
+
+    private static func rows(_ piece: Bytes, after key: Bytes) throws -> Bytes {
+        var rest = piece[...]
+        while !rest.isEmpty {
+            let row = try RowView(taking: &rest)
+            if compareBytes(row.key, key[...]) > 0 {
+                return Bytes(piece[row.encoded.startIndex...])
+            }
+        }
+        return []
+    }
+
+    /// Real copies, so that damage to one replica's file does not reach the others.
+    private static func copy(_ source: String, to destination: String) throws {
+        let files = FileManager.default
+        for name in try files.contentsOfDirectory(atPath: destination) {
+            try files.removeItem(atPath: "\(destination)/\(name)")
+        }
+        for name in try files.contentsOfDirectory(atPath: source) {
+            try files.copyItem(atPath: "\(source)/\(name)", toPath: "\(destination)/\(name)")
+            try sync("\(destination)/\(name)")
+        }
+        try sync(destination)
+    }
+
+    private static func sync(_ path: String) throws {
+        let descriptor = open(path, O_RDONLY | O_CLOEXEC)
+        defer { if descriptor >= 0 { close(descriptor) } }
+        guard descriptor >= 0, fsync(descriptor) == 0 else { throw Workspace.failure("sync", path) }
+    }
+}

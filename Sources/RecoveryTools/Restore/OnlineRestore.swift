@@ -1,0 +1,224 @@
+import BackupRepository
+import ObjectStorage
+import Primitives
+import RecordModel
+import SpineClient
+
+/// Restores into a running, empty cluster through `spine.v1.Recovery`.
+///
+/// No keyspace serves before all of them hold every row and the cluster's own count and digest equal the source's. An
+/// interrupted restore continues when it is run again. A refused one is rolled back in every keyspace.
+package struct OnlineRestore {
+    private static let howToContinue =
+        "the restore is not finished: run this command again, or `spinectl snapshot abort`"
+
+    private let source: any RestoreSource
+    private let name: String
+    private let client: SpineClient
+    private let discardsInterrupted: Bool
+    private let workspace: Workspace
+    private var id: String { source.id }
+
+    /// - Parameter name: of the source, for messages.
+    package init(
+        _ source: any RestoreSource, named name: String, client: SpineClient,
+        discardsInterrupted: Bool, workspace: Workspace
+    ) {
+        self.source = source
+        self.name = name
+        self.client = client
+        self.discardsInterrupted = discardsInterrupted
+        self.workspace = workspace
+    }
+
+    /// - Parameter timeout: for the cluster to reach level 2.
+    /// - Returns: the state of each keyspace of the source.
+    package func run(timeout: Duration) async throws -> [RestoreState] {
+        try await refuseSource()
+        try await requireRevisionJump(within: timeout)
+        var pending: [(keyspace: RestoredKeyspace, state: RestoreState)] = []
+        // The keyspaces that serve now, and must serve again if the restore is refused.
+        var untouched: Set<KeyspaceID> = []
+        var isServing = true
+        for keyspace in source.keyspaces {
+            let state = try await client.restoreState(keyspace: keyspace.id.name)
+            if state.phase == "none" { untouched.insert(keyspace.id) }
+            if state.restoreID != id, state.isUnfinished, !discardsInterrupted {
+                throw SpineError(
+                    code: .refused,
+                    message: "keyspace \(keyspace.id) is in the middle of a restore of another "
+                        + "recovery point (manifest sha256 \(state.restoreID)); finish that one, or "
+                        + "say --discard-interrupted; nothing was done")
+            }
+            isServing = isServing && state.restoreID == id && state.phase == "active"
+            if state.restoreID == id, ["verified", "active"].contains(state.phase) { continue }
+            pending.append((keyspace, state))
+        }
+        // An interrupted restore leaves at least one keyspace that does not serve yet.
+        guard !isServing else {
+            throw SpineError(
+                code: .refused,
+                message:
+                    "this cluster was restored from \(name) already and is not empty; nothing was done"
+            )
+        }
+        try await load(pending, untouched: untouched)
+        var restored: [RestoreState] = []
+        for keyspace in source.keyspaces {
+            do {
+                // With leases, the activation reads every record.
+                restored.append(
+                    try await patiently(keyspace, isPatient: !keyspace.metadata.leases.isEmpty) {
+                        try await client.activateRestore(
+                            keyspace: keyspace.id.name, restoreID: id, metadata: keyspace.metadata)
+                    })
+            } catch {
+                // Once a keyspace serves the restored data, the only way is forward.
+                if (error as? SpineError)?.code == .refused,
+                    untouched.count == source.keyspaces.count, restored.isEmpty
+                {
+                    await rollBack(pending.map(\.keyspace.id))
+                } else {
+                    workspace.note(Self.howToContinue)
+                }
+                throw error
+            }
+        }
+        return restored
+    }
+
+    /// The restored cluster has an identity of its own, so that nodes of the attacked one can never join it.
+    private func refuseSource() async throws {
+        for case (_, .success(let node)) in await client.status()
+        where node.clusterID == source.cluster?.rawValue {
+            throw SpineError(
+                code: .refused,
+                message:
+                    "\(name) was made from this very cluster (\(String(node.clusterID, radix: 16))); restore into a "
+                    + "new one, started with another --initial-cluster-token or other addresses")
+        }
+    }
+
+    /// A server of the previous release would restore without skipping any revisions. A new cluster reaches the level
+    /// moments after its first election.
+    private func requireRevisionJump(within timeout: Duration) async throws {
+        let deadline = ContinuousClock.now + timeout
+        while try await !client.restoreState(keyspace: "default").supportsRevisionJump {
+            guard ContinuousClock.now < deadline else {
+                throw SpineError(
+                    code: .refused,
+                    message: "a restore needs cluster level 2: every member must be upgraded and "
+                        + "started (or removed), and the level not held (see `spinectl upgrade status`); nothing "
+                        + "was done")
+            }
+            try await Task.sleep(for: .milliseconds(100))
+        }
+    }
+
+    /// Begins, loads and verifies the keyspaces. None of them serves afterwards.
+    private func load(
+        _ pending: [(keyspace: RestoredKeyspace, state: RestoreState)], untouched: Set<KeyspaceID>
+    ) async throws {
+        var begun: [KeyspaceID] = []
+        var hasBegunAll = false
+        do {
+            // All begin before any takes rows: from here on none of them serves.
+            for (keyspace, state) in pending where state.restoreID != id {
+                do throws(SpineError) {
+                    try await begin(keyspace)
+                    begun.append(keyspace.id)
+                } catch {
+                    if error.code == .outcomeUnknown { begun.append(keyspace.id) }
+                    throw error
+                }
+            }
+            hasBegunAll = true
+            for (keyspace, state) in pending {
+                if state.restoreID == id, try await send(keyspace, resuming: state) { continue }
+                if state.restoreID == id { try await begin(keyspace) }
+                _ = try await send(keyspace, resuming: nil)
+            }
+            for (keyspace, _) in pending {
+                _ = try await patiently(keyspace) {
+                    try await client.finishRestore(
+                        keyspace: keyspace.id.name, restoreID: id, rowCount: keyspace.rowCount,
+                        digest: keyspace.digest.bytes)
+                }
+            }
+        } catch {
+            // After an outage of the cluster or the repository, the cluster stays out of service, so that clients do not
+            // mistake it for a restored one.
+            if hasBegunAll, (error as? SpineError)?.code != .refused, !(error is BackupProblem) {
+                workspace.note(Self.howToContinue)
+            } else {
+                await rollBack(begun.filter(untouched.contains))
+            }
+            throw error
+        }
+    }
+
+    private func begin(_ keyspace: RestoredKeyspace) async throws(SpineError) {
+        let point = keyspace.point
+        _ = try await client.beginRestore(
+            keyspace: keyspace.id.name, restoreID: id, revision: UInt64(point.revision.rawValue),
+            compactRevision: UInt64(point.compactRevision.rawValue),
+            historyFloor: point.historyFloor.map { UInt64($0.rawValue) },
+            skippedRevisions: point.skippedRevisions, keepsOtherRestore: !discardsInterrupted)
+    }
+
+    /// - Returns: false if the cluster's rows are not the first pieces of the source, so that the restore must begin again.
+    private func send(_ keyspace: RestoredKeyspace, resuming state: RestoreState?) async throws
+        -> Bool
+    {
+        let stream = try source.rows(of: keyspace.id, skippingThrough: nil)
+        var (sequence, count, digest) = (UInt64(0), UInt64(0), LogicalDigest())
+        if let state, state.nextSequence > 0 {
+            while sequence < state.nextSequence, let rows = try await stream.next() {
+                count += digest.add(rows: rows[...])
+                sequence += 1
+            }
+            guard sequence == state.nextSequence, digest.bytes == state.digest else { return false }
+            workspace.note(
+                "keyspace \(keyspace.id): resuming after \(count) of \(keyspace.rowCount) versions")
+        }
+        while let rows = try await stream.next() {
+            count = try await client.applyRestoreRows(
+                keyspace: keyspace.id.name, restoreID: id, sequence: sequence, rows: rows
+            ).rowCount
+            sequence += 1
+            workspace.progress(
+                "restoring the versions of \(keyspace.id)", count, of: keyspace.rowCount)
+        }
+        return true
+    }
+
+    /// Repeats a step for which the cluster reads a whole keyspace, and responds to nothing meanwhile.
+    private func patiently(
+        _ keyspace: RestoredKeyspace, isPatient: Bool = true,
+        _ step: () async throws -> RestoreState
+    ) async throws -> RestoreState {
+        let deadline = ContinuousClock.now + .seconds(3600)
+        while true {
+            do {
+                return try await step()
+            } catch let error as SpineError
+                where isPatient && error.code == .unavailable && .now < deadline
+            {
+                workspace.note("keyspace \(keyspace.id): waiting for the cluster's check: \(error)")
+            }
+            try await Task.sleep(for: .seconds(1))
+        }
+    }
+
+    private func rollBack(_ keyspaces: [KeyspaceID]) async {
+        for keyspace in keyspaces {
+            do throws(SpineError) {
+                _ = try await client.abortRestore(keyspace: keyspace.name, restoreID: id)
+            } catch {
+                workspace.note(
+                    "failed to roll back keyspace \(keyspace): \(error); if it does not serve, run `spinectl snapshot abort`"
+                )
+            }
+        }
+    }
+}

@@ -1,0 +1,188 @@
+import BackupRepository
+import Cryptography
+import Primitives
+import RecordModel
+import Threading
+
+package enum RestoreTarget: Sendable {
+    /// The repository's only point. It is an error if there is a choice.
+    case only
+    case latest
+    /// Every write with a timestamp up to this time.
+    case time(UTCTime)
+    /// The other keyspaces are cut at this revision's timestamp.
+    case revision(KeyspaceID, Revision)
+    /// What the chain holds up to this manifest.
+    case manifest(UInt64)
+}
+
+/// The manifests that lead to a target, and where their changes are cut.
+package struct RestorePlan: Sendable {
+    package var point: Chain.Entry
+    package var segments: [Chain.Entry] = []
+    /// Later changes are left out; nil for none.
+    var cutTime: UTCTime?
+    /// Replaces `cutTime` in one keyspace.
+    var cutRevision: (keyspace: KeyspaceID, revision: Revision)?
+    /// The moment whose state is restored.
+    package var time: UTCTime
+
+    /// The whole span.
+    init(_ span: Chain.Span, _ chain: Chain) {
+        (point, segments, time) = (span.point, chain.segments(of: span), span.end)
+    }
+
+    /// - Parameter base: the sequence number of the point to start from; nil for the newest that fits.
+    package init(
+        _ target: RestoreTarget, in chain: Chain, base: UInt64? = nil, identities: [AgeIdentity]
+    ) async throws {
+        try chain.requireNoFork()
+        let spans = chain.spans.filter { $0.point.sequence == base ?? $0.point.sequence }
+        guard let newest = spans.last else {
+            throw chain.problems.first?.problem
+                ?? BackupProblem(
+                    .unreachable,
+                    base.map { "manifest \($0) is not a recovery point" }
+                        ?? "the repository has no complete recovery point")
+        }
+        switch target {
+        case .only:
+            guard base != nil || chain.entries.count == 1 else {
+                throw BackupProblem(
+                    .refused,
+                    "the repository holds \(chain.entries.count) manifests, from \(chain.entries[0].covered) to "
+                        + "\(spans.map(\.end).max() ?? newest.end); choose --to-time, --to-revision or --latest"
+                )
+            }
+            if base == nil, let problem = chain.problems.first?.problem { throw problem }
+            self.init(newest, chain)
+            (segments, time) = ([], max(point.covered, point.lastWrite))
+        case .latest:
+            let span = spans.reversed().max { $0.end < $1.end } ?? newest
+            self.init(span, chain)
+            let last = max(point.sequence, segments.last?.sequence ?? 0)
+            guard !chain.problems.contains(where: { $0.sequence > last }),
+                chain.entries.allSatisfy({ $0.covered <= span.end })
+            else {
+                throw chain.unreachable(
+                    "the latest state", after: last,
+                    nearest: "the latest reachable time is \(span.end)")
+            }
+        case .time(let target):
+            guard let span = spans.last(where: { $0.start <= target && target <= $0.end }) else {
+                throw chain.unreachable(target, spans)
+            }
+            self.init(span, chain)
+            cut(at: target)
+        case .revision(let keyspace, let revision):
+            self = try await Self.plan(to: revision, of: keyspace, spans, chain, identities)
+        case .manifest(let sequence):
+            guard let entry = chain.entries.first(where: { $0.sequence == sequence }),
+                let span = spans.last(where: {
+                    $0.point.sequence == sequence
+                        || chain.segments(of: $0).contains { $0.sequence == sequence }
+                            && $0.start <= entry.covered
+                })
+            else {
+                throw chain.unreachable(
+                    "manifest \(sequence)", after: 0, nearest: "see `spinectl backup list`")
+            }
+            self.init(span, chain)
+            segments.removeAll { entry.kind == .point || $0.sequence > sequence }
+            time = entry.kind == .point ? max(entry.covered, entry.lastWrite) : entry.covered
+        }
+    }
+
+    /// A write can have an earlier timestamp than a segment's `covered` and be committed after it.
+    private mutating func cut(at target: UTCTime, keeping needed: Int = 0) {
+        (cutTime, time) = (target, target)
+        var count =
+            point.covered >= target
+            ? 0 : (segments.firstIndex { $0.covered >= target } ?? segments.count - 1) + 1
+        count = max(count, needed)
+        while count < segments.count,
+            segments[count].covered < target
+                || segments[count].firstWrite.map({ $0 <= target }) == true
+        {
+            count += 1
+        }
+        segments = Array(segments.prefix(count))
+    }
+
+    private static func plan(
+        to revision: Revision, of keyspace: KeyspaceID, _ spans: [Chain.Span], _ chain: Chain,
+        _ identities: [AgeIdentity]
+    ) async throws -> RestorePlan {
+        guard let index = chain.keyspaces.firstIndex(of: keyspace.name) else {
+            throw BackupProblem(.unreachable, "the repository holds no keyspace \(keyspace)")
+        }
+        let number = revision.rawValue
+        let fitting = spans.filter {
+            $0.point.revisions[index].upperBound <= number && number <= $0.revisions[index]
+        }
+        for span in fitting.reversed() {
+            var plan = RestorePlan(span, chain)
+            let isInPoint = span.point.revisions[index].upperBound == number
+            let holder =
+                isInPoint
+                ? nil : plan.segments.firstIndex { $0.revisions[index].upperBound >= number }
+            let manifest = try await chain.manifest(
+                of: holder.map { plan.segments[$0] } ?? span.point)
+            let time =
+                isInPoint
+                ? manifest.keyspaces[index].lastWrite
+                : try await timestamp(of: revision, manifest.keyspaces[index], chain, identities)
+            // The point must not hold later writes to the other keyspaces.
+            guard span.start <= time else { continue }
+            plan.cut(at: time, keeping: holder.map { $0 + 1 } ?? 0)
+            plan.cutRevision = (keyspace, revision)
+            return plan
+        }
+        let bounds = spans.flatMap { [$0.point.revisions[index].upperBound, $0.revisions[index]] }
+        var nearest = [bounds.filter { $0 < number }.max(), bounds.filter { $0 > number }.min()]
+            .compactMap { $0.map { "--to-revision \(keyspace)=\($0)" } }
+        if let span = fitting.first {
+            nearest = [
+                "--to-time \(span.start), which has this revision and later writes to other keyspaces"
+            ]
+        }
+        throw chain.unreachable(
+            "revision \(revision) of keyspace \(keyspace)", after: 0,
+            nearest: "nearest reachable: " + nearest.joined(separator: " and "))
+    }
+
+    private static func timestamp(
+        of revision: Revision, _ keyspace: ChainManifest.Keyspace, _ chain: Chain,
+        _ identities: [AgeIdentity]
+    ) async throws -> UTCTime {
+        for pack in keyspace.packs {
+            let file = try await pack.fetch(from: chain.store)
+            var rest = try await offload { try pack.open(file, with: identities) }[...]
+            while !rest.isEmpty {
+                let row = try RowView(taking: &rest)
+                if row.modRevision == revision { return UTCTime(microseconds: row.microseconds) }
+            }
+        }
+        throw BackupProblem(
+            .unreachable, "keyspace \(keyspace.name) never had revision \(revision)")
+    }
+}
+
+extension Chain {
+    fileprivate func unreachable(_ target: String, after sequence: UInt64, nearest: String)
+        -> BackupProblem
+    {
+        let cause = problems.first { $0.sequence > sequence }.map { " (\($0.problem))" } ?? ""
+        return BackupProblem(.unreachable, "\(target) is unreachable\(cause); \(nearest)")
+    }
+
+    func unreachable(_ target: UTCTime, _ spans: [Span]) -> BackupProblem {
+        let before = spans.filter { $0.end < target }.max { $0.end < $1.end }
+        let nearest = [before?.end, spans.map(\.start).filter { $0 > target }.min()].compactMap {
+            $0?.description
+        }
+        return unreachable(
+            "\(target)", after: before?.point.sequence ?? 0,
+            nearest: "nearest reachable: " + nearest.joined(separator: " and "))
+    }
+}

@@ -1,0 +1,114 @@
+import BackupRepository
+import Primitives
+import RecordModel
+import SnapshotArchive
+
+/// What a restore must produce in one keyspace.
+package struct RestoredKeyspace: Sendable {
+    package var id: KeyspaceID
+    package var point: RestoreCommand.Point
+    package var metadata: KeyspaceMetadata
+    package var rowCount: UInt64
+    package var digest: LogicalDigest
+
+    static func id(named name: String) throws(BackupProblem) -> KeyspaceID {
+        guard let id = KeyspaceID(name: name), id != .system else {
+            throw BackupProblem(
+                .refused, "the backup holds keyspace \(name), which this release cannot restore")
+        }
+        return id
+    }
+}
+
+/// Whole rows in key order, the versions of a key from the oldest on. The pieces are the same at every reading.
+package protocol RowStream: AnyObject {
+    /// nil after the last piece.
+    func next() async throws -> Bytes?
+}
+
+/// The state of a cluster at one moment: from a repository, a version 1 point or an etcd snapshot.
+package protocol RestoreSource: AnyObject {
+    /// The same for the same contents, so that an interrupted restore is found again.
+    var id: String { get }
+    /// nil if the source is no Spine cluster.
+    var cluster: ClusterID? { get }
+    var keyspaces: [RestoredKeyspace] { get }
+
+    /// - Parameter key: the stream may leave out some rows of the keys up to this one.
+    func rows(of keyspace: KeyspaceID, skippingThrough key: Bytes?) throws -> any RowStream
+}
+
+/// A `RowStream`, row by row.
+final class RowCursor {
+    private let stream: (any RowStream)?
+    private var rest: ArraySlice<UInt8> = []
+
+    /// Empty if the source lacks the keyspace.
+    init(_ source: any RestoreSource, _ keyspace: KeyspaceID) throws {
+        let exists = source.keyspaces.contains { $0.id == keyspace }
+        stream = exists ? try source.rows(of: keyspace, skippingThrough: nil) : nil
+    }
+
+    func next() async throws -> RowView? {
+        while rest.isEmpty {
+            guard let piece = try await stream?.next() else { return nil }
+            rest = piece[...]
+        }
+        return try RowView(taking: &rest)
+    }
+
+    /// Calls `body` with each version of the next key.
+    ///
+    /// - Returns: the newest version; nil after the last key.
+    func nextKey(_ body: (RowView) throws -> Void = { _ in }) async throws -> RowView? {
+        var newest: RowView?
+        while true {
+            var row = ahead
+            if row == nil { row = try await next() }
+            ahead = nil
+            guard let row else { return newest }
+            guard newest == nil || newest?.key == row.key else {
+                ahead = row
+                return newest
+            }
+            try body(row)
+            newest = row
+        }
+    }
+
+    private var ahead: RowView?
+}
+
+/// A clear-text recovery point of format version 1.
+package final class DirectorySource: RestoreSource {
+    private final class Stream: RowStream {
+        var chunks: RowChunks
+
+        init(_ chunks: RowChunks) { self.chunks = chunks }
+        func next() throws -> Bytes? { try chunks.next()?.rows }
+    }
+
+    private let reader: ArchiveReader
+    package let keyspaces: [RestoredKeyspace]
+
+    package init(_ reader: ArchiveReader) throws(BackupProblem) {
+        self.reader = reader
+        keyspaces = try reader.manifest.keyspaces.map { keyspace throws(BackupProblem) in
+            RestoredKeyspace(
+                id: try RestoredKeyspace.id(named: keyspace.name),
+                point: RestoreCommand.Point(
+                    revision: keyspace.revision, compactRevision: keyspace.compactRevision,
+                    historyFloor: keyspace.historyFloor, skippedRevisions: keyspace.skippedRevisions
+                ),
+                metadata: keyspace.metadata, rowCount: keyspace.rowCount, digest: keyspace.digest)
+        }
+    }
+
+    package var id: String { "\(reader.manifestDigest)" }
+    package var cluster: ClusterID? { reader.manifest.clusterID }
+
+    package func rows(of keyspace: KeyspaceID, skippingThrough key: Bytes?) throws -> any RowStream
+    {
+        Stream(try reader.rows(of: keyspace.name))
+    }
+}

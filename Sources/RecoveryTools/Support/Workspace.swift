@@ -1,0 +1,50 @@
+import BackupRepository
+import Foundation
+import Synchronization
+
+/// Where a tool keeps temporary files, and how it tells the operator what it is doing.
+package final class Workspace: Sendable {
+    private static let progressInterval: Duration = .seconds(2)
+
+    /// A directory for temporary files.
+    package let scratch: String
+    private let say: @Sendable (String) -> Void
+    private let lastProgress = Mutex(ContinuousClock.now)
+
+    package init(scratch: String? = nil, say: @escaping @Sendable (String) -> Void) {
+        self.scratch = scratch ?? ProcessInfo.processInfo.environment["TMPDIR"] ?? "/tmp"
+        self.say = say
+    }
+
+    package func warn(_ text: String) { say("warning: \(text)") }
+    package func note(_ text: String) { say(text) }
+
+    /// Prints at most one line every two seconds, and none for work that takes less.
+    func progress(
+        _ activity: @autoclosure () -> String, _ done: some BinaryInteger,
+        of total: some BinaryInteger
+    ) {
+        let isDue = lastProgress.withLock { last in
+            guard .now - last >= Self.progressInterval else { return false }
+            last = .now
+            return true
+        }
+        guard isDue else { return }
+        let share = total > 0 ? " of \(total) (\(Int(100 * Double(done) / Double(total)))%)" : ""
+        say("\(activity()): \(done)\(share)")
+    }
+
+    /// A new directory that only this user can enter. It is deleted when `body` returns.
+    func withDirectory<Value>(_ body: (String) async throws -> Value) async throws -> Value {
+        var template = Array("\(scratch)/spinectl-XXXXXX".utf8CString)
+        guard let made = mkdtemp(&template).map({ String(cString: $0) }) else {
+            throw Self.failure("create a directory in", scratch)
+        }
+        defer { try? FileManager.default.removeItem(atPath: made) }
+        return try await body(made)
+    }
+
+    static func failure(_ operation: String, _ path: String) -> BackupProblem {
+        BackupProblem(.refused, "cannot \(operation) \(path): \(String(cString: strerror(errno)))")
+    }
+}

@@ -1,0 +1,198 @@
+import ArgumentParser
+import BackupRepository
+import Cryptography
+import Foundation
+import ObjectStorage
+import Primitives
+import RecoveryTools
+import SpineClient
+import WireProtocol
+
+/// Scheduled backups (docs/operations/backup.md), and the tools that read them (docs/operations/recovery.md).
+struct BackupCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "backup",
+        abstract: "Schedules backups, and inspects and uses their repository.",
+        subcommands: [
+            BackupEnableCommand.self, BackupStatusCommand.self, BackupNowCommand.self,
+            BackupDisableCommand.self,
+            BackupListCommand.self, BackupAuditCommand.self, BackupPruneCommand.self,
+            BackupTimelineCommand.self,
+            BackupDiffCommand.self, BackupRevertCommand.self,
+        ])
+
+    static let releasePath = MethodPath.Backup.release
+
+    private struct Status: Encodable {
+        var enabled: Bool
+        var repository: String?
+        var recipients: [String]?
+        var fullEvery: String?
+        var archiveInterval: String?
+        var keep: String?
+        var objectLock: String?
+        var signer: String?
+        var archiver: String?
+        var lastPoint: UInt64?
+        var lastPointTime: UTCTime?
+        var pointAgeSeconds: Double?
+        var archivedThrough: UTCTime?
+        var archiveAgeSeconds: Double?
+        var alarm: String?
+        var paused: Bool
+        var awaitsRelease: Bool
+
+        init(_ wire: Spine_V1_BackupStatus) {
+            (enabled, paused, awaitsRelease) = (wire.hasSettings, wire.paused, wire.awaitsRelease)
+            signer = wire.signer.isEmpty ? nil : wire.signer
+            guard enabled else { return }
+            func span(_ seconds: Int64) -> String { "\(TimeSpan(duration: .seconds(seconds)))" }
+            func time(_ microseconds: UInt64) -> UTCTime? {
+                microseconds == 0 ? nil : UTCTime(microseconds: microseconds)
+            }
+            let (settings, now) = (wire.settings, UTCTime(microseconds: wire.nowUs))
+            (repository, recipients, objectLock) = (
+                settings.repository, settings.recipients, settings.objectLock
+            )
+            (fullEvery, archiveInterval) = (
+                span(settings.fullEverySeconds), span(settings.archiveIntervalSeconds)
+            )
+            keep = span(settings.keepSeconds)
+            archiver = wire.archiver == 0 ? nil : hexadecimal(wire.archiver)
+            (lastPointTime, archivedThrough) = (
+                time(wire.lastPointUs), time(wire.archivedThroughUs)
+            )
+            lastPoint = lastPointTime.map { _ in wire.lastPointSequence }
+            pointAgeSeconds = lastPointTime.map { max(0, now.seconds(since: $0)) }
+            archiveAgeSeconds = archivedThrough.map { max(0, now.seconds(since: $0)) }
+            alarm = wire.alarm.isEmpty ? nil : wire.alarm
+        }
+
+        var rows: [[String]] {
+            func aged(_ time: UTCTime?, _ age: Double?) -> String? {
+                time.map { "\($0) (\(spoken(age ?? 0)) ago)" } ?? (enabled ? "none yet" : nil)
+            }
+            let rows: [(String, String?)] = [
+                ("backups", !enabled ? "disabled" : paused ? "paused after a restore" : "enabled"),
+                ("repository", repository),
+                ("recipients", recipients?.joined(separator: " ")), ("signer", signer),
+                (
+                    "schedule",
+                    fullEvery.map {
+                        "a point every \($0), a segment every \(archiveInterval ?? ""), kept for \(keep ?? "")"
+                    }
+                ),
+                ("object lock", objectLock), ("archiver", archiver),
+                ("last point", aged(lastPointTime, pointAgeSeconds)),
+                ("archived through", aged(archivedThrough, archiveAgeSeconds)), ("ALARM", alarm),
+                (
+                    "restored",
+                    awaitsRelease || paused
+                        ? "Subscriptions or archiving are off until `spinectl snapshot release`"
+                        : nil
+                ),
+            ]
+            return rows.compactMap { name, value in value.map { [name, $0] } }
+        }
+    }
+
+    static func change(
+        _ path: String, _ connection: ConnectionOptions, _ output: OutputOptions,
+        settings: Spine_V1_BackupSettings = Spine_V1_BackupSettings()
+    ) async throws {
+        try await connection.run { client in
+            let status = Status(try await client.changeBackups(path, settings))
+            let released = path == releasePath ? [["released", "FHIR Subscriptions deliver"]] : []
+            try output.print(
+                columns: [], rows: released + status.rows, json: status, inSnakeCase: true)
+        }
+    }
+}
+
+/// RPC: `spine.v1.Backup/Enable`.
+struct BackupEnableCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "enable",
+        abstract: "Makes the cluster write recovery points and a continuous archive.",
+        discussion:
+            "The members use their own AWS credentials. A directory must be the same shared volume on all of them."
+    )
+
+    @OptionGroup var connection: ConnectionOptions
+    @OptionGroup var output: OutputOptions
+
+    @Option(help: ArgumentHelp("A directory or s3://BUCKET/PREFIX.", valueName: "url"))
+    var repository: String
+
+    @OptionGroup var sealing: SealingOptions
+
+    @Option(help: "The time between full recovery points.")
+    var fullEvery = TimeSpan(duration: .seconds(86_400))
+
+    @Option(help: "The time between archive segments, up to 15m.")
+    var archiveInterval = TimeSpan(duration: .seconds(5))
+
+    func validate() throws {
+        guard !sealing.recipient.isEmpty else {
+            throw ValidationError("give at least one --recipient (age1…)")
+        }
+    }
+
+    func run() async throws {
+        try await reportingFailures {
+            let location = try RepositoryLocation(parsing: repository)
+            let policy = try sealing.policy(for: location)
+            var settings = Spine_V1_BackupSettings()
+            settings.repository =
+                location.isDirectory
+                ? URL(fileURLWithPath: location.description).path : location.description
+            settings.recipients = policy.recipients.map(\.description)
+            settings.fullEverySeconds = fullEvery.seconds
+            settings.archiveIntervalSeconds = archiveInterval.seconds
+            settings.keepSeconds = policy.keepSeconds
+            settings.objectLock = policy.lockMode?.rawValue ?? "none"
+            try await BackupCommand.change(
+                MethodPath.Backup.enable, connection, output, settings: settings)
+        }
+    }
+}
+
+/// RPC: `spine.v1.Backup/Status`.
+struct BackupStatusCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "status",
+        abstract: "Prints the settings, the signer, the age of the backups and any alarm.")
+
+    @OptionGroup var connection: ConnectionOptions
+    @OptionGroup var output: OutputOptions
+
+    func run() async throws {
+        try await BackupCommand.change(MethodPath.Backup.status, connection, output)
+    }
+}
+
+/// RPC: `spine.v1.Backup/TakePoint`.
+struct BackupNowCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "now", abstract: "Starts a recovery point ahead of the schedule.")
+
+    @OptionGroup var connection: ConnectionOptions
+    @OptionGroup var output: OutputOptions
+
+    func run() async throws {
+        try await BackupCommand.change(MethodPath.Backup.takePoint, connection, output)
+    }
+}
+
+/// RPC: `spine.v1.Backup/Disable`.
+struct BackupDisableCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "disable", abstract: "Stops scheduled backups. The repository stays as it is.")
+
+    @OptionGroup var connection: ConnectionOptions
+    @OptionGroup var output: OutputOptions
+
+    func run() async throws {
+        try await BackupCommand.change(MethodPath.Backup.disable, connection, output)
+    }
+}

@@ -1,0 +1,191 @@
+import ArgumentParser
+import BackupRepository
+import ObjectStorage
+import Primitives
+import RecoveryTools
+
+struct BackupListCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "list",
+        abstract: "Lists a repository's recovery points and the periods that can be restored.")
+
+    @OptionGroup var repository: RepositoryOptions
+    @OptionGroup var trust: TrustOptions
+    @OptionGroup var output: OutputOptions
+
+    @Flag(help: "List the archive's segments too.")
+    var all = false
+
+    private struct Manifest: Encodable {
+        var sequence: UInt64
+        var kind: ChainManifest.Kind
+        var origin: ChainManifest.Origin
+        var covered: UTCTime
+        var stored: UTCTime
+        var keepUntil: UTCTime
+        var revisions: [String: Int64]
+        var versions: UInt64
+        var bytes: Int
+        var agreed: Bool
+        var sha256: String
+    }
+
+    private struct Period: Encodable {
+        var from: UTCTime
+        var to: UTCTime
+    }
+
+    private struct Listing: Encodable {
+        var points: [Manifest]
+        var segments: [Manifest]?
+        var segmentCount: Int
+        var restorable: [Period]
+        var problems: [String]
+    }
+
+    func run() async throws {
+        try await reportingFailures {
+            let chain = try await trust.chain(
+                at: try await repository.location(), warnsOfProblems: false)
+            let listed = chain.entries.filter { all || $0.kind == .point }.map {
+                Manifest(
+                    sequence: $0.sequence, kind: $0.kind, origin: $0.origin, covered: $0.covered,
+                    stored: $0.listed.stored,
+                    keepUntil: $0.keepUntil,
+                    revisions: Dictionary(
+                        uniqueKeysWithValues: zip(chain.keyspaces, $0.revisions.map(\.upperBound))),
+                    versions: $0.rowCount, bytes: $0.bytes, agreed: $0.isAgreed, sha256: $0.sha256)
+            }
+            let listing = Listing(
+                points: listed.filter { $0.kind == .point },
+                segments: all ? listed.filter { $0.kind == .segment } : nil,
+                segmentCount: chain.entries.count { $0.kind == .segment },
+                restorable: chain.restorable.map { Period(from: $0.lowerBound, to: $0.upperBound) },
+                problems: chain.problems.prefix(1_000).map(\.problem.description))
+            let rows = listed.map { manifest in
+                [
+                    "\(manifest.sequence)", manifest.kind.rawValue, manifest.origin.rawValue,
+                    "\(manifest.covered)", "\(manifest.stored)",
+                    chain.keyspaces.map { "\($0)=\(manifest.revisions[$0] ?? 0)" }.joined(
+                        separator: " "), "\(manifest.versions)", "\(manifest.bytes)",
+                ]
+            }
+            try output.print(
+                columns: [
+                    "N", "KIND", "ORIGIN", "COVERS", "STORED", "REVISIONS", "VERSIONS", "BYTES",
+                ],
+                rows: rows + [["\(listing.segmentCount) archive segments"]]
+                    + listing.restorable.map { ["restorable from \($0.from) to \($0.to)"] }
+                    + listing.problems.map { ["PROBLEM \($0)"] },
+                json: listing, inSnakeCase: true)
+        }
+    }
+}
+
+struct BackupAuditCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "audit",
+        abstract: "Lists objects whose lock is missing or ends too early, and then exits with 1.")
+
+    @OptionGroup var repository: RepositoryOptions
+    @OptionGroup var trust: TrustOptions
+    @OptionGroup var output: OutputOptions
+
+    private struct Result: Encodable {
+        var objects: Int
+        var supportsLocks: Bool
+        var governanceLocks: Int
+        var overlaidManifests: Int
+        var findings: [LockAudit.Finding]
+        var findingsOmitted: Int
+    }
+
+    func run() async throws {
+        try await reportingFailures {
+            let chain = try await trust.chain(at: try await repository.location())
+            let audit = try await LockAudit(chain, now: .now, workspace: trust.workspace)
+            if !audit.supportsLocks {
+                trust.workspace.warn(
+                    "\(chain.store) cannot lock objects: anybody who can write to it can delete them"
+                )
+            }
+            if audit.governed > 0 {
+                trust.workspace.warn(
+                    "\(audit.governed) locks are in governance mode, which a privileged user can lift"
+                )
+            }
+            let count = audit.findings.count + audit.findingsOmitted
+            try output.print(
+                columns: count == 0 ? [] : ["OBJECT", "NEEDED UNTIL", "FINDING"],
+                rows: audit.findings.map { [$0.object, $0.neededUntil.wholeSeconds, $0.finding] }
+                    + [
+                        [
+                            "\(audit.objects - count) of \(audit.objects) objects are locked for as long as they are needed"
+                        ]
+                    ],
+                json: Result(
+                    objects: audit.objects, supportsLocks: audit.supportsLocks,
+                    governanceLocks: audit.governed,
+                    overlaidManifests: chain.overlaid, findings: audit.findings,
+                    findingsOmitted: audit.findingsOmitted),
+                inSnakeCase: true)
+            if count > 0 { throw ExitCode(1) }
+        }
+    }
+}
+
+struct BackupPruneCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "prune",
+        abstract: "Deletes backups that are past their --keep time, up to a point that verifies.",
+        discussion:
+            "Run it with the pruning role, never with the cluster's. With --identity the point's rows are checked too."
+    )
+
+    @OptionGroup var repository: RepositoryOptions
+    @OptionGroup var trust: TrustOptions
+    @OptionGroup var output: OutputOptions
+
+    @Flag(help: "Only print what would be deleted.")
+    var dryRun = false
+
+    private struct Result: Encodable {
+        var dryRun: Bool
+        var keptPoint: UInt64?
+        var manifests: Int
+        var packs: Int
+        var bytes: Int
+        var lockedPacks: Int
+    }
+
+    func run() async throws {
+        try await reportingFailures {
+            let identities = try trust.identities(required: false)
+            let chain = try await trust.chain(at: try await repository.location())
+            let pruned = try await Pruner(
+                chain, identities: identities, now: .now, isDryRun: dryRun,
+                workspace: trust.workspace)
+            guard let point = pruned.keptPoint else {
+                throw BackupProblem(
+                    .refused,
+                    "no recovery point verifies that could become the oldest; nothing was deleted")
+            }
+            try output.print(
+                columns: [],
+                rows: [
+                    [
+                        "\(dryRun ? "would delete" : "deleted") \(pruned.manifests) manifests and \(pruned.packs) packs (\(pruned.bytes) bytes)"
+                    ],
+                    [
+                        "point \(point) verifies and stays"
+                            + (pruned.locked > 0
+                                ? "; \(pruned.locked) older packs are still locked" : "")
+                    ],
+                ],
+                json: Result(
+                    dryRun: dryRun, keptPoint: point, manifests: pruned.manifests,
+                    packs: pruned.packs, bytes: pruned.bytes, lockedPacks: pruned.locked),
+                inSnakeCase: true)
+        }
+    }
+}

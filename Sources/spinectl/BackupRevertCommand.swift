@@ -1,0 +1,159 @@
+import ArgumentParser
+import BackupRepository
+import Primitives
+import RecordModel
+import RecoveryTools
+import SpineClient
+
+struct BackupRevertCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "revert",
+        abstract: "Undoes the writes of a period in a live cluster, as new versions.",
+        discussion: "Records that were changed again after the period are kept and listed.")
+
+    @OptionGroup var repository: RepositoryOptions
+    @OptionGroup var trust: TrustOptions
+    @OptionGroup var selection: SelectionOptions
+    @OptionGroup var output: OutputOptions
+
+    @Option(
+        help: ArgumentHelp("The first moment whose writes are undone.", valueName: "time"),
+        transform: UTCTime.argument)
+    var from: UTCTime
+
+    @Option(
+        help: ArgumentHelp("The last moment whose writes are undone.", valueName: "time"),
+        transform: UTCTime.argument)
+    var to: UTCTime
+
+    @Flag(help: "Print the plan and its hash, and change nothing.")
+    var dryRun = false
+
+    @Option(
+        help: ArgumentHelp(
+            "Apply the plan only if it has this hash from --dry-run.", valueName: "hash"))
+    var plan: String?
+
+    @Flag(help: "The cluster is not the backups' source, but was restored from them.")
+    var restoredCluster = false
+
+    @Option(help: "The most records of each kind to list.")
+    var limit: UInt = 1_000
+
+    private struct Listed: Encodable {
+        var keyspace: String
+        var key: String
+        var action: String
+    }
+
+    private struct Result: Encodable {
+        var dryRun: Bool
+        var plan: String
+        var restored: Int
+        var deleted: Int
+        var kept: Int
+        var unchanged: Int
+        var records: [Listed]
+    }
+
+    private var expectedHash: String? { plan?.lowercased().filter { !$0.isWhitespace } }
+
+    func validate() throws {
+        guard from <= to else { throw ValidationError("--from is after --to") }
+        guard expectedHash.map({ Hex.decode($0)?.count == 32 }) ?? true else {
+            throw ValidationError("--plan is 64 hexadecimal digits")
+        }
+    }
+
+    func run() async throws {
+        try await reportingFailures {
+            let selected = try selection.selection(repository.connection)
+            let identities = try trust.identities()
+            let chain = try await trust.chain(at: try await repository.location())
+            let source = try await ChainSource(
+                try RestorePlan(covering: from, to, in: chain, allowsLaterPoint: false), in: chain,
+                identities: identities, workspace: trust.workspace)
+            try await repository.connection.run(keyspace: "default") { records in
+                try await repository.connection.run(keyspace: "fhir") { fhir in
+                    let plan = try await RevertPlan(
+                        undoing: from...to, of: source, selection: selected,
+                        cluster: try await cluster(records, source),
+                        clients: [.default: records, .fhir: fhir], workspace: trust.workspace)
+                    try await carryOut(plan)
+                }
+            }
+        }
+    }
+
+    private func cluster(_ client: SpineClient, _ source: ChainSource) async throws -> UInt64 {
+        let statuses = await client.status().map(\.1)
+        let id = try (statuses.first { (try? $0.get()) != nil } ?? statuses[0]).get().clusterID
+        guard id == source.cluster?.rawValue || restoredCluster else {
+            throw BackupProblem(
+                .refused,
+                "the backups are not of cluster \(hexadecimal(id)); check --endpoints, or add --restored-cluster if it was restored from them"
+            )
+        }
+        return id
+    }
+
+    private func carryOut(_ plan: RevertPlan) async throws {
+        guard expectedHash ?? plan.hash == plan.hash else {
+            throw BackupProblem(
+                .refused,
+                "the plan is no longer the one with that hash; nothing was done. Review it again with --dry-run"
+            )
+        }
+        var listed: [RevertPlan.Action: [Listed]] = [:]
+        var hasSubscriptions = false
+        func note(_ step: RevertPlan.Step) {
+            let changes = step.action == .restore || step.action == .delete
+            if changes, step.keyspace == .fhir, step.key.starts(with: "Subscription/".utf8) {
+                hasSubscriptions = true
+            }
+            guard step.action != .none, dryRun || !changes, listed[step.action]?.count ?? 0 < limit
+            else { return }
+            listed[step.action, default: []].append(
+                Listed(
+                    keyspace: step.keyspace.name, key: display(step.key), action: step.action.words)
+            )
+        }
+        if dryRun { try await plan.forEach(note) } else { try await plan.apply(note) }
+        if hasSubscriptions {
+            trust.workspace.warn(
+                "write each reverted Subscription again through FHIR, so that its deliveries follow it"
+            )
+        }
+        func count(_ actions: RevertPlan.Action...) -> Int {
+            actions.reduce(0) { $0 + plan.counts[$1, default: 0] }
+        }
+        let result = Result(
+            dryRun: dryRun, plan: plan.hash, restored: count(.restore), deleted: count(.delete),
+            kept: count(.keepChangedLater, .keepLeased),
+            unchanged: count(.none),
+            records: RevertPlan.Action.allCases.flatMap { listed[$0] ?? [] })
+        let omitted =
+            result.kept + (dryRun ? result.restored + result.deleted : 0) - result.records.count
+        let notes = [
+            omitted > 0 ? "and \(omitted) more; raise --limit" : nil,
+            "\(dryRun ? "plan" : "done"): \(result.restored) restored, \(result.deleted) deleted, \(result.kept) kept, \(result.unchanged) already as before",
+            dryRun ? "to apply exactly this plan, replace --dry-run with --plan \(plan.hash)" : nil,
+        ]
+        try output.print(
+            columns: result.records.isEmpty ? [] : ["ACTION", "KEYSPACE", "KEY"],
+            rows: result.records.map { [$0.action, $0.keyspace, $0.key] }
+                + notes.compactMap { $0.map { [$0] } }, json: result, inSnakeCase: true)
+    }
+}
+
+extension RevertPlan.Action {
+    fileprivate var words: String {
+        switch self {
+        case .restore: "restore"
+        case .delete: "delete"
+        case .keepChangedLater: "keep: changed later"
+        case .keepLeased: "keep: leased"
+        case .none: "none"
+        }
+    }
+}

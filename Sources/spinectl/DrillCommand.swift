@@ -1,0 +1,191 @@
+import ArgumentParser
+import BackupRepository
+import Cryptography
+import Foundation
+import Primitives
+import RecoveryTools
+import UnixSignals
+
+/// docs/operations/recovery.md, "Drills".
+struct DrillCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "drill", abstract: "Rehearses a recovery and checks its report.",
+        subcommands: [DrillRunCommand.self, DrillVerifyCommand.self])
+
+    static func rows(_ report: DrillReport) -> [[String]] {
+        report.checks.map { [$0.name, $0.status.rawValue, $0.detail] }
+    }
+}
+
+struct DrillRunCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "run",
+        abstract:
+            "Restores a repository into a disposable node, checks it and writes a signed report.",
+        discussion: """
+            The node serves the records on loopback without authentication until the drill ends. The target is --latest \
+            unless another is given. The exit code is 1 if a check fails.
+            """)
+
+    @OptionGroup var repository: RepositoryOptions
+    @OptionGroup var trust: TrustOptions
+    @OptionGroup var target: TargetOptions
+    @OptionGroup var output: OutputOptions
+
+    @Option(
+        help: ArgumentHelp(
+            "Where report.json and report.html go. (default: drill-TIME)", valueName: "dir"))
+    var reportDir: String?
+
+    @Option(
+        help: ArgumentHelp(
+            "The Ed25519 key in PEM that signs the report. (default: a one-time key)",
+            valueName: "file"))
+    var signingKey: String?
+
+    @Option(help: "The target for the time until the first read.")
+    var rto = TimeSpan(duration: .seconds(4 * 3_600))
+
+    @Option(help: "The target for the age of the restored state at the incident.")
+    var rpo = TimeSpan(duration: .seconds(900))
+
+    @Option(
+        help: ArgumentHelp(
+            "When the damage began. (default: now, against the end of the archive)",
+            valueName: "time"), transform: UTCTime.argument)
+    var incidentTime: UTCTime?
+
+    @Option(
+        help: ArgumentHelp(
+            "The server program. (default: spined beside this program, or in PATH)",
+            valueName: "path"))
+    var spined: String?
+
+    private var server: String {
+        let own =
+            (try? FileManager.default.destinationOfSymbolicLink(atPath: "/proc/self/exe")) ?? "."
+        let beside = URL(fileURLWithPath: own).deletingLastPathComponent().appendingPathComponent(
+            "spined"
+        ).path
+        return spined ?? (FileManager.default.isExecutableFile(atPath: beside) ? beside : "spined")
+    }
+
+    func run() async throws {
+        try await reportingFailures {
+            var settings = Drill.Settings(identities: try trust.identities(), server: server)
+            (settings.target, settings.base) = (
+                target.isGiven ? target.target : .latest, target.point
+            )
+            (settings.trust, settings.incident) = (try trust.trust(), incidentTime)
+            (settings.rtoSeconds, settings.rpoSeconds) = (Double(rto.seconds), Double(rpo.seconds))
+            let key =
+                try signingKey.map {
+                    try readFile($0, for: "--signing-key") { try SigningKey.parse(file: $0) }
+                } ?? SigningKey.generate()
+            let store = try await repository.location().open()
+            let directory =
+                reportDir ?? "drill-" + UTCTime.now.wholeSeconds.filter { $0 != "-" && $0 != ":" }
+            let files = ["report.json", "report.html"].map {
+                URL(fileURLWithPath: "\(directory)/\($0)")
+            }
+            guard !files.contains(where: { FileManager.default.fileExists(atPath: $0.path) }) else {
+                throw BackupProblem(
+                    .refused, "\(directory) holds a report already; choose another --report-dir")
+            }
+            try FileManager.default.createDirectory(
+                atPath: directory, withIntermediateDirectories: true)
+
+            // An interrupted drill must still stop its node and delete the restored records.
+            let signals = await UnixSignalsSequence(trapping: .sigint, .sigterm, .sighup)
+            let drill = Task { [settings, workspace = trust.workspace] in
+                try await Drill(store, settings, workspace: workspace).run()
+            }
+            Task { for await _ in signals { drill.cancel() } }
+            var report = try await drill.value
+
+            let page = Bytes(DrillPage(report, signer: key.signer).html.utf8)
+            report.pageSha256 = try DrillReport.sha256(ofPage: page)
+            let document = try await SignedDocument(signing: report, with: key.signing)
+            try Data(page).write(to: files[1], options: .atomic)
+            try Data(document.bytes).write(to: files[0], options: .atomic)
+            if signingKey == nil {
+                trust.workspace.warn(
+                    "the report is signed with a one-time key; note the signer, or give --signing-key"
+                )
+            }
+            try output.print(
+                columns: ["CHECK", "RESULT", "FINDING"],
+                rows: DrillCommand.rows(report) + [
+                    ["report \(directory)/report.json and report.html, signed by \(key.signer)"],
+                    [report.passed ? "drill passed" : "DRILL FAILED"],
+                ], json: report)
+            if !report.passed { throw ExitCode(1) }
+        }
+    }
+}
+
+struct DrillVerifyCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "verify", abstract: "Checks a report's signature, and the page beside it.",
+        discussion:
+            "The exit code says whether the report is authentic, not whether its drill passed.")
+
+    @OptionGroup var signer: SignerOptions
+    @OptionGroup var output: OutputOptions
+
+    @Argument(help: "report.json, or its directory.")
+    var report: String
+
+    private struct Result: Encodable {
+        var valid = true
+        var signer: String
+        var pageChecked: Bool
+        var passed: Bool
+    }
+
+    func run() async throws {
+        try await reportingFailures {
+            let given = URL(
+                fileURLWithPath: FileManager.default.fileExists(atPath: "\(report)/report.json")
+                    ? "\(report)/report.json" : report)
+            let stem = given.deletingPathExtension().path
+            let path = given.pathExtension == "html" ? "\(stem).json" : given.path
+            let (read, signedBy) = try readFile(path, for: "REPORT", limit: 16 << 20) {
+                try DrillReport.read($0, named: path)
+            }
+            let trusted = try signer.signers()
+            guard trusted.isEmpty || trusted.contains(signedBy) else {
+                throw BackupProblem(
+                    .unknownSigner, object: path, "signed by \(signedBy), which is not a --signer")
+            }
+            if trusted.isEmpty {
+                complain(
+                    "warning: the origin is unproved: without --signer, anybody could have signed this report"
+                )
+            }
+            let hasPage = FileManager.default.fileExists(atPath: "\(stem).html")
+            guard
+                try !hasPage
+                    || readFile(
+                        "\(stem).html", for: "REPORT", limit: 16 << 20,
+                        { try DrillReport.sha256(ofPage: $0) }) == read.pageSha256
+            else {
+                throw BackupProblem(
+                    .altered, object: "\(stem).html",
+                    "altered: it is not the page that the report names")
+            }
+            try output.print(
+                columns: [],
+                rows: [
+                    [
+                        "the drill of \(read.started.wholeSeconds) \(read.passed ? "passed" : "FAILED")"
+                    ],
+                    [
+                        "signed by \(signedBy); "
+                            + (hasPage ? "the page matches" : "there is no page beside it")
+                    ], ["valid"],
+                ], json: Result(signer: "\(signedBy)", pageChecked: hasPage, passed: read.passed),
+                inSnakeCase: true)
+        }
+    }
+}

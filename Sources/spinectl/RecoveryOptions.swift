@@ -1,0 +1,274 @@
+import ArgumentParser
+import BackupRepository
+import Cryptography
+import Foundation
+import ObjectStorage
+import Primitives
+import RecordModel
+import RecoveryTools
+import SpineClient
+import WireProtocol
+
+extension UTCTime {
+    /// For `@Option(transform:)`.
+    @Sendable static func argument(_ text: String) throws -> UTCTime {
+        do throws(ParseFailure) { return try UTCTime(parsing: text) } catch {
+            throw ValidationError("it \(error)")
+        }
+    }
+}
+
+extension TimeSpan {
+    var seconds: Int64 { duration.components.seconds }
+}
+
+/// Reads a small file, which may be a pipe such as `<(pass show key)`.
+func readFile<Value>(
+    _ path: String, for option: String, limit: Int = KeyText.fileBytesMax,
+    _ parse: (Bytes) throws -> Value
+) throws -> Value {
+    guard !path.uppercased().contains("AGE-SECRET-KEY-") else {
+        throw BackupProblem(.refused, "\(option) takes the name of a file, not the key itself")
+    }
+    let descriptor = open(path, O_RDONLY | O_CLOEXEC)
+    defer { if descriptor >= 0 { close(descriptor) } }
+    var (bytes, buffer) = (Bytes(), Bytes(repeating: 0, count: 64 << 10))
+    while true {
+        let count = descriptor < 0 ? -1 : read(descriptor, &buffer, buffer.count)
+        guard count >= 0 else {
+            throw BackupProblem(
+                .refused, "\(option): cannot read \(path): \(String(cString: strerror(errno)))")
+        }
+        if count == 0 { break }
+        bytes += buffer[..<count]
+        guard bytes.count <= limit else {
+            throw BackupProblem(.refused, "\(option): \(path) is larger than \(limit) bytes")
+        }
+    }
+    do { return try parse(bytes) } catch let error as KeyError {
+        throw BackupProblem(.refused, "\(option) \(path): \(error)")
+    }
+}
+
+/// Turns the failures of a recovery verb into one line and an exit code.
+func reportingFailures(_ body: () async throws -> Void) async throws {
+    do {
+        try await body()
+    } catch let error where !(error is ExitCode || error is ValidationError) {
+        complain(error is CancellationError ? "interrupted" : "\(error)")
+        throw ExitCode((error as? SpineError)?.code == .outcomeUnknown ? 3 : 1)
+    }
+}
+
+struct SignerOptions: ParsableArguments {
+    @Option(
+        help: ArgumentHelp(
+            "A public key that may have signed (ed25519:…), or a file of them. Repeatable.",
+            valueName: "key"))
+    var signer: [String] = []
+
+    func signers() throws -> [Signer] {
+        try signer.flatMap { text in
+            if let key = Signer(parsing: text) { return [key] }
+            guard !text.lowercased().hasPrefix("ed25519:") else {
+                throw ValidationError("--signer is ed25519: and 64 hexadecimal digits")
+            }
+            return try readFile(text, for: "--signer") { try Signer.parse(file: $0) }
+        }
+    }
+}
+
+/// What a reader of a repository brings from outside it.
+struct TrustOptions: ParsableArguments {
+    @Option(
+        help: ArgumentHelp(
+            "A file of age identities, from age-keygen. Repeatable.", valueName: "file"))
+    var identity: [String] = []
+
+    @OptionGroup var signer: SignerOptions
+
+    @Option(
+        help: ArgumentHelp(
+            "Ignore manifests that the repository stored at this time or later.", valueName: "time"),
+        transform: UTCTime.argument)
+    var trustedBefore: UTCTime?
+
+    @Option(
+        help: ArgumentHelp("Where temporary files go. (default: $TMPDIR or /tmp)", valueName: "dir")
+    )
+    var scratchDir: String?
+
+    var workspace: Workspace { Workspace(scratch: scratchDir, say: complain) }
+    var isGiven: Bool { !identity.isEmpty || !signer.signer.isEmpty || trustedBefore != nil }
+
+    /// Call it once: a file may be a pipe.
+    func identities(required: Bool = true) throws -> [AgeIdentity] {
+        guard !identity.isEmpty || !required else {
+            throw BackupProblem(
+                .wrongKey,
+                "the backups are sealed: give --identity FILE with the key of one of their recipients"
+            )
+        }
+        return try identity.flatMap {
+            try readFile($0, for: "--identity") { try AgeIdentity.parse(file: $0) }
+        }
+    }
+
+    func trust() throws -> Trust {
+        Trust(signers: try signer.signers(), trustedBefore: trustedBefore)
+    }
+
+    /// Reads the chain and prints its warnings.
+    ///
+    /// - Parameter warnsOfProblems: false for a verb that lists them itself.
+    func chain(at location: RepositoryLocation, warnsOfProblems: Bool = true) async throws -> Chain
+    {
+        let chain = try await Chain(
+            reading: try location.open(), trust: try trust(), workspace: workspace)
+        chain.warnings.forEach(workspace.warn)
+        for (_, problem) in chain.problems.prefix(warnsOfProblems ? 10 : 0)
+        where problem.kind != .fork {
+            workspace.warn("\(problem)")
+        }
+        return chain
+    }
+}
+
+/// Which moment of a repository to restore.
+struct TargetOptions: ParsableArguments {
+    @Option(
+        help: ArgumentHelp(
+            "Every write up to this time, such as 2026-03-01T09:30:00Z.", valueName: "time"),
+        transform: UTCTime.argument)
+    var toTime: UTCTime?
+
+    @Option(
+        help: ArgumentHelp(
+            "Every write up to this revision; other keyspaces are cut at its timestamp.",
+            valueName: "keyspace=n"))
+    var toRevision: String?
+
+    @Flag(help: "Everything that the repository holds.")
+    var latest = false
+
+    @Option(
+        help: ArgumentHelp(
+            "Start from this recovery point of `backup list`; alone, restore exactly it.",
+            valueName: "n"))
+    var point: UInt64?
+
+    var isGiven: Bool { toTime != nil || toRevision != nil || latest || point != nil }
+
+    func validate() throws {
+        guard [toTime != nil, toRevision != nil, latest].count(where: \.self) <= 1 else {
+            throw ValidationError("give only one of --to-time, --to-revision and --latest")
+        }
+        guard toRevision == nil || toRevision.flatMap(Self.revision) != nil else {
+            throw ValidationError("--to-revision is default=N or fhir=N, with N from 1")
+        }
+    }
+
+    static func revision(_ text: String) -> RestoreTarget? {
+        let parts = text.split(separator: "=", omittingEmptySubsequences: false).map {
+            $0.trimmingCharacters(in: .whitespaces)
+        }
+        guard parts.count == 2, let keyspace = KeyspaceID(name: parts[0]), keyspace != .system,
+            let number = Int64(parts[1]), number > 0
+        else { return nil }
+        return .revision(keyspace, Revision(number))
+    }
+
+    var target: RestoreTarget {
+        toTime.map(RestoreTarget.time) ?? toRevision.flatMap(Self.revision)
+            ?? (latest ? .latest : .only)
+    }
+}
+
+/// How new backups are sealed and protected.
+struct SealingOptions: ParsableArguments {
+    @Option(
+        help: ArgumentHelp(
+            "An age public key that can open the backups. Repeatable.", valueName: "age1…"))
+    var recipient: [String] = []
+
+    @Option(help: "How long the backups must stay restorable. (default: 35d)")
+    var keep: TimeSpan?
+
+    @Option(
+        help: ArgumentHelp(
+            "compliance, governance or none. (default: compliance in S3, none in a directory)",
+            valueName: "mode"))
+    var objectLock: String?
+
+    func validate() throws {
+        guard objectLock.map({ $0 == "none" || ObjectLock.Mode(rawValue: $0) != nil }) ?? true
+        else {
+            throw ValidationError("--object-lock is compliance, governance or none")
+        }
+        guard recipient.count <= Age.recipientsMax else {
+            throw ValidationError("there may be \(Age.recipientsMax) recipients at most")
+        }
+        guard keep?.seconds ?? 0 <= 3_660 * 86_400 else {
+            throw ValidationError("--keep is 3660d at most")
+        }
+        for (index, text) in recipient.enumerated() {
+            do throws(KeyError) { _ = try AgeRecipient(parsing: text) } catch {
+                throw ValidationError("--recipient number \(index + 1): \(error)")
+            }
+        }
+    }
+
+    func policy(for location: RepositoryLocation) throws -> SealingPolicy {
+        SealingPolicy(
+            recipients: try recipient.map { try AgeRecipient(parsing: $0) },
+            keepSeconds: keep?.seconds ?? 35 * 86_400,
+            lockMode: objectLock.map(ObjectLock.Mode.init(rawValue:))
+                ?? (location.isDirectory ? nil : .compliance))
+    }
+}
+
+/// A repository, or else the one that a running cluster writes to.
+struct RepositoryOptions: ParsableArguments {
+    @Option(
+        help: ArgumentHelp(
+            "A directory or s3://BUCKET/PREFIX. (default: that of the cluster at --endpoints)",
+            valueName: "url"))
+    var repository: String?
+
+    @OptionGroup var connection: ConnectionOptions
+
+    func location() async throws -> RepositoryLocation {
+        var text = repository ?? ""
+        if repository == nil {
+            do {
+                try await connection.run {
+                    text = try await $0.backupStatus()?.settings.repository ?? ""
+                }
+            } catch {
+                complain("without a cluster to ask, give --repository")
+                throw error
+            }
+            guard !text.isEmpty else {
+                throw BackupProblem(
+                    .refused, "the cluster has no backups enabled; give --repository")
+            }
+        }
+        return try RepositoryLocation(parsing: text)
+    }
+}
+
+/// `--keyspace` and `--prefix` of the verbs that look at records. Without `--keyspace` they look at all keyspaces.
+struct SelectionOptions: ParsableArguments {
+    @Option(help: "Only keys that start with this, such as Patient/.")
+    var prefix = ""
+
+    func selection(_ connection: ConnectionOptions) throws -> RecordScope {
+        let keyspace = try connection.namedKeyspace.map { name in
+            guard let id = KeyspaceID(name: name), id != .system else {
+                throw ValidationError("--keyspace is default or fhir")
+            }
+            return id
+        }
+        return RecordScope(keyspace: keyspace, prefix: Bytes(prefix.utf8))
+    }
+}

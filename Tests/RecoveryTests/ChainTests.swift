@@ -1,0 +1,152 @@
+import BackupRepository
+import Cryptography
+import ObjectStorage
+import Primitives
+import RecordModel
+import RecordStore
+import Synchronization
+import Testing
+
+@testable import RecoveryTools
+
+@Suite struct ChainTests {
+    /// Points 1, 4 and 7, each followed by two segments.
+    private func archive(keepSeconds: Int64 = 1 << 32) async throws -> Archive {
+        let archive = try Archive()
+        archive.keepSeconds = keepSeconds
+        for number in 0..<9 {
+            if number % 3 != 0 { try archive.shard.change([put("k\(number)", [1])]) }
+            if number % 3 == 0 { try await archive.point() } else { try await archive.segment() }
+        }
+        return archive
+    }
+
+    @Test func twoWritersTakeTurns() async throws {
+        let archive = try await archive()
+        var late = ChainWriter(store: archive.bucket)
+        try await late.synchronize()
+        try await archive.segment()
+        #expect(
+            try await late.append(
+                try await archive.cutPoint(), lock: nil, signing: archive.key.signing
+            ).manifest.sequence == 11)
+        #expect(try await archive.segment().sequence == 12)
+        #expect(try await archive.chain().problems.isEmpty)
+    }
+
+    @Test func aDeleteMarkerDoesNotTrickAWriterIntoAFork() async throws {
+        let archive = try await archive()
+        var late = ChainWriter(store: archive.bucket)
+        try await late.synchronize()
+        try await archive.segment()
+        archive.bucket.overlay(ChainManifest.key(10), nil)
+        #expect(
+            try await late.append(
+                try await archive.cutPoint(), lock: nil, signing: archive.key.signing
+            ).manifest.sequence == 11)
+        let chain = try await archive.chain()
+        #expect(chain.problems.isEmpty && chain.overlaid == 1)
+    }
+
+    @Test func junkUnderFutureNamesDoesNotStopTheArchive() async throws {
+        let archive = try await archive()
+        for sequence in [10, 11] as [UInt64] {
+            archive.bucket.overlay(ChainManifest.key(sequence), [1])
+        }
+        try archive.shard.change([put("later", [1])])
+        #expect(try await archive.segment().sequence == 12)
+        #expect(
+            try await load(try await archive.source(.latest)).records() == archive.shard.records())
+    }
+
+    @Test func aForkStopsEveryRestoreUntilItIsExcluded() async throws {
+        let archive = try await archive()
+        let (expected, clean) = (try archive.shard.records(), archive.shard.now.adding(seconds: 1))
+        try archive.shard.change([put("planted", [1])])
+        try archive.shard.change([put("planted", [2])])
+        // The attacker has the signing key, and continues from manifest 5.
+        var forged = try await archive.cutPoint()
+        forged.sequence = 10
+        forged.previous = try await StoredManifest.read(5, version: nil, from: archive.bucket).link
+        archive.bucket.clock.withLock { [now = archive.shard.now] in $0 = now }
+        archive.bucket.overlay(
+            ChainManifest.key(10),
+            try await SignedDocument(signing: forged, with: archive.key.signing).bytes)
+        await #expect { _ = try await archive.source(.manifest(1)) } throws: {
+            ($0 as? BackupProblem)?.kind == .fork
+        }
+        let trust = Trust(signers: [archive.key.signer], trustedBefore: clean)
+        #expect(
+            try await load(try await archive.source(.latest, trust: trust)).records() == expected)
+    }
+
+    @Test func rowsThatDoNotHaveTheStatedDigestAreRefused() async throws {
+        let archive = try await archive()
+        try archive.shard.change([put("a", [1])])
+        var forged = try await archive.cutPoint()
+        try archive.shard.change([put("a", [2])])
+        try archive.shard.run(.compact(through: archive.shard.store.revision))
+        let other = try await archive.cutPoint()
+        (forged.keyspaces[0].packs, forged.keyspaces[0].revision) = (
+            other.keyspaces[0].packs, other.keyspaces[0].revision
+        )
+        forged.keyspaces[0].compactRevision = other.keyspaces[0].compactRevision
+        try await archive.append(forged)
+        var verifier = ChainVerifier(
+            try await archive.chain(), identities: [archive.identity], workspace: quiet)
+        _ = try await verifier.verifyAll()
+        #expect(verifier.problems.map(\.kind) == [.digestMismatch])
+        try await withDirectory { directory in
+            let restore = OfflineRestore(try await archive.source(.manifest(10)), workspace: quiet)
+            await #expect { try await restore.run(into: [directory]) } throws: {
+                ($0 as? BackupProblem)?.kind == .digestMismatch
+            }
+        }
+    }
+
+    private func prune(_ archive: Archive, at now: UTCTime) async throws -> Pruner {
+        try await Pruner(
+            try await archive.chain(), identities: [], now: now, isDryRun: false, workspace: quiet)
+    }
+
+    @Test func pruningKeepsThePointThatUnexpiredSegmentsNeed() async throws {
+        let archive = try await archive(keepSeconds: 100)
+        // Manifest 6 was made at second 4.
+        #expect(try await prune(archive, at: epoch.adding(seconds: 104)).keptPoint == 4)
+        var verifier = ChainVerifier(
+            try await archive.chain(), identities: [archive.identity], workspace: quiet)
+        #expect(try await verifier.verifyAll().isEmpty && verifier.problems.isEmpty)
+        #expect(try await archive.chain().entries.map(\.sequence) == [4, 5, 6, 7, 8, 9])
+    }
+
+    @Test func pruningNeverRemovesTheLastPointThatVerifies() async throws {
+        let archive = try await archive(keepSeconds: 1)
+        archive.bucket.destroy(
+            try await StoredManifest.read(7, version: nil, from: archive.bucket).manifest.packs[0]
+                .key)
+        #expect(try await prune(archive, at: .now).keptPoint == 4)
+        archive.bucket.destroy(
+            try await StoredManifest.read(4, version: nil, from: archive.bucket).manifest.packs[0]
+                .key)
+        let keys = archive.bucket.keys
+        #expect(try await prune(archive, at: .now).keptPoint == nil)
+        #expect(archive.bucket.keys == keys)
+    }
+
+    @Test func anEarlyDeletionOfTheFirstManifestsIsNotTakenForPruning() async throws {
+        let archive = try await archive()
+        for sequence in 1...3 as ClosedRange<UInt64> {
+            archive.bucket.destroy(ChainManifest.key(sequence))
+        }
+        #expect(try await archive.chain().problems.map(\.problem.kind) == [.gap])
+    }
+
+    @Test func aPointIsNeededAsLongAsItsLastSegment() async throws {
+        let archive = try await archive(keepSeconds: 100)
+        let audit = try await LockAudit(try await archive.chain(), now: epoch, workspace: quiet)
+        let needed = [1, 2, 4, 9].map { sequence in
+            audit.findings.first { $0.object == ChainManifest.key(sequence) }?.neededUntil
+        }
+        #expect(needed == [102, 102, 104, 106].map { epoch.adding(seconds: $0) })
+    }
+}

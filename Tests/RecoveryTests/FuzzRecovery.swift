@@ -1,0 +1,55 @@
+import BackupRepository
+import BoltFile
+import Cryptography
+import ObjectStorage
+import Primitives
+import RecordModel
+
+/// Gives the bytes after the first to the parser that the first selects.
+///
+/// - Returns: false if a value that was accepted does not survive a round trip.
+func fuzzRecovery(_ input: [UInt8]) -> Bool {
+    let bytes = Array(input.dropFirst())
+    let text = String(decoding: bytes, as: UTF8.self)
+    switch (input.first ?? 0) % 8 {
+    case 0:
+        guard let identity = try? AgeIdentity(secret: Bytes(repeating: 1, count: 32)) else {
+            return false
+        }
+        _ = try? Age.decrypt(bytes, with: [identity])
+    case 1:
+        _ = (
+            try? AgeIdentity.parse(file: bytes), try? Signer.parse(file: bytes),
+            try? SigningKey.parse(file: bytes)
+        )
+        if let recipient = try? AgeRecipient(parsing: text) {
+            return (try? AgeRecipient(parsing: "\(recipient)")) == recipient
+        }
+    case 2:
+        _ = (
+            try? SignedDocument(verifying: bytes, named: ""),
+            try? ChainManifest(decoding: bytes, named: "")
+        )
+    case 3:
+        if let time = try? UTCTime(parsing: text) {
+            return (try? UTCTime(parsing: "\(time)")) == time
+        }
+    case 4:
+        if let metadata = try? KeyspaceMetadata(decoding: bytes[...]) {
+            return (try? KeyspaceMetadata(decoding: metadata.encoded[...])) == metadata
+        }
+    case 5:
+        var rest = bytes[...]
+        while let row = try? RowView(taking: &rest) {
+            if let version = try? row.decoded(), version.modRevision != row.modRevision {
+                return false
+            }
+        }
+    case 6:
+        _ = try? RepositoryLocation(parsing: text)
+    default:
+        let file = try? BoltReader(fileBytes: bytes.count) { Array(bytes[$0..<$0 + $1]) }
+        try? file?.forEach(in: "key") { _, _ in }
+    }
+    return true
+}

@@ -1,0 +1,220 @@
+import BackupRepository
+import Cryptography
+import Foundation
+import ObjectStorage
+import Primitives
+import RecordModel
+import RecordStore
+import StorageEngine
+import Synchronization
+
+@testable import RecoveryTools
+
+let quiet = Workspace { _ in }
+let epoch = UTCTime(microseconds: 1_790_000_000_000_000)
+
+func withDirectory<Value>(_ body: (String) async throws -> Value) async throws -> Value {
+    try await quiet.withDirectory(body)
+}
+
+/// A versioned bucket without locks, whose clock the test sets.
+final class MemoryBucket: ObjectStore {
+    private let objects = Mutex<[String: [(version: ObjectVersion, bytes: Bytes)]]>([:])
+    let clock = Mutex(epoch)
+    let description = "memory"
+    let hasVersions = true
+
+    var keys: [String] { objects.withLock { $0.keys.sorted() } }
+
+    /// nil adds a delete marker.
+    func overlay(_ key: String, _ bytes: Bytes?) {
+        let stored = clock.withLock { $0 }
+        objects.withLock {
+            let version = ObjectVersion(
+                key: key, id: "\($0[key]?.count ?? 0)", stored: stored, bytes: bytes?.count ?? 0,
+                isDeleteMarker: bytes == nil)
+            $0[key, default: []].append((version, bytes ?? []))
+        }
+    }
+
+    func destroy(_ key: String) { objects.withLock { $0[key] = nil } }
+
+    func create(_ key: String, _ bytes: Bytes, lock: ObjectLock?) -> Bool {
+        guard read(key, version: nil, limit: .max) == .missing else { return false }
+        overlay(key, bytes)
+        return true
+    }
+
+    func list(prefix: String, after: String?, _ body: ([ObjectVersion]) async throws -> Void)
+        async throws
+    {
+        for key in keys where key.hasPrefix(prefix) && key > after ?? "" {
+            try await body(objects.withLock { $0[key]?.map(\.version) ?? [] })
+        }
+    }
+
+    func read(_ key: String, version: String?, limit: Int) -> ObjectContent {
+        let found = objects.withLock { $0[key]?.last { $0.version.id == version ?? $0.version.id } }
+        guard let found, !found.version.isDeleteMarker else { return .missing }
+        return found.bytes.count > limit ? .tooLarge : .bytes(found.bytes)
+    }
+
+    func supportsLocks() -> Bool { false }
+    func lock(of version: ObjectVersion) -> ObjectLock? { nil }
+
+    func delete(_ version: ObjectVersion) {
+        objects.withLock {
+            $0[version.key]?.removeAll { $0.version == version }
+            if $0[version.key]?.isEmpty == true { $0[version.key] = nil }
+        }
+    }
+}
+
+/// One real shard, whose entries are a second apart.
+final class Shard {
+    let store: RecordStore
+    private(set) var now = epoch
+
+    init(_ engine: any StorageEngine = MemoryEngine()) throws {
+        store = try RecordStore(engine: engine, group: KeyspaceID.default.group, keyspace: .default)
+        now = max(now, UTCTime(microseconds: store.newestTimestamp.microseconds))
+    }
+
+    @discardableResult
+    func run(_ body: Command.Body) throws -> Result<CommandResult, CommandRefusal>? {
+        now = now.adding(seconds: 1)
+        let command = Command(
+            id: ProposalID(node: NodeID(1), incarnation: 1, sequence: 1), body: body)
+        let entry = LogEntry(
+            term: Term(1), index: store.appliedIndex.next,
+            timestamp: HybridTimestamp(microseconds: now.microseconds),
+            semantics: ClusterLevel.latest.semantics, payload: .command(command.encode()))
+        return try store.apply([entry]).first?.outcome?.result
+    }
+
+    func change(_ operations: [RecordModel.Operation]) throws {
+        try run(.operation(.txn(TxnRequest(success: operations))))
+    }
+
+    /// A transaction on a few of 30 keys, some of which are prefixes of others.
+    func changeAtRandom(_ random: inout SeededGenerator) throws {
+        let keys = Set(
+            (0..<Int.random(in: 1...3, using: &random)).map { _ in
+                Int.random(in: 0..<30, using: &random)
+            })
+        try change(
+            keys.sorted().map { number in
+                let key = Bytes("k\(number / 3)".utf8) + Bytes(repeating: 0, count: number % 3)
+                if Int.random(in: 0..<4, using: &random) == 0 {
+                    return .deleteRange(DeleteRangeRequest(range: .key(key)))
+                }
+                let value = Bytes("\(random.next())".utf8)
+                return .put(
+                    PutRequest(
+                        key: key, value: value, terms: [IndexTerm(name: [1], value: [value[0]])]))
+            })
+    }
+
+    func records(at revision: Revision? = nil) throws -> [Record] {
+        try store.makeReader().range(RangeRequest(range: .everything, revision: revision)).records
+    }
+}
+
+func put(_ key: String, _ value: Bytes, lease: Int64 = 0) -> RecordModel.Operation {
+    .put(PutRequest(key: Bytes(key.utf8), value: value, lease: lease))
+}
+
+/// Writes a shard's points and segments as the cluster's archiver does, in small packs.
+final class Archive {
+    let bucket = MemoryBucket()
+    let shard: Shard
+    let identity: AgeIdentity
+    let key: SigningKey
+    var writer: ChainWriter
+    var position = Revision.initial
+    var keepSeconds: Int64 = 1 << 32
+
+    init() throws {
+        shard = try Shard()
+        identity = try AgeIdentity(secret: Bytes(repeating: 7, count: 32))
+        key = try SigningKey(seed: Bytes(repeating: 9, count: 32))
+        writer = ChainWriter(store: bucket)
+    }
+
+    private func builder(_ kind: ChainManifest.Kind) -> ManifestBuilder {
+        ManifestBuilder(
+            kind, origin: .scheduled, store: bucket,
+            policy: SealingPolicy(
+                recipients: [identity.recipient], keepSeconds: keepSeconds, lockMode: nil),
+            now: shard.now, packBytes: 400)
+    }
+
+    /// Not yet in the chain.
+    func cutPoint() async throws -> ChainManifest {
+        let reader = try shard.store.makeReader()
+        var (builder, export) = (builder(.point), try reader.exportRows())
+        builder.begin(
+            "default", reader.restorePoint, newest: shard.now, metadata: try reader.metadata())
+        while !export.isAtEnd { try await builder.append(try export.nextRows(maxBytes: 200)) }
+        try await builder.end(rowCount: export.count, digest: export.digest, agreeing: 1, voters: 1)
+        return try builder.finish(cluster: ClusterID(1), covered: shard.now, now: shard.now)
+    }
+
+    @discardableResult
+    func append(_ draft: ChainManifest) async throws -> ChainManifest {
+        bucket.clock.withLock { [now = shard.now] in $0 = now }
+        return try await writer.append(draft, lock: nil, signing: key.signing).manifest
+    }
+
+    func point() async throws { try await append(try await cutPoint()) }
+
+    @discardableResult
+    func segment() async throws -> ChainManifest {
+        let reader = try shard.store.makeReader()
+        let export = try reader.exportChanges(after: position)
+        var builder = builder(.segment)
+        builder.begin(
+            "default", reader.restorePoint, after: position, newest: shard.now,
+            metadata: try reader.metadata())
+        for rows in export.chunks { try await builder.append(rows) }
+        try await builder.end(rowCount: export.count, digest: export.digest, agreeing: 1, voters: 1)
+        position = export.through
+        return try await append(
+            try builder.finish(cluster: ClusterID(1), covered: shard.now, now: shard.now))
+    }
+
+    func chain(_ trust: Trust = Trust()) async throws -> Chain {
+        try await Chain(reading: bucket, trust: trust, workspace: quiet)
+    }
+
+    func source(_ target: RestoreTarget, trust: Trust = Trust()) async throws -> ChainSource {
+        let chain = try await chain(trust)
+        let plan = try await RestorePlan(target, in: chain, identities: [identity])
+        return try await ChainSource(plan, in: chain, identities: [identity], workspace: quiet)
+    }
+}
+
+/// Loads a source as an offline restore does, and activates it.
+func load(_ source: any RestoreSource, batchBytes: Int = 300) async throws -> Shard {
+    let (engine, keyspace) = (MemoryEngine(), source.keyspaces[0])
+    let loader = ShardLoader(
+        engine: engine, keyspace: .default, checkpoint: nil, batchBytes: batchBytes)
+    let stream = try source.rows(of: .default, skippingThrough: nil)
+    while let rows = try await stream.next() { try loader.add(rows) }
+    try loader.flush()
+    var derived: [(key: Bytes, value: Bytes)] = []
+    let found = try loader.readBack(
+        restoreID: "r", point: keyspace.point, metadata: keyspace.metadata
+    ) { _ in
+    } emit: {
+        derived.append(($0, $1))
+    }
+    guard found.digest == keyspace.digest, found.rowCount == keyspace.rowCount else {
+        throw BackupProblem(.digestMismatch, "the restored rows differ")
+    }
+    derived.sort { $1.key.lexicographicallyPrecedes($0.key) }
+    try loader.install { derived.popLast() }
+    let shard = try Shard(engine)
+    try shard.run(.restore(.activate(restoreID: "r", clockMicroseconds: shard.now.microseconds)))
+    return shard
+}
