@@ -22,6 +22,10 @@ fhir-cases       test  first   Tests/FHIR/cases_test.py
 fhir-http        test  first   Tests/FHIR/http_test.py
 fhir-clients     test  first   Tests/FHIR/clients_test.py
 fhir-cli         test  second  Tests/FHIR/cli_test.py
+sealed           test  first   Tests/Recovery/sealed_test.py
+s3               test  first   Tests/Recovery/s3_test.py
+archive          test  second  Tests/Recovery/archive_test.py
+drill            test  second  Cluster/drill.py --short
 docs             test  second  Tests/Docs/docs_test.py
 stored-data      test  second  Tests/Compatibility/stored_data_test.py
 swift-api        test  second  Tests/Compatibility/swift_api_test.py

@@ -11,9 +11,10 @@ BUILD_PACKAGES=(librocksdb-dev libjemalloc-dev libssl-dev libzstd-dev zlib1g-dev
 CLIENT_PACKAGES=(python3-grpcio)
 POWER_PACKAGES=(fuse3 libfuse3-dev gcc libc6-dev)
 BENCHMARK_PACKAGES=(etcd-server nghttp2-client rocksdb-tools fio valgrind)
+RECOVERY_PACKAGES=(age zstd openssl etcd-client python3-boto3)
 PROFILE_PACKAGES=(linux-perf)
 TEST_PACKAGES=("${POWER_PACKAGES[@]}" etcd-client etcd-server nghttp2-client strace openssl rocksdb-tools
-    curl iproute2 python3-grpcio python3-etcd3 python3-pip)
+    curl iproute2 python3-grpcio python3-etcd3 python3-pip "${RECOVERY_PACKAGES[@]}")
 
 # Prints those of its arguments that are not installed.
 missing_packages() {
@@ -72,4 +73,14 @@ install_postgresql() {
     install_packages postgresql || code=1
     "${become[@]}" rm "$setting"
     return "$code"
+}
+
+# Puts conda-forge's S3 server into .build/minio, unless there is one. Fails without micromamba.
+install_minio() {
+    [ ! -x "$ROOT/.build/minio/bin/minio" ] && ! command -v minio >/dev/null || return 0
+    command -v micromamba >/dev/null || return 1
+    echo "Installing minio-server from conda-forge"
+    mkdir -p "$ROOT/.build"
+    with_progress "$ROOT/.build/install-minio.log" timeout 600 \
+        micromamba create --yes --prefix "$ROOT/.build/minio" --override-channels --channel conda-forge minio-server
 }

@@ -55,7 +55,7 @@ lane() {
         arguments=(--bin "$BIN" ${option:+"$option"})
         case "$name" in
         scripts | lossyfs) arguments=() ;;
-        demo)
+        demo | drill)
             single "$name" "$SCRIPT_LIMIT" "$@" "$PYTHON" "$file" "${arguments[@]}"
             continue
             ;;
@@ -72,6 +72,8 @@ beside dependencies
 install_packages "${BUILD_PACKAGES[@]}" || exit 1
 # Without these the tests that need them say that they are skipped. In CI nobody would notice.
 install_packages "${TEST_PACKAGES[@]}" || [ -z "${SPINE_CI:-}" ] || tally 0 1 0
+
+! wanted s3 drill || install_minio || echo "No S3 server could be installed; its tests are skipped"
 
 ! wanted lint || single "lint" 600 bash Cluster/lint.sh
 joined dependencies

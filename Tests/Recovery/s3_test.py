@@ -1,0 +1,198 @@
+"""Repositories in S3, against MinIO: locks, overlays, roles, pruning, paging and the sources of credentials."""
+
+import hashlib
+import json
+import os
+import threading
+import time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import support
+from support import client, records
+
+# isort: split
+from lib import processes, s3
+from lib.backups import Spinectl, endpoints, now
+
+BUCKET = "locked"
+
+
+def versions(server, prefix):
+    listed = server.client().list_object_versions(Bucket=BUCKET, Prefix=prefix)
+    return listed.get("Versions", [])
+
+
+def overlays(checks, site, server, source):
+    prefix = "a b+c/ü"
+    url, admin = server.url(BUCKET, prefix), server.client()
+    writer, team = (Spinectl(site.binaries, server.role(role, BUCKET, "a b+c/*")) for role in ("cluster", "recovery"))
+    create = ["snapshot", "create", url, "--recipient", site.recipient, *endpoints(source)]
+    first = writer.json(*create)
+    expected = records(source)
+    with checks.check("every object has a compliance lock, which even the administrator cannot lift"):
+        audit = team.json("backup", "audit", "--repository", url)
+        assert audit["objects"] == len(versions(server, prefix)) == 2 and not audit["findings"], audit
+        for version in versions(server, prefix):
+            try:
+                admin.delete_object(Bucket=BUCKET, Key=version["Key"], VersionId=version["VersionId"])
+                raise AssertionError(f"{version['Key']} was deleted")
+            except admin.exceptions.ClientError:
+                pass
+    with checks.check("the recovery role cannot write"):
+        assert "AccessDenied" in team.fails(*create)
+    with checks.check("delete markers and newer versions hide nothing, also across pages of the listing"):
+        for version in versions(server, prefix):
+            admin.delete_object(Bucket=BUCKET, Key=version["Key"])
+            admin.put_object(Bucket=BUCKET, Key=version["Key"], Body=os.urandom(version["Size"]))
+            admin.delete_object(Bucket=BUCKET, Key=version["Key"])
+        for _ in range(1010):
+            admin.put_object(Bucket=BUCKET, Key=f"{prefix}/manifests/000000000001.json", Body=b"junk")
+        admin.delete_object(Bucket=BUCKET, Key=f"{prefix}/manifests/000000000001.json")
+        result = team.ok("snapshot", "verify", url, *site.identity, "--signer", first["signer"])
+        assert "laid over" in result.stderr and first["manifest_sha256"] in result.stdout, result
+        with site.restored(url, ctl=team) as target:
+            assert records(target) == expected
+    with checks.check("--trusted-before goes by the repository's timestamps, and the chain continues past the overlay"):
+        time.sleep(1.1)
+        moment = now()
+        time.sleep(0.1)
+        client(source).put(b"planted", b"x")
+        assert writer.json(*create)["sequence"] == 2
+        with site.restored(url, "--latest", "--trusted-before", moment, ctl=team) as target:
+            assert records(target) == expected
+        assert team.json("snapshot", "verify", url)["points"] == 2
+
+
+def locks(checks, site, server, source):
+    admin = Spinectl(site.binaries, server.administrator)
+    create = ["snapshot", "create", "--recipient", site.recipient, *endpoints(source)]
+    with checks.check("audit lists objects without a lock, and locks that end too early"):
+        url = server.url(BUCKET, "weak")
+        admin.ok(*create, url, "--object-lock", "none")
+        weak = versions(server, "weak/packs")[0]
+        server.client().put_object_retention(Bucket=BUCKET, Key=weak["Key"], VersionId=weak["VersionId"],
+                                             Retention={"Mode": "COMPLIANCE", "RetainUntilDate": time.time() + 600})
+        result = admin.run("backup", "audit", "--repository", url, "-o", "json")
+        findings = {f["object"].split("/")[0]: f["finding"] for f in json.loads(result.stdout)["findings"]}
+        assert result.returncode == 1 and findings["manifests"] == "has no lock" and "too early" in findings["packs"], result
+    with checks.check("a bucket without Object Lock is refused unless the lock is waived"):
+        server.create_bucket("plain", locks=False)
+        assert "--object-lock none" in admin.fails(*create, server.url("plain", "x"))
+        admin.ok(*create, server.url("plain", "x"), "--object-lock", "none")
+        admin.ok("snapshot", "verify", server.url("plain", "x"), *site.identity)
+        assert "NoSuchBucket" in admin.fails("snapshot", "verify", server.url("absent", "x"))
+    with checks.check("only the pruning role prunes, and the last point stays"):
+        url = server.url(BUCKET, "short")
+        for _ in range(3):
+            admin.ok(*create, url, "--keep", "3s")
+        time.sleep(5.5)
+        prune = ["backup", "prune", "--repository", url]
+        assert "AccessDenied" in Spinectl(site.binaries, server.role("cluster", BUCKET, "short")).fails(*prune)
+        pruner = Spinectl(site.binaries, server.role("prune", BUCKET, "short"))
+        assert pruner.json(*prune, "--dry-run")["manifests"] == 2 and len(versions(server, "short/")) == 6
+        assert pruner.json(*prune)["kept_point"] == 3 and len(versions(server, "short/")) == 2
+        assert pruner.json(*prune)["manifests"] == 0
+        pruner.ok("snapshot", "verify", url, *site.identity)
+    with checks.check("pruning goes as far as a manifest that has a locked overlay, and names it"):
+        url = server.url(BUCKET, "overlaid")
+        for _ in range(3):
+            admin.ok(*create, url, "--keep", "3s")
+        server.client().put_object(Bucket=BUCKET, Key="overlaid/manifests/000000000002.json", Body=b"junk",
+                                   ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=time.time() + 600)
+        time.sleep(5.5)
+        result = admin.ok("backup", "prune", "--repository", url, "-o", "json")
+        assert json.loads(result.stdout)["kept_point"] == 2 and "000000000002.json stays" in result.stderr, result
+
+
+def credentials(checks, site, server):
+    role, requests = server.role("recovery", BUCKET, "weak"), []
+    fields = {"AccessKeyId": role["AWS_ACCESS_KEY_ID"], "SecretAccessKey": role["AWS_SECRET_ACCESS_KEY"],
+              "Expiration": "2999-01-01T00:00:00Z"}
+    document = json.dumps({**fields, "Token": role["AWS_SESSION_TOKEN"]})
+    elements = "".join(f"<{k}>{v}</{k}>" for k, v in {**fields, "SessionToken": role["AWS_SESSION_TOKEN"]}.items())
+
+    class Provider(BaseHTTPRequestHandler):
+        def respond(self):
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+            requests.append(self.path)
+            has_session = self.headers.get("x-aws-ec2-metadata-token") == "session"
+            text = {
+                "/container": self.headers.get("Authorization") == "t0ken" and document,
+                "/latest/api/token": self.command == "PUT" and "session",
+                "/latest/meta-data/iam/security-credentials/": has_session and "backup",
+                "/latest/meta-data/iam/security-credentials/backup": has_session and document,
+                "/sts": "WebIdentityToken=t0ken" in body and "<R><AssumeRoleWithWebIdentityResult><Credentials>"
+                        f"{elements}</Credentials></AssumeRoleWithWebIdentityResult></R>"}[self.path] or ""
+            self.send_response(200 if text else 403)
+            self.send_header("Content-Length", str(len(text)))
+            self.end_headers()
+            self.wfile.write(text.encode())
+
+        do_GET = do_PUT = do_POST = respond
+
+        def log_message(self, *_):
+            pass
+
+    provider = ThreadingHTTPServer(("127.0.0.1", 0), Provider)
+    threading.Thread(target=provider.serve_forever, daemon=True).start()
+    base, token, profile = f"http://127.0.0.1:{provider.server_port}", site.path("token"), site.path("credentials")
+    token.write_text("t0ken\n")
+    profile.write_text("\ufeff[other]\r\naws_access_key_id=x\r\n[team]\r\n"
+                       + "".join(f"{name.lower()} = {value}\r\n" for name, value in role.items()))
+    verify = ["snapshot", "verify", f"s3://{BUCKET}/weak/"]
+    for name, variables in {
+            "a profile": {"AWS_SHARED_CREDENTIALS_FILE": str(profile), "AWS_PROFILE": "team"},
+            "a web identity": {"AWS_WEB_IDENTITY_TOKEN_FILE": str(token), "AWS_ROLE_ARN": "r", "AWS_ENDPOINT_URL_STS": f"{base}/sts"},
+            "the container endpoint": {"AWS_CONTAINER_CREDENTIALS_FULL_URI": f"{base}/container",
+                                       "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": str(token)},
+            "instance metadata": {"AWS_EC2_METADATA_DISABLED": "false", "AWS_EC2_METADATA_SERVICE_ENDPOINT": base}}.items():
+        with checks.check(f"credentials come from {name}"):
+            Spinectl(site.binaries, {**variables, "AWS_ENDPOINT_URL_S3": server.endpoint}).ok(*verify)
+    with checks.check("missing and wrong credentials are named, without the secret"):
+        del requests[:]
+        isolated = {"AWS_ENDPOINT_URL": server.endpoint, "AWS_EC2_METADATA_SERVICE_ENDPOINT": base}
+        assert "no AWS credentials" in Spinectl(site.binaries, isolated).fails(*verify) and not requests
+        secret = hashlib.sha256(b"wrong").hexdigest()
+        text = Spinectl(site.binaries, isolated | server.administrator | {"AWS_SECRET_ACCESS_KEY": secret}).fails(*verify)
+        assert "SignatureDoesNotMatch" in text and secret not in text, text
+
+
+def outage(checks, site, server):
+    role = server.role("cluster", BUCKET, "live")
+    source = site.cluster(wrap=lambda _: ["env", *(f"{name}={value}" for name, value in role.items())])
+    url, team = server.url(BUCKET, "live"), Spinectl(site.binaries, server.role("recovery", BUCKET, "live"))
+    with checks.check("the archive outlasts a restart of the S3 server, and its locks cover what depends on them"):
+        site.ctl.ok("backup", "enable", *endpoints(source), "--repository", url, "--recipient", site.recipient,
+                    "--archive-interval", "1s", "--full-every", "1h", "--keep", "1h")
+        site.ctl.wait_archived(source)
+        server.stop()
+        client(source).put(b"during", b"the outage")
+        processes.wait_until("the alarm", lambda: "alarm" in site.ctl.json("backup", "status", *endpoints(source)), 90, pause=0.5)
+        server.start()
+        site.ctl.wait_archived(source)
+        site.ctl.ok("backup", "now", *endpoints(source))
+        processes.wait_until("the point", lambda: len(team.json("backup", "list", "--repository", url)["points"]) == 2, 90, pause=0.5)
+        team.ok("backup", "audit", "--repository", url)
+        assert len(team.json("backup", "list", "--repository", url)["restorable"]) == 1
+        with site.restored(url, "--latest", ctl=team) as target:
+            assert records(target) == records(source)
+    source.kill()
+
+
+def run(checks, site):
+    if not s3.program():
+        checks.skip("S3 repositories", "minio is not installed")
+        return
+    server = s3.Server(site.path("s3"))
+    server.create_bucket(BUCKET)
+    source = site.cluster()
+    client(source).put(b"key", b"value")
+    overlays(checks, site, server, source)
+    locks(checks, site, server, source)
+    source.kill()
+    credentials(checks, site, server)
+    outage(checks, site, server)
+
+
+if __name__ == "__main__":
+    support.main("S3 repositories", run)
