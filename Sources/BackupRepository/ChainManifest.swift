@@ -125,7 +125,7 @@ extension ChainManifest {
         for keyspace in keyspaces {
             guard keyspace.afterRevision >= 0, keyspace.revision < 1 << 62,
                 keyspace.revision >= max(1, keyspace.afterRevision), keyspace.compactRevision >= 0,
-                keyspace.point != nil
+                0...keyspace.compactRevision ~= keyspace.historyFloor ?? 0, keyspace.point != nil
             else { return "the revisions of keyspace \(keyspace.name) are invalid" }
             guard keyspace.packs.allSatisfy(\.isValid),
                 keyspace.packs.reduce(0, { $0 + UInt64($1.rowCount) }) == keyspace.rowCount

@@ -8,12 +8,15 @@ package struct ChainWriter: Sendable {
     /// Manifests that one search reads, going backwards from the end.
     private static let searchMax = 20_000
     private static let attemptsMax = 20
+    private static let readBackMax = 200
     /// Bounds the disagreement between the clocks of different writers.
     private static let clockMarginSeconds: Int64 = 60
 
     package let store: any ObjectStore
     /// From the sequence number of the last `synchronize` on.
     private var listed: [ListedManifest] = []
+    /// Those of `listed` that `firstDamaged` has found valid.
+    private var readBack: Set<ListedManifest> = []
     package private(set) var head: StoredManifest?
 
     package init(store: any ObjectStore) { self.store = store }
@@ -25,6 +28,8 @@ package struct ChainWriter: Sendable {
     {
         let store = try location.open()
         if locking, try await !store.supportsLocks() {
+            // Some servers say the same of a bucket that does not exist. A listing tells the two apart.
+            try await store.list(prefix: ChainManifest.key(1), after: nil) { _ in }
             throw BackupProblem(
                 .refused,
                 "\(store) cannot lock objects; use a bucket with Object Lock enabled, or --object-lock none"
@@ -60,6 +65,34 @@ package struct ChainWriter: Sendable {
             .refused,
             "\(store) holds the backups of cluster \(other), and this is cluster \(cluster); use another "
                 + "directory or prefix")
+    }
+
+    /// A cluster that is created again with the same flags has the same ID, but another key, or none yet.
+    package func requireSchedule(signedBy signer: Signer?) async throws {
+        for entry in listed.reversed().prefix(Self.readBackMax) {
+            guard let found = try await valid(entry), found.manifest.origin == .scheduled else {
+                continue
+            }
+            guard found.signer != signer else { return }
+            throw BackupProblem(
+                .refused,
+                "\(store) holds the backups of an earlier cluster with the same ID (signer \(found.signer)); "
+                    + "restore from it if the data was lost, and use another directory or prefix")
+        }
+    }
+
+    /// Reads the newest manifests from `first` through the head that are new or have changed since the last call.
+    package mutating func firstDamaged(from first: UInt64) async throws -> UInt64? {
+        readBack.formIntersection(listed)
+        let last = head?.manifest.sequence ?? 0
+        let unread = listed.filter {
+            $0.sequence >= first && $0.sequence <= last && !readBack.contains($0)
+        }
+        for entry in unread.suffix(Self.readBackMax) {
+            guard try await valid(entry) != nil else { return entry.sequence }
+            readBack.insert(entry)
+        }
+        return nil
     }
 
     /// The first manifest from `first` through the head and `last` that the last `synchronize` did not find.

@@ -19,6 +19,9 @@ package enum RepositoryLocation: Hashable, Sendable, CustomStringConvertible {
             throw ObjectStoreError(
                 "a repository is a directory or s3://BUCKET/PREFIX; for another S3 server, add "
                     + "?endpoint=URL or set AWS_ENDPOINT_URL")
+        case nil where ["s3:", "s3//"].contains(where: text.lowercased().hasPrefix):
+            throw ObjectStoreError(
+                "\(text) is not s3://BUCKET/PREFIX; for a directory of that name, write ./\(text)")
         default: self = .directory(text)
         }
     }

@@ -65,7 +65,7 @@ package struct StoredManifest: Sendable {
 }
 
 /// The oldest version of a manifest's object, which is the only one that counts.
-package struct ListedManifest: Sendable {
+package struct ListedManifest: Hashable, Sendable {
     package var sequence: UInt64
     package var version: String?
     /// By the repository's clock.

@@ -94,12 +94,13 @@ package struct S3Store: ObjectStore {
     private func version(_ entry: XMLTree, isEncoded: Bool) -> ObjectVersion? {
         guard let key = entry.text(of: "Key").flatMap({ Self.key($0, isEncoded: isEncoded) }),
             key.utf8.starts(with: location.prefix.utf8),
-            let stored = entry.text(of: "LastModified").flatMap({ try? UTCTime(parsing: $0) })
+            let stored = entry.text(of: "LastModified").flatMap({ try? UTCTime(parsing: $0) }),
+            let bytes = Int(entry.text(of: "Size") ?? "0"), 0...1 << 46 ~= bytes
         else { return nil }
         return ObjectVersion(
             key: String(decoding: key.utf8.dropFirst(location.prefix.utf8.count), as: UTF8.self),
             id: entry.text(of: "VersionId").flatMap { $0.isEmpty ? nil : $0 }, stored: stored,
-            bytes: entry.text(of: "Size").flatMap { Int($0) } ?? 0,
+            bytes: bytes,
             isDeleteMarker: entry.name.local == "DeleteMarker")
     }
 

@@ -115,7 +115,7 @@ struct BackupEnableCommand: AsyncParsableCommand {
         commandName: "enable",
         abstract: "Makes the cluster write recovery points and a continuous archive.",
         discussion:
-            "The members use their own AWS credentials. A directory must be the same shared volume on all of them."
+            "The members use their own AWS credentials. A directory must be the same shared volume on all of them. While backups are enabled, options that are left out keep their values."
     )
 
     @OptionGroup var connection: ConnectionOptions
@@ -126,11 +126,11 @@ struct BackupEnableCommand: AsyncParsableCommand {
 
     @OptionGroup var sealing: SealingOptions
 
-    @Option(help: "The time between full recovery points.")
-    var fullEvery = TimeSpan(duration: .seconds(86_400))
+    @Option(help: "The time between full recovery points. (default: 24h)")
+    var fullEvery: TimeSpan?
 
-    @Option(help: "The time between archive segments, up to 15m.")
-    var archiveInterval = TimeSpan(duration: .seconds(5))
+    @Option(help: "The time between archive segments, up to 15m. (default: 5s)")
+    var archiveInterval: TimeSpan?
 
     func validate() throws {
         guard !sealing.recipient.isEmpty else {
@@ -142,15 +142,27 @@ struct BackupEnableCommand: AsyncParsableCommand {
         try await reportingFailures {
             let location = try RepositoryLocation(parsing: repository)
             let policy = try sealing.policy(for: location)
+            var current: Spine_V1_BackupSettings?
+            try await connection.run { client in
+                current = try await client.backupStatus().flatMap {
+                    $0.hasSettings ? $0.settings : nil
+                }
+            }
             var settings = Spine_V1_BackupSettings()
             settings.repository =
                 location.isDirectory
                 ? URL(fileURLWithPath: location.description).path : location.description
             settings.recipients = policy.recipients.map(\.description)
-            settings.fullEverySeconds = fullEvery.seconds
-            settings.archiveIntervalSeconds = archiveInterval.seconds
-            settings.keepSeconds = policy.keepSeconds
+            settings.fullEverySeconds = fullEvery?.seconds ?? current?.fullEverySeconds ?? 86_400
+            settings.archiveIntervalSeconds =
+                archiveInterval?.seconds ?? current?.archiveIntervalSeconds ?? 5
+            settings.keepSeconds =
+                sealing.keep?.seconds ?? current?.keepSeconds ?? policy.keepSeconds
             settings.objectLock = policy.lockMode?.rawValue ?? "none"
+            // Another repository gets its own default, so that a move to S3 is not left unlocked.
+            if sealing.objectLock == nil, let current, current.repository == settings.repository {
+                settings.objectLock = current.objectLock
+            }
             try await BackupCommand.change(
                 MethodPath.Backup.enable, connection, output, settings: settings)
         }

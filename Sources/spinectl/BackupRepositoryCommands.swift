@@ -129,7 +129,12 @@ struct BackupAuditCommand: AsyncParsableCommand {
                     overlaidManifests: chain.overlaid, findings: audit.findings,
                     findingsOmitted: audit.findingsOmitted),
                 inSnakeCase: true)
-            if count > 0 { throw ExitCode(1) }
+            if !chain.problems.isEmpty {
+                complain(
+                    "the audit is incomplete: the chain has \(chain.problems.count.counting("problem")); see `spinectl backup list`"
+                )
+            }
+            if count > 0 || !chain.problems.isEmpty { throw ExitCode(1) }
         }
     }
 }

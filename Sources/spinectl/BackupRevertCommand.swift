@@ -60,6 +60,7 @@ struct BackupRevertCommand: AsyncParsableCommand {
 
     func validate() throws {
         guard from <= to else { throw ValidationError("--from is after --to") }
+        _ = try repository.connection.backedUpKeyspace()
         guard expectedHash.map({ Hex.decode($0)?.count == 32 }) ?? true else {
             throw ValidationError("--plan is 64 hexadecimal digits")
         }
@@ -103,6 +104,10 @@ struct BackupRevertCommand: AsyncParsableCommand {
                 .refused,
                 "the plan is no longer the one with that hash; nothing was done. Review it again with --dry-run"
             )
+        }
+        if plan.counts.isEmpty {
+            trust.workspace.warn(
+                "no selected record was written in this period; check --from, --to and --prefix")
         }
         var listed: [RevertPlan.Action: [Listed]] = [:]
         var hasSubscriptions = false

@@ -58,6 +58,7 @@ struct BackupTimelineCommand: AsyncParsableCommand {
 
     func validate() throws {
         if let from, let to, from > to { throw ValidationError("--from is after --to") }
+        _ = try repository.connection.backedUpKeyspace()
     }
 
     func run() async throws {
@@ -111,12 +112,14 @@ struct BackupTimelineCommand: AsyncParsableCommand {
             }
         }
         rows.sort { ($0.start, $0.keyspace, $0.group) < ($1.start, $1.keyspace, $1.group) }
-        let outliers = timeline.outliers.map {
-            Flagged(
-                keyspace: $0.keyspace.name, group: $0.group, kind: $0.kind,
-                start: timeline.start(ofInterval: $0.interval), count: $0.count, onset: $0.onset)
-        }
-        let lastClean = timeline.lastClean ?? timeline.to
+        let outliers = timeline.outliers.filter { $0.keyspace.name == named ?? $0.keyspace.name }
+            .map {
+                Flagged(
+                    keyspace: $0.keyspace.name, group: $0.group, kind: $0.kind,
+                    start: timeline.start(ofInterval: $0.interval), count: $0.count, onset: $0.onset
+                )
+            }
+        let lastClean = outliers.first?.onset.adding(microseconds: -1) ?? timeline.to
         let summary = outliers.first.map {
             "\(outliers.count.counting("outlier")); the first is \($0.kind.rawValue) in \($0.keyspace) \($0.group) from \($0.onset)"
         }

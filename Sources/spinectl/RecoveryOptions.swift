@@ -263,12 +263,18 @@ struct SelectionOptions: ParsableArguments {
     var prefix = ""
 
     func selection(_ connection: ConnectionOptions) throws -> RecordScope {
-        let keyspace = try connection.namedKeyspace.map { name in
+        RecordScope(keyspace: try connection.backedUpKeyspace(), prefix: Bytes(prefix.utf8))
+    }
+}
+
+extension ConnectionOptions {
+    /// nil without `--keyspace`.
+    func backedUpKeyspace() throws -> KeyspaceID? {
+        try namedKeyspace.map { name in
             guard let id = KeyspaceID(name: name), id != .system else {
                 throw ValidationError("--keyspace is default or fhir")
             }
             return id
         }
-        return RecordScope(keyspace: keyspace, prefix: Bytes(prefix.utf8))
     }
 }

@@ -36,7 +36,7 @@ struct RecoveryPointOptions: ParsableArguments {
         let hasChain = FileManager.default.fileExists(atPath: "\(location)/manifests")
         let isClearText = FileManager.default.fileExists(atPath: "\(path)/manifest.json")
         if !location.isDirectory || hasChain
-            || trust.isGiven && !isClearText && isDirectory.boolValue
+            || trust.isGiven && !isClearText && (!exists || isDirectory.boolValue)
         {
             return .repository(location)
         }

@@ -1,6 +1,7 @@
 import ArgumentParser
 import BackupRepository
 import Cryptography
+import Foundation
 import Primitives
 import RecordModel
 import RecoveryTools
@@ -72,6 +73,9 @@ struct SnapshotCreateCommand: AsyncParsableCommand {
         }
         guard isSealed || !directory.contains("://") else {
             throw ValidationError("only sealed points go to a URL: give --recipient")
+        }
+        guard isSealed || !FileManager.default.fileExists(atPath: "\(directory)/manifests") else {
+            throw ValidationError("\(directory) is a repository of sealed points: give --recipient")
         }
     }
 

@@ -1,5 +1,6 @@
 import ArgumentParser
 import BackupRepository
+import Foundation
 import Primitives
 import RecordModel
 import RecoveryTools
@@ -55,6 +56,11 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             throw ValidationError(
                 "--discard-interrupted is for a running cluster; delete the --data-dir instead")
         }
+        guard dataDir.isEmpty || connection.endpoints == ConnectionOptions.defaultEndpoints else {
+            throw ValidationError("give only one of --endpoints (online) and --data-dir (offline)")
+        }
+        guard Set(dataDir.map { URL(fileURLWithPath: $0).standardized.path }).count == dataDir.count
+        else { throw ValidationError("a --data-dir is given twice") }
     }
 
     func run() async throws {
@@ -108,12 +114,13 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
                     "\(point.path) holds one moment only: omit --to-time, --to-revision and --point"
                 )
             }
-            guard case .etcdSnapshot = kind else { return (try clearTextSource(), nil) }
-            guard let keyspace = KeyspaceID(name: connection.keyspace), keyspace != .system else {
-                throw ValidationError("--keyspace is default or fhir")
+            guard case .etcdSnapshot = kind else {
+                warnOfKeyspace(workspace)
+                return (try clearTextSource(), nil)
             }
-            return (try point.etcdSource(keyspace: keyspace), nil)
+            return (try point.etcdSource(keyspace: connection.backedUpKeyspace() ?? .default), nil)
         }
+        warnOfKeyspace(workspace)
         let identities = try point.trust.identities()
         let chain = try await point.trust.chain(at: location)
         var chosen = target.target
@@ -135,8 +142,16 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
         )
     }
 
+    private func warnOfKeyspace(_ workspace: Workspace) {
+        guard connection.namedKeyspace != nil else { return }
+        workspace.warn("--keyspace applies only to an etcd snapshot; all keyspaces are restored")
+    }
+
     /// The whole point is checked before the cluster is told anything.
     private func clearTextSource() throws -> any RestoreSource {
+        guard FileManager.default.fileExists(atPath: point.path) else {
+            throw BackupProblem(.missing, "cannot open \(point.path): No such file or directory")
+        }
         let report = point.verify(for: .restore)
         guard report.isValid else {
             for problem in report.problems { complain("\(problem)") }

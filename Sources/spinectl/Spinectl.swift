@@ -27,8 +27,10 @@ struct Spinectl: AsyncParsableCommand {
 
 /// How the cluster is reached. The same for every verb that talks to one.
 struct ConnectionOptions: ParsableArguments {
+    static let defaultEndpoints = "127.0.0.1:2379"
+
     @Option(help: "Comma-separated HOST:PORT; the first that answers is used.")
-    var endpoints = "127.0.0.1:2379"
+    var endpoints = defaultEndpoints
     @Option(
         name: .customLong("keyspace"),
         help: ArgumentHelp("Which keyspace is meant. (default: default)", valueName: "keyspace"))

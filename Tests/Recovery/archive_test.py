@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -159,6 +160,8 @@ def undoing(checks, site, source, repository):
         assert ("script", "mass deletion") in {(o["group"], o["kind"]) for o in timeline["outliers"]}, timeline
         assert timeline["outliers"][0]["kind"] == "values turned into ciphertext", timeline
         assert start < timeline["last_clean"] < end, timeline
+        narrowed = site.ctl.json("backup", "timeline", *common, "--from", start, "--keyspace", "fhir")
+        assert narrowed["outliers"] == [] and narrowed["last_clean"] > end, narrowed
     with checks.check("diff gives counts, and records on request"):
         counts = site.ctl.json("backup", "diff", start, end, *common)
         assert (counts["added"], counts["changed"], counts["removed"], counts.get("records")) == (1, 13, 15, None), counts
@@ -186,6 +189,11 @@ def undoing(checks, site, source, repository):
         assert "not of cluster" in site.ctl.fails(
             "backup", "revert", "--from", start, "--to", end, "--repository", repository, *site.identity, *endpoints(other))
         other.kill()
+    with checks.check("enabling again keeps the options that are left out"):
+        enable = ["backup", "enable", *endpoints(source), "--repository", repository, "--recipient", site.recipient]
+        site.ctl.ok(*enable, "--keep", "2h")
+        status = site.ctl.json(*enable)
+        assert (status["keep"], status["archive_interval"]) == ("2h", "1s"), status
     with checks.check("disable stops the archive and releases its holds"):
         assert site.ctl.json("backup", "disable", *endpoints(source))["enabled"] is False
         processes.wait_until("the holds", lambda: site.ctl.json("hold", "list", *endpoints(source)) == [], 60)
@@ -265,6 +273,7 @@ def run(checks, site):
         secret = site.identity_file.read_text().split()[-1]
         for words, cause in (([repository, "--recipient", site.recipient[:-1]], "mistyped"),
                              ([repository, "--recipient", secret], "secret identity"),
+                             (["s3:bucket", "--recipient", site.recipient], "not s3://BUCKET"),
                              ([site.folder, "--recipient", site.recipient], "not a backup repository"),
                              ([repository, "--recipient", site.recipient, "--archive-interval", "1h"], "15m"),
                              ([repository, "--recipient", site.recipient, "--object-lock", "compliance"], "cannot lock")):
@@ -274,6 +283,13 @@ def run(checks, site):
     targets(checks, site, source, repository)
     outages(checks, site, source, repository)
     clean = undoing(checks, site, source, repository)
+    source.kill()
+    with checks.check("a cluster that was created again with the same flags does not join the old chain"):
+        for node in source.nodes:
+            shutil.rmtree(node.data)
+        source.start()
+        source.wait_serving()
+        assert "an earlier cluster" in site.ctl.fails(*enable, repository, "--recipient", site.recipient)
     source.kill()
     drills(checks, site, repository, clean)
     release(checks, site)

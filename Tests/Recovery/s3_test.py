@@ -38,6 +38,10 @@ def overlays(checks, site, server, source):
                 raise AssertionError(f"{version['Key']} was deleted")
             except admin.exceptions.ClientError:
                 pass
+    with checks.check("an audit with the wrong signer fails, and a missing bucket is named"):
+        assert "incomplete" in team.fails("backup", "audit", "--repository", url, "--signer", "ed25519:" + "11" * 32)
+        assert "NoSuchBucket" in Spinectl(site.binaries, server.administrator).fails(
+            "snapshot", "create", server.url("absent", "x"), *create[3:])
     with checks.check("the recovery role cannot write"):
         assert "AccessDenied" in team.fails(*create)
     with checks.check("delete markers and newer versions hide nothing, also across pages of the listing"):

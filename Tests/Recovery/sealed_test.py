@@ -142,6 +142,13 @@ def damage(checks, site, repository, source, first):
             text = site.ctl.fails("snapshot", *verb, repository, "--identity", site.folder / "other.txt")
             assert "wrong key" in text and site.recipient in text and "AGE-SECRET" not in text, text
         assert "--identity" in site.ctl.fails("snapshot", "restore", repository, "--latest", *endpoints(target))
+    with checks.check("mistyped commands name their cause"):
+        restore, data = ["snapshot", "restore", repository, *site.identity, "--latest"], site.path("data")
+        for words, cause in ((["snapshot", "verify", data, "--signer", first["signer"]], "No such file"),
+                             ([*restore, "--data-dir", data, *endpoints(target)], "only one of"),
+                             ([*restore, "--data-dir", data, "--data-dir", f"{data}/."], "twice"),
+                             (["snapshot", "create", repository, *endpoints(source)], "give --recipient")):
+            assert cause in site.ctl.fails(*words), words
     with checks.check("a missing manifest is a gap, and the later point still restores"):
         copy = site.copy(repository)
         name = remove(manifests(copy)[1])

@@ -104,6 +104,72 @@ import Testing
         }
     }
 
+    @Test func aTargetIsRestoredFromAPointThatWasCutBeforeIt() async throws {
+        let archive = try await archive()
+        let (target, revision) = (archive.shard.now, archive.shard.store.revision)
+        try archive.shard.run(.compact(through: revision))
+        var later = try await archive.cutPoint()
+        later.covered = later.covered.adding(seconds: 10)
+        try await archive.append(later)
+        for target in [.time(target), .revision(.default, revision)] as [RestoreTarget] {
+            let plan = try await RestorePlan(
+                target, in: try await archive.chain(), identities: [archive.identity])
+            #expect(plan.point.sequence == 7 && plan.warnings.isEmpty)
+        }
+    }
+
+    @Test func theLatestStateIsNotTakenFromAPointThatIsBehind() async throws {
+        let archive = try await archive()
+        var behind = try await archive.cutPoint()
+        try archive.shard.change([put("later", [1])])
+        try await archive.segment()
+        (behind.origin, behind.covered) = (.stale, archive.shard.now.adding(seconds: 10))
+        try await archive.append(behind)
+        await #expect { _ = try await archive.source(.latest) } throws: {
+            "\($0)".contains("point 7 leads to higher revisions")
+        }
+    }
+
+    @Test func anotherSignersSegmentsDoNotContinueAPoint() async throws {
+        let archive = try await archive()
+        archive.key = try SigningKey(seed: Bytes(repeating: 10, count: 32))
+        await #expect(throws: BackupProblem.self) {
+            var writer = ChainWriter(store: archive.bucket)
+            try await writer.synchronize()
+            try await writer.requireSchedule(signedBy: archive.key.signer)
+        }
+        try archive.shard.change([put("foreign", [1])])
+        try await archive.segment()
+        let chain = try await archive.chain()
+        #expect(chain.segments(of: chain.spans[2]).map(\.sequence) == [8, 9])
+    }
+
+    @Test func aWriterNoticesADamagedManifest() async throws {
+        let archive = try await archive()
+        try await archive.writer.synchronize()
+        #expect(try await archive.writer.firstDamaged(from: 7) == nil)
+        archive.bucket.destroy(ChainManifest.key(8))
+        archive.bucket.overlay(ChainManifest.key(8), [1])
+        try await archive.writer.synchronize()
+        #expect(try await archive.writer.firstDamaged(from: 7) == 8)
+    }
+
+    @Test func pruningKeepsThePointThatLaterSegmentsContinue() async throws {
+        let archive = try await archive(keepSeconds: 1)
+        let early = try await archive.cutPoint()
+        try archive.shard.change([put("a", [1])])
+        var segment = try await archive.segment()
+        // A clock that is far behind hides this segment from the point that follows it.
+        segment.created = epoch.adding(seconds: -1_000)
+        segment.keyspaces[0].afterRevision = segment.keyspaces[0].revision
+        (segment.keyspaces[0].packs, segment.keyspaces[0].rowCount) = ([], 0)
+        try await archive.append(segment)
+        try await archive.append(early)
+        try archive.shard.change([put("b", [1])])
+        try await archive.segment()
+        #expect(try await prune(archive, at: .now).keptPoint == 7)
+    }
+
     private func prune(_ archive: Archive, at now: UTCTime) async throws -> Pruner {
         try await Pruner(
             try await archive.chain(), identities: [], now: now, isDryRun: false, workspace: quiet)

@@ -129,7 +129,7 @@ final class Archive {
     let bucket = MemoryBucket()
     let shard: Shard
     let identity: AgeIdentity
-    let key: SigningKey
+    var key: SigningKey
     var writer: ChainWriter
     var position = Revision.initial
     var keepSeconds: Int64 = 1 << 32

@@ -106,6 +106,11 @@ struct Archiver {
         {
             try await broke("\(ChainManifest.key(missing)) has vanished from the repository")
         }
+        if progress.point != nil, !progress.isBroken,
+            let damaged = try await chain.firstDamaged(from: first)
+        {
+            try await broke("\(ChainManifest.key(damaged)) is damaged")
+        }
         if positions == nil, let point = progress.point, !progress.isBroken {
             let reached = try await chain.lastSegment(of: store.cluster)?.keyspaces.map(\.revision)
             // A point beyond a break is later than the last segment.

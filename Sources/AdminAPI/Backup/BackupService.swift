@@ -133,10 +133,12 @@ package struct BackupService: StoreService {
             restoreMark: try await restoreMark(context), requested: store.now)
         settings.recipients = try settings.policy().recipients.map(\.description)
         var chain = try await ChainWriter.prepare(location, locking: lock != nil)
-        let known = try await BackupRecords.read(.linearizable, store, context).progress
+        let records = try await BackupRecords.read(.linearizable, store, context)
+        let known = records.progress
         try await chain.synchronize(
             from: known?.repository == settings.repository ? known?.point?.sequence ?? 1 : 1)
         try chain.requireCluster(store.cluster)
+        try await chain.requireSchedule(signedBy: records.key?.signer)
         _ = try await BackupRecords.key(store, context)
         try await change(context) { _ in
             var operations = [try BackupRecords.put(settings, under: BackupSettings.key)]

@@ -1,4 +1,5 @@
 import BackupRepository
+import Cryptography
 import Primitives
 
 extension Chain {
@@ -12,7 +13,7 @@ extension Chain {
         /// At `end`, in the order of `keyspaces`.
         package var revisions: [Int64]
 
-        /// Nothing changed between this time and the point's cut.
+        /// No record changed between this time and the point's cut.
         package var start: UTCTime { point.lastWrite }
     }
 
@@ -25,15 +26,18 @@ extension Chain {
             guard let from = point.archiveFrom,
                 let first = entries.firstIndex(where: { $0.sequence >= from })
             else { return span }
+            // A cluster that is created again with the same flags has the same ID, but another key.
+            var signer = point.origin == .scheduled ? point.signer : nil
             for index in first..<entries.count {
                 let entry = entries[index]
                 if entry.followsBreak, entry.sequence > from { break }
                 guard entry.kind == .segment else { continue }
-                guard entry.cluster == point.cluster,
+                guard entry.cluster == point.cluster, entry.signer == signer ?? entry.signer,
                     zip(entry.revisions, span.revisions).allSatisfy({ $0.lowerBound <= $1 })
                 else { break }
                 span.revisions = zip(entry.revisions, span.revisions).map { max($0.upperBound, $1) }
                 span.end = max(span.end, entry.covered)
+                signer = entry.signer
                 span.following = first..<index + 1
             }
             return span

@@ -25,6 +25,7 @@ package struct Chain: Sendable {
         package var origin: ChainManifest.Origin
         package var archiveFrom: UInt64?
         package var cluster: UInt64
+        package var signer: Signer
         package var covered: UTCTime
         package var keepUntil: UTCTime
         package var firstWrite: UTCTime?
@@ -141,6 +142,7 @@ package struct Chain: Sendable {
         var entry = Entry(
             listed: listed, sha256: stored.sha256, kind: manifest.kind, origin: manifest.origin,
             archiveFrom: manifest.archiveFrom, cluster: UInt64(manifest.clusterId, radix: 16) ?? 0,
+            signer: signers.first { $0 == stored.signer } ?? stored.signer,
             covered: manifest.covered, keepUntil: manifest.keepUntil,
             firstWrite: manifest.keyspaces.compactMap(\.firstWrite).min(),
             lastWrite: manifest.keyspaces.map(\.lastWrite).max() ?? manifest.covered,

@@ -87,8 +87,11 @@ package struct Pruner: Sendable {
     private static func verifiedPoint(
         through limit: UInt64, _ chain: Chain, _ identities: [AgeIdentity], _ workspace: Workspace
     ) async throws -> Chain.Entry? {
-        for point in chain.entries.reversed() where point.kind == .point && point.sequence <= limit
-        {
+        let spans = chain.spans
+        for (index, span) in spans.enumerated().reversed() where span.point.sequence <= limit {
+            let point = span.point
+            // Later segments may continue only an earlier point.
+            guard spans[..<index].allSatisfy({ $0.end <= span.end }) else { continue }
             // A point from one replica is no substitute for an agreed one, or for the base of later segments.
             guard point.isAgreed || point.sequence == chain.entries[0].sequence else { continue }
             var verifier = ChainVerifier(chain, identities: identities, workspace: workspace)

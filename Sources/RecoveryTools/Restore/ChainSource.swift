@@ -11,12 +11,15 @@ import Threading
 package final class ChainSource: RestoreSource {
     /// For a lease that was granted and ended between two segments, whose own time is not known.
     private static let unknownLeaseSeconds: Int64 = 60
+    /// A larger segment is read one pack at a time.
+    private static let prefetchedBytesMax = 96 << 20
 
     private struct Segment: Sendable {
+        var key: String
         var manifest: ChainManifest
         var details: SealedDetails
-        /// Of each pack of each keyspace.
-        var rows: [[Bytes]] = []
+        /// By the pack's key.
+        var prefetched: [String: Bytes] = [:]
     }
 
     /// One keyspace while the segments are applied to it.
@@ -41,6 +44,7 @@ package final class ChainSource: RestoreSource {
     ) async throws {
         self.chain = chain
         self.identities = identities
+        plan.warnings.forEach(workspace.warn)
         manifest = try await chain.manifest(of: plan.point)
         details = try SealedDetails(opening: manifest, with: identities)
         id = plan.point.sha256
@@ -62,7 +66,9 @@ package final class ChainSource: RestoreSource {
         }
         var done = 0
         while let segment = try await segments.next() {
-            for index in states.indices { try Self.apply(segment, index, to: &states[index], plan) }
+            for index in states.indices {
+                try await apply(segment, index, to: &states[index], plan)
+            }
             done += 1
             workspace.progress("reading the archive's segments", done, of: wanted.count)
         }
@@ -90,34 +96,28 @@ package final class ChainSource: RestoreSource {
     {
         let manifest = try await chain.manifest(of: entry)
         var segment = Segment(
-            manifest: manifest, details: try SealedDetails(opening: manifest, with: identities))
-        for (keyspace, sealed) in zip(manifest.keyspaces, segment.details.keyspaces) {
-            var (pieces, digest) = ([Bytes](), LogicalDigest())
-            for pack in keyspace.packs {
-                let rows = try await pack.rows(from: chain, with: identities)
-                digest.add(rows: rows[...])
-                pieces.append(rows)
-            }
-            guard digest == sealed.digest else {
-                throw BackupProblem(
-                    .digestMismatch, object: entry.key,
-                    "the rows of keyspace \(keyspace.name) do not have its state digest")
-            }
-            segment.rows.append(pieces)
+            key: entry.key, manifest: manifest,
+            details: try SealedDetails(opening: manifest, with: identities))
+        for pack in manifest.packs where entry.uncompressedBytes <= prefetchedBytesMax {
+            segment.prefetched[pack.key] = try await pack.rows(from: chain, with: identities)
         }
         return segment
     }
 
-    private static func apply(
+    private func apply(
         _ segment: Segment, _ index: Int, to state: inout Progress, _ plan: RestorePlan
-    ) throws {
+    ) async throws {
         let (stated, sealed) = (segment.manifest.keyspaces[index], segment.details.keyspaces[index])
         let before = state.keyspace.point.revision
         let lastRevision = plan.cutRevision.flatMap {
             $0.keyspace == state.keyspace.id ? $0.revision : nil
         }
         let leases = Dictionary(uniqueKeysWithValues: sealed.metadata.leases.map { ($0.id, $0) })
-        for piece in segment.rows[index] {
+        var digest = LogicalDigest()
+        for pack in stated.packs {
+            var piece = segment.prefetched[pack.key] ?? []
+            if piece.isEmpty { piece = try await pack.rows(from: chain, with: identities) }
+            digest.add(rows: piece[...])
             var (rest, taken) = (piece[...], piece[..<0])
             while !rest.isEmpty {
                 let row = try RowView(taking: &rest)
@@ -135,12 +135,18 @@ package final class ChainSource: RestoreSource {
                 if row.lease != .none {
                     state.leased[Bytes(row.key)] =
                         leases[row.lease]
-                        ?? Lease(id: row.lease, seconds: unknownLeaseSeconds, generation: .zero)
+                        ?? Lease(
+                            id: row.lease, seconds: Self.unknownLeaseSeconds, generation: .zero)
                 } else if !state.leased.isEmpty {
                     state.leased[Bytes(row.key)] = nil
                 }
             }
             state.keyspace.rowCount += state.keyspace.digest.add(rows: taken)
+        }
+        guard digest == sealed.digest else {
+            throw BackupProblem(
+                .digestMismatch, object: segment.key,
+                "the rows of keyspace \(stated.name) do not have its state digest")
         }
         // The segment's metadata was read when it was made, which must be after the point and not after the target.
         guard stated.revision == state.keyspace.point.revision.rawValue,

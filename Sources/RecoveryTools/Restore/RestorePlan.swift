@@ -26,6 +26,7 @@ package struct RestorePlan: Sendable {
     var cutRevision: (keyspace: KeyspaceID, revision: Revision)?
     /// The moment whose state is restored.
     package var time: UTCTime
+    var warnings: [String] = []
 
     /// The whole span.
     init(_ span: Chain.Span, _ chain: Chain) {
@@ -68,10 +69,20 @@ package struct RestorePlan: Sendable {
                     "the latest state", after: last,
                     nearest: "the latest reachable time is \(span.end)")
             }
-        case .time(let target):
-            guard let span = spans.last(where: { $0.start <= target && target <= $0.end }) else {
-                throw chain.unreachable(target, spans)
+            if let ahead = spans.last(where: {
+                zip($0.revisions, span.revisions).contains(where: >)
+            }) {
+                throw BackupProblem(
+                    .refused,
+                    "point \(span.point.sequence) has the latest time, but point \(ahead.point.sequence) leads to "
+                        + "higher revisions, so it lacks writes or is from another cluster; choose with --point"
+                )
             }
+        case .time(let target):
+            // A point that was cut later may have lost history, holds or leases since.
+            let fitting = spans.filter { $0.start <= target && target <= $0.end }
+            guard let span = fitting.last(where: { $0.point.covered <= target }) ?? fitting.first
+            else { throw chain.unreachable(target, spans) }
             self.init(span, chain)
             cut(at: target)
         case .revision(let keyspace, let revision):
@@ -95,6 +106,11 @@ package struct RestorePlan: Sendable {
 
     /// A write can have an earlier timestamp than a segment's `covered` and be committed after it.
     private mutating func cut(at target: UTCTime, keeping needed: Int = 0) {
+        if point.covered > target {
+            warnings.append(
+                "point \(point.sequence) was cut at \(point.covered); its retained history, holds and leases are "
+                    + "those of that time")
+        }
         (cutTime, time) = (target, target)
         var count =
             point.covered >= target
@@ -120,6 +136,7 @@ package struct RestorePlan: Sendable {
         let fitting = spans.filter {
             $0.point.revisions[index].upperBound <= number && number <= $0.revisions[index]
         }
+        var fromLaterPoint: RestorePlan?
         for span in fitting.reversed() {
             var plan = RestorePlan(span, chain)
             let isInPoint = span.point.revisions[index].upperBound == number
@@ -136,8 +153,15 @@ package struct RestorePlan: Sendable {
             guard span.start <= time else { continue }
             plan.cut(at: time, keeping: holder.map { $0 + 1 } ?? 0)
             plan.cutRevision = (keyspace, revision)
-            return plan
+            if time > span.end {
+                plan.warnings.append(
+                    "revision \(revision) is from \(time), but the other keyspaces are complete only through \(span.end)"
+                )
+            }
+            if span.point.covered <= time { return plan }
+            fromLaterPoint = plan
         }
+        if let fromLaterPoint { return fromLaterPoint }
         let bounds = spans.flatMap { [$0.point.revisions[index].upperBound, $0.revisions[index]] }
         var nearest = [bounds.filter { $0 < number }.max(), bounds.filter { $0 > number }.min()]
             .compactMap { $0.map { "--to-revision \(keyspace)=\($0)" } }
