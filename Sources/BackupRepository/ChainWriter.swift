@@ -29,7 +29,9 @@ package struct ChainWriter: Sendable {
         let store = try location.open()
         if locking, try await !store.supportsLocks() {
             // Some servers say the same of a bucket that does not exist. A listing tells the two apart.
-            try await store.list(prefix: ChainManifest.key(1), after: nil) { _ in }
+            if !location.isDirectory {
+                try await store.list(prefix: ChainManifest.key(1), after: nil) { _ in }
+            }
             throw BackupProblem(
                 .refused,
                 "\(store) cannot lock objects; use a bucket with Object Lock enabled, or --object-lock none"

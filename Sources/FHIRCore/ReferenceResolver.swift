@@ -81,7 +81,8 @@ package struct ReferenceResolver: Sendable {
     {
         if let identity = link(reference, base: base) { return identity }
         if reference.utf8.contains(UInt8(ascii: "?")) { return conditional[reference] }
-        if let history = reference.firstRange(of: "/_history/"),
+        if reference.utf8.contains(UInt8(ascii: "_")),
+            let history = reference.firstRange(of: "/_history/"),
             let target = target(String(reference[..<history.lowerBound]), base: base)
         {
             let version = String(reference[history.upperBound...])
@@ -164,7 +165,8 @@ package struct ReferenceResolver: Sendable {
         case .array(let values):
             for value in values { collect(value, name: name, &found) }
         case .string(let text) where name == "reference":
-            guard let mark = text.firstIndex(of: "?"), ResourceType.exists(text[..<mark]),
+            guard let mark = text.utf8.firstIndex(of: UInt8(ascii: "?")),
+                ResourceType.exists(text[..<mark]),
                 !found.contains(text)
             else { return }
             found.append(text)

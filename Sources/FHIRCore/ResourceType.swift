@@ -17,7 +17,8 @@ package enum ResourceID {
     package static let charactersMax = 64
 
     package static func isValid(_ id: some StringProtocol) -> Bool {
-        let utf8 = id.utf8
+        // Callers in other modules would otherwise iterate through witness tables.
+        let utf8 = String(id).utf8
         guard utf8.count >= 1, utf8.count <= charactersMax else { return false }
         return utf8.allSatisfy { byte in
             switch byte {

@@ -50,16 +50,14 @@ package func makeFHIRApplication(
 @Sendable package func randomResourceID() -> String {
     let high = UInt64.random(in: 0 ... .max) & ~0xF000 | 0x4000
     let low = UInt64.random(in: 0 ... .max) & ~(0b11 << 62) | 0b10 << 62
-    let digits = [high, low].map { value in
-        let text = String(value, radix: 16)
-        return String(repeating: "0", count: 16 - text.count) + text
-    }.joined()
-    var id = ""
-    for (index, digit) in digits.enumerated() {
-        if [8, 12, 16, 20].contains(index) { id.append("-") }
-        id.append(digit)
+    var id: [UInt8] = []
+    id.reserveCapacity(36)
+    for index in 0..<32 {
+        if index == 8 || index == 12 || index == 16 || index == 20 { id.append(UInt8(ascii: "-")) }
+        let digit = UInt8((index < 16 ? high : low) >> (60 - index % 16 * 4) & 0xF)
+        id.append(digit + (digit < 10 ? UInt8(ascii: "0") : UInt8(ascii: "a") - 10))
     }
-    return id
+    return String(decoding: id, as: UTF8.self)
 }
 
 /// The FHIR server as a program runs it: started once, stopped once.

@@ -42,6 +42,9 @@ enum PercentCoding {
     static func decode(
         _ text: some StringProtocol, plusIsSpace: Bool
     ) throws(FHIRFailure) -> String {
+        let text = String(text)
+        guard text.utf8.contains(where: { $0 == UInt8(ascii: "%") || $0 == UInt8(ascii: "+") })
+        else { return text }
         var bytes: [UInt8] = []
         var rest = Array(text.utf8)[...]
         while let byte = rest.popFirst() {

@@ -56,6 +56,10 @@ extension JSONParser {
     private func validated(
         _ slice: Slice<UnsafeBufferPointer<UInt8>>, from start: Int
     ) throws(JSONParseError) -> String {
+        // `String(validating:)` is not specialised, and costs more than the rest of a short string.
+        if slice.allSatisfy({ $0 < 0x80 }) {
+            return String(decoding: UnsafeBufferPointer(rebasing: slice), as: UTF8.self)
+        }
         if let text = String(validating: slice, as: UTF8.self) { return text }
         throw failure(.invalidUTF8, at: start + UTF8Scan.validPrefix(of: slice))
     }
