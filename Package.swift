@@ -45,6 +45,8 @@ let lifecycleTesting: Target.Dependency = .product(
 let unixSignals: Target.Dependency = .product(
     name: "UnixSignals", package: "swift-service-lifecycle")
 let httpClient: Target.Dependency = .product(name: "AsyncHTTPClient", package: "async-http-client")
+let jwtKit: Target.Dependency = .product(name: "JWTKit", package: "jwt-kit")
+let x509: Target.Dependency = .product(name: "X509", package: "swift-certificates")
 let metrics: Target.Dependency = .product(name: "Metrics", package: "swift-metrics")
 let metricsTesting: Target.Dependency = .product(name: "MetricsTestKit", package: "swift-metrics")
 let tracing: Target.Dependency = .product(name: "Tracing", package: "swift-distributed-tracing")
@@ -79,6 +81,8 @@ let package = Package(
             url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: []),
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.0.0"),
         .package(url: "https://github.com/swift-server/async-http-client", from: "1.37.0"),
+        .package(url: "https://github.com/vapor/jwt-kit", from: "5.7.1"),
+        .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),
         .package(url: "https://github.com/apple/swift-metrics", from: "2.13.0"),
         .package(url: "https://github.com/apple/swift-distributed-tracing", from: "1.7.3"),
     ],
@@ -101,6 +105,7 @@ let package = Package(
                 "StorageEngine", "RecordStore", heap,
             ]),
         pure("JSON"),
+        pure("AccessModel", ["Primitives", "RecordModel", "JSON"]),
         .target(
             name: "FHIRCore", dependencies: ["JSON"], exclude: ["Tables/generate.py"],
             swiftSettings: strict),
@@ -136,7 +141,7 @@ let package = Package(
         // Not a dependency of RPC, so that users of SpineClient need no zlib.
         .target(name: "Gzip", dependencies: ["CZlib", nioCore], swiftSettings: strict),
         .target(name: "ResourceLimits", dependencies: [nioCore, log], swiftSettings: strict),
-        .target(name: "RocksDBShim", dependencies: ["CRocksDB"]),
+        .target(name: "RocksDBShim", dependencies: ["CRocksDB", "COpenSSL"]),
         .target(
             name: "RocksDBEngine",
             dependencies: ["Primitives", "StorageEngine", "CRocksDB", "RocksDBShim"],
@@ -164,6 +169,13 @@ let package = Package(
             name: "PeerProtocol",
             dependencies: ["Primitives", "Consensus", "MultiRaft", "RecordModel"],
             swiftSettings: strict),
+        .target(
+            name: "BearerTokens",
+            dependencies: [
+                "AccessModel", "JSON", "TransportSecurity", httpClient, jwtKit, log, nioCore,
+            ],
+            swiftSettings: strict),
+        .target(name: "CertificateTools", dependencies: [x509], swiftSettings: strict),
         .target(name: "Threading", swiftSettings: strict),
         .target(
             name: "TransportSecurity", dependencies: [nioCore, nioPosix, nioSSL, log],
@@ -180,8 +192,8 @@ let package = Package(
         .target(
             name: "StoreAPI",
             dependencies: [
-                "Primitives", "Consensus", "MultiRaft", "RecordModel", "RecordStore",
-                "WireProtocol", "ResourceLimits", nioCore,
+                "AccessModel", "Primitives", "Consensus", "MultiRaft", "RecordModel",
+                "RecordStore", "WireProtocol", "ResourceLimits", nioCore,
             ],
             swiftSettings: strict),
         api(
@@ -203,16 +215,25 @@ let package = Package(
         api(
             "AdminAPI",
             [
+                "AccessControl", "AccessModel", "AuditTrail",
                 "BackupRepository", "BoltFile", "Consensus", "Cryptography", "MultiRaft",
                 "ObjectStorage", "Primitives", "RPC", "RecordModel",
                 "RecordStore", "ServiceSupport", "Threading",
                 "TransportSecurity", "WireProtocol", log, nioCore, protobuf,
             ]),
         api(
+            "AccessControl",
+            [
+                "AccessModel", "AuditTrail", "BackupRepository", "Consensus", "Cryptography",
+                "JSON", "MultiRaft", "ObjectStorage", "Primitives", "RPC", "RecordModel",
+                "RecordStore", "ServiceSupport", "Threading", "WireProtocol", log, nioCore,
+                protobuf,
+            ]),
+        api(
             "FHIRAPI",
             [
-                "Consensus", "FHIRServer", "Primitives", "RecordModel", "RecordStore",
-                "ResourceLimits",
+                "AccessControl", "AccessModel", "BearerTokens", "Consensus", "FHIRServer",
+                "Primitives", "RecordModel", "RecordStore", "ResourceLimits",
             ]),
 
         // Shell ring: threads, clocks, files, sockets.
@@ -222,7 +243,14 @@ let package = Package(
                 "Primitives", "Consensus", "MultiRaft", "ReplicatedLog", "RecordModel",
                 "StorageEngine", "RecordStore", "RocksDBEngine", "WireProtocol", "RPC",
                 "TransportSecurity", "ResourceLimits", "Gzip", "PeerProtocol", "StoreAPI",
-                "Threading", nioCore, nioPosix, log,
+                "Threading", "Cryptography", nioCore, nioPosix, log,
+            ],
+            swiftSettings: strict),
+        .target(
+            name: "AuditTrail",
+            dependencies: [
+                "AccessModel", "Cryptography", "JSON", "ObjectStorage", "Primitives",
+                "RecordModel", "SnapshotArchive",
             ],
             swiftSettings: strict),
         .target(
@@ -250,6 +278,7 @@ let package = Package(
         .target(
             name: "FHIRServer",
             dependencies: [
+                "AccessModel",
                 "FHIRCore", "FHIRPatch", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
                 "FHIRTerminology", "FHIRValidation", "FHIRXML", "Gzip", "JSON", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "Threading", "TransportSecurity",
@@ -261,6 +290,7 @@ let package = Package(
         .target(
             name: "RecoveryTools",
             dependencies: [
+                "AccessModel", "AuditTrail",
                 "BackupRepository", "BoltFile", "Cryptography", "FHIRCore", "JSON", "NodeRuntime",
                 "ObjectStorage", "Primitives", "RecordModel", "RecordStore", "SnapshotArchive",
                 "SpineClient", "StorageEngine", "Threading", "WireProtocol", heap, httpClient,
@@ -286,7 +316,8 @@ let package = Package(
             dependencies: [
                 "NodeRuntime", "FHIRServer", "FHIRCore", "RPC", "TransportSecurity", "RecordModel",
                 "RecordStore", "Primitives", "ResourceLimits", "CJemalloc", "StoreAPI",
-                "ServiceSupport", "EtcdAPI", "RecordsAPI", "AdminAPI", "FHIRAPI", nioCore, nioPosix,
+                "ServiceSupport", "EtcdAPI", "RecordsAPI", "AdminAPI", "FHIRAPI", "AccessControl",
+                "AccessModel", "AuditTrail", "BearerTokens", nioCore, nioPosix,
                 arguments, log, unixSignals,
             ],
             swiftSettings: strict),
@@ -295,7 +326,7 @@ let package = Package(
             dependencies: [
                 "SpineClient", "SnapshotArchive", "RecordModel", "Primitives", "WireProtocol",
                 "FHIRTools", "Threading", "BackupRepository", "Cryptography", "ObjectStorage",
-                "RecoveryTools",
+                "RecoveryTools", "AccessModel", "AuditTrail", "BearerTokens", "CertificateTools",
                 arguments, unixSignals,
             ],
             swiftSettings: strict),
@@ -348,6 +379,15 @@ let package = Package(
         // Tests.
         test("HygieneTests", []),
         test("PrimitivesTests", ["Primitives"]),
+        test(
+            "AccessTests",
+            [
+                "AccessControl", "AccessModel", "AuditTrail", "BearerTokens", "Cryptography",
+                "JSON", "Primitives", "RecordModel",
+            ]),
+        test(
+            "TransportSecurityTests",
+            ["CertificateTools", "TransportSecurity", nioCore, nioPosix, log]),
         test("BoltFileTests", ["BoltFile", "Primitives"]),
         test("ConsensusTests", ["Consensus", "Primitives", deque]),
         test("MultiRaftTests", ["MultiRaft", "Consensus", "Primitives"]),

@@ -6,6 +6,8 @@ import Synchronization
 package struct RequestContext: Sendable {
     /// `.system` for calls about the cluster or the member.
     package var keyspace: KeyspaceID
+    /// Recorded as the author of the versions that the request writes. Set by access control.
+    package var actor: String?
     private let origin: any RequestOrigin
 
     package init(_ origin: any RequestOrigin, keyspace: KeyspaceID) {
@@ -23,7 +25,9 @@ package struct RequestContext: Sendable {
 
     /// The context of the same request for another keyspace.
     package func with(_ keyspace: KeyspaceID) -> RequestContext {
-        RequestContext(origin, keyspace: keyspace)
+        var context = self
+        context.keyspace = keyspace
+        return context
     }
 }
 

@@ -16,6 +16,7 @@ enum Rings {
             "RecordStore",
         ],
         "JSON": [],
+        "AccessModel": ["Primitives", "RecordModel", "JSON"],
         "FHIRCore": ["Primitives", "JSON"],
         "FHIRSchema": ["JSON"],
         "FHIRPath": ["FHIRCore", "FHIRSchema", "JSON"],
@@ -43,10 +44,12 @@ enum Rings {
         "CExpat": "XMLReading",
         "CJemalloc": "spined",
         "NIOSSL": "TransportSecurity",
+        "JWTKit": "BearerTokens",
     ]
 
     static let edge: Set<String> = [
         "RocksDBEngine", "SnapshotArchive", "WireProtocol", "PeerProtocol", "RPC", "ObjectStorage",
+        "BearerTokens", "CertificateTools",
     ]
     /// What the edge itself stands on.
     static let beneathEdge: Set<String> = [
@@ -57,10 +60,12 @@ enum Rings {
     /// The APIs, each with the targets outside the edge and the store protocol that it may import.
     static let apis: [String: Set<String>] = [
         "ServiceSupport": [], "EtcdAPI": ["ServiceSupport"], "RecordsAPI": ["ServiceSupport"],
-        "AdminAPI": ["ServiceSupport", "BackupRepository"], "FHIRAPI": ["FHIRServer"],
+        "AccessControl": ["ServiceSupport", "AuditTrail", "BackupRepository"],
+        "AdminAPI": ["ServiceSupport", "BackupRepository", "AccessControl", "AuditTrail"],
+        "FHIRAPI": ["FHIRServer", "AccessControl"],
     ]
     static let shell: Set<String> = [
-        "NodeRuntime", "SpineClient", "FHIRServer", "FHIRTools", "BackupRepository",
+        "NodeRuntime", "SpineClient", "FHIRServer", "FHIRTools", "BackupRepository", "AuditTrail",
     ]
     /// Above the shell, for executables.
     static let tools: Set<String> = ["RecoveryTools"]
