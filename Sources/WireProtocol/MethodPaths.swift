@@ -39,9 +39,36 @@ package enum MethodPath {
         package static let downgrade = "/etcdserverpb.Maintenance/Downgrade"
     }
 
-    /// Has no proto file here, as no message of it is read.
     package enum Auth {
+        package static let enable = "/etcdserverpb.Auth/AuthEnable"
+        package static let disable = "/etcdserverpb.Auth/AuthDisable"
+        package static let status = "/etcdserverpb.Auth/AuthStatus"
         package static let authenticate = "/etcdserverpb.Auth/Authenticate"
+        package static let userAdd = "/etcdserverpb.Auth/UserAdd"
+        package static let userGet = "/etcdserverpb.Auth/UserGet"
+        package static let userList = "/etcdserverpb.Auth/UserList"
+        package static let userDelete = "/etcdserverpb.Auth/UserDelete"
+        package static let userChangePassword = "/etcdserverpb.Auth/UserChangePassword"
+        package static let userGrantRole = "/etcdserverpb.Auth/UserGrantRole"
+        package static let userRevokeRole = "/etcdserverpb.Auth/UserRevokeRole"
+        package static let roleAdd = "/etcdserverpb.Auth/RoleAdd"
+        package static let roleGet = "/etcdserverpb.Auth/RoleGet"
+        package static let roleList = "/etcdserverpb.Auth/RoleList"
+        package static let roleDelete = "/etcdserverpb.Auth/RoleDelete"
+        package static let roleGrantPermission = "/etcdserverpb.Auth/RoleGrantPermission"
+        package static let roleRevokePermission = "/etcdserverpb.Auth/RoleRevokePermission"
+    }
+
+    package enum Access {
+        package static let getPolicy = "/spine.v1.Access/GetPolicy"
+        package static let unlockUser = "/spine.v1.Access/UnlockUser"
+        package static let setLimits = "/spine.v1.Access/SetLimits"
+        package static let setAuditing = "/spine.v1.Access/SetAuditing"
+        package static let setTwoPersonRule = "/spine.v1.Access/SetTwoPersonRule"
+        package static let setApprover = "/spine.v1.Access/SetApprover"
+        package static let submitApproval = "/spine.v1.Access/SubmitApproval"
+        package static let restorePolicy = "/spine.v1.Access/RestorePolicy"
+        package static let readAudit = "/spine.v1.Access/ReadAudit"
     }
 
     package enum Lock {

@@ -1,0 +1,133 @@
+import Primitives
+import RecordModel
+
+/// One event in the audit log. It holds identifiers, never record contents (docs/formats/access.md).
+package struct AuditEntry: Hashable, Sendable {
+    package enum Kind: UInt8, Sendable, CaseIterable {
+        /// An administrative request, before it runs.
+        case request = 1
+        /// The result of one.
+        case result
+        case login
+        case denied
+        case read
+        case write
+
+        package var name: String { "\(self)" }
+    }
+
+    /// Longer texts and keys are cut.
+    package static let fieldBytesMax = 1_024
+    package static let detailBytesMax = 8_192
+
+    package var time = UTCTime(microseconds: 0)
+    package var kind: Kind
+    /// Empty if the caller is unknown.
+    package var actor: String
+    package var address = ""
+    package var requestID = ""
+    package var operation: String
+    package var keyspace: KeyspaceID
+    package var outcome = ""
+    package var detail = ""
+    package var keys: [KeyRange] = []
+    /// The IDs of the FHIR patients whose compartments hold the keys.
+    package var patients: [String] = []
+    /// Above 1 for a flood of equal denials.
+    package var count: UInt64 = 1
+
+    package init(_ kind: Kind, actor: String, operation: String, keyspace: KeyspaceID) {
+        self.kind = kind
+        self.actor = actor
+        self.operation = operation
+        self.keyspace = keyspace
+    }
+
+    package func encode(into writer: inout ByteWriter) {
+        func write(_ text: String, limit: Int = Self.fieldBytesMax) {
+            writer.writeLengthPrefixed(text.utf8.prefix(limit))
+        }
+        writer.write(time.microseconds)
+        writer.write(kind.rawValue)
+        write(actor)
+        write(address)
+        write(requestID, limit: 128)
+        write(operation)
+        writer.writeVarint(UInt64(keyspace.rawValue))
+        write(outcome)
+        write(detail, limit: Self.detailBytesMax)
+        writer.writeList(keys) { Self.write($1, into: &$0) }
+        writer.writeList(patients) { $0.writeString($1) }
+        writer.writeVarint(count)
+    }
+
+    /// A range with a bound that is too long grows, so that a search still finds it.
+    private static func write(_ range: KeyRange, into writer: inout ByteWriter) {
+        var end = range.end
+        if end == .single, range.lower.count > fieldBytesMax { end = .before(range.lower) }
+        if case .before(let upper) = end, upper.count > fieldBytesMax {
+            end = KeyRange.prefix(Bytes(upper.prefix(fieldBytesMax))).end
+        }
+        writer.writeLengthPrefixed(range.lower.prefix(fieldBytesMax))
+        switch end {
+        case .single: writer.writeVarint(0)
+        case .before(let upper): writer.writeLengthPrefixed(upper)
+        case .unbounded: writer.writeLengthPrefixed([0])
+        }
+    }
+
+    package init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        func text(_ field: StaticStringName) throws(DecodingFailure) -> String {
+            String(decoding: try reader.readLengthPrefixed(field), as: UTF8.self)
+        }
+        time = UTCTime(microseconds: try reader.read(UInt64.self, "time"))
+        let offset = reader.offset
+        guard let kind = Kind(rawValue: try reader.read(UInt8.self, "kind")) else {
+            throw .invalid(field: "kind", offset: offset)
+        }
+        self.kind = kind
+        actor = try text("actor")
+        address = try text("address")
+        requestID = try text("requestID")
+        operation = try text("operation")
+        keyspace = KeyspaceID(UInt32(clamping: try reader.readVarint("keyspace")))
+        outcome = try text("outcome")
+        detail = try text("detail")
+        for _ in 0..<(try reader.readCount("keys")) {
+            keys.append(
+                KeyRange(
+                    key: Bytes(try reader.readLengthPrefixed("key")),
+                    rangeEnd: Bytes(try reader.readLengthPrefixed("rangeEnd"))))
+        }
+        patients = try reader.readStrings("patients")
+        count = try reader.readVarint("count")
+    }
+}
+
+/// The criteria of `spinectl audit search`. An entry must meet all that are set.
+package struct AuditFilter: Sendable {
+    package var actor: String?
+    package var kinds: Set<AuditEntry.Kind> = []
+    package var keyspace: KeyspaceID?
+    /// Matches the entries whose keys or ranges include it.
+    package var key: Bytes?
+    package var patient: String?
+    package var since: UTCTime?
+    package var until: UTCTime?
+
+    package init() {}
+
+    package func matches(_ entry: AuditEntry) -> Bool {
+        if let actor, entry.actor != actor { return false }
+        if !kinds.isEmpty, !kinds.contains(entry.kind) { return false }
+        if let keyspace, entry.keyspace != keyspace { return false }
+        if let since, entry.time < since { return false }
+        if let until, until <= entry.time { return false }
+        if let key, !entry.keys.contains(where: { $0.contains(key) }) { return false }
+        guard let patient else { return true }
+        // The key-value APIs can read the same resources, and know no compartments.
+        let resource = Bytes("Patient/\(patient)".utf8)
+        return entry.patients.contains(patient)
+            || entry.keyspace == .fhir && entry.keys.contains { $0.contains(resource) }
+    }
+}

@@ -1,0 +1,37 @@
+import Primitives
+
+extension ByteWriter {
+    package mutating func writeString(_ text: String) { writeLengthPrefixed(text.utf8) }
+
+    package mutating func writeList<Element>(
+        _ elements: [Element], _ write: (inout ByteWriter, Element) -> Void
+    ) {
+        writeVarint(UInt64(elements.count))
+        for element in elements { write(&self, element) }
+    }
+
+    mutating func writeNamed<Value>(
+        _ values: [String: Value], _ write: (inout ByteWriter, Value) -> Void
+    ) {
+        writeList(values.sorted { $0.key < $1.key }) { writer, entry in
+            writer.writeString(entry.key)
+            write(&writer, entry.value)
+        }
+    }
+}
+
+extension ByteReader {
+    package mutating func readString(_ field: StaticStringName) throws(DecodingFailure) -> String {
+        let start = offset
+        guard let text = String(validating: try readLengthPrefixed(field), as: UTF8.self) else {
+            throw .invalid(field: field, offset: start)
+        }
+        return text
+    }
+
+    mutating func readStrings(_ field: StaticStringName) throws(DecodingFailure) -> [String] {
+        var texts: [String] = []
+        for _ in 0..<(try readCount(field)) { texts.append(try readString(field)) }
+        return texts
+    }
+}

@@ -1,0 +1,222 @@
+import Primitives
+import RecordModel
+
+/// A request of etcd's Auth service, or of `spine.v1.Access`, that changes the policy.
+package enum PolicyChange: Hashable, Sendable {
+    case enable(tokenKey: Bytes)
+    case disable
+    /// - Parameter passwordHash: nil for a user with a client certificate only.
+    case addUser(String, passwordHash: Bytes?)
+    case deleteUser(String)
+    case changePassword(String, passwordHash: Bytes)
+    case unlockUser(String)
+    case grantRole(user: String, role: String)
+    case revokeRole(user: String, role: String)
+    case addRole(String)
+    case deleteRole(String)
+    case grantPermission(role: String, Permission)
+    case revokePermission(role: String, KeyspaceID, key: Bytes, rangeEnd: Bytes)
+    /// The empty actor is the default; nil limits remove the entry.
+    case setLimits(actor: String, TenantLimits?)
+    case setAuditing(KeyspaceID, reads: Bool, writes: Bool)
+    case setAuditBytesKept(UInt64)
+    case setTwoPersonRule(isEnabled: Bool)
+    /// A nil key removes the approver.
+    case setApprover(String, key: String?)
+    /// Takes users and roles from a backup, and enables authentication.
+    ///
+    /// - Parameter rootPasswordHash: nil keeps the current `root`, which requires authentication to be on.
+    case restore(Policy, rootPasswordHash: Bytes?, tokenKey: Bytes)
+
+    /// False if no member can serve a request differently because of it before a login.
+    package var mustReachAllMembers: Bool {
+        switch self {
+        case .addUser, .addRole, .setAuditBytesKept: false
+        default: true
+        }
+    }
+}
+
+/// The cases up to `invalidManagement` are etcd's.
+package enum PolicyRefusal: Error, Hashable, Sendable {
+    case rootUserMissing, rootRoleMissing
+    case userExists, userEmpty, userNotFound
+    case roleExists, roleEmpty, roleNotFound, roleNotGranted, permissionNotGranted
+    case invalidManagement
+    case invalid(String)
+}
+
+extension Policy {
+    package static let auditBytesKeptRange: ClosedRange<UInt64> = 64 << 10...64 << 30
+    private static let root = BuiltInRole.root.rawValue
+
+    /// Follows etcd's `auth/store.go`.
+    package mutating func apply(_ change: PolicyChange) throws(PolicyRefusal) {
+        var next = self
+        next.revision += 1
+        try next.perform(change)
+        guard next.encoded.count <= Self.encodedBytesMax else {
+            throw .invalid("users and roles would take more than \(Self.encodedBytesMax) bytes")
+        }
+        self = next
+    }
+
+    private mutating func perform(_ change: PolicyChange) throws(PolicyRefusal) {
+        switch change {
+        case .enable(let key): try enable(key)
+        case .disable: (isEnabled, tokenKey) = (false, [])
+        case .addUser(let name, let hash):
+            guard !name.isEmpty else { throw .userEmpty }
+            try Self.check(name: name)
+            guard users[name] == nil else { throw .userExists }
+            var user = User()
+            (user.passwordHash, user.usesCertificateOnly) = (hash ?? [], hash == nil)
+            user.generation = revision
+            users[name] = user
+        case .deleteUser(let name):
+            if isEnabled, name == Self.rootUser { throw .invalidManagement }
+            guard users.removeValue(forKey: name) != nil else { throw .userNotFound }
+            limits[name] = nil
+        case .changePassword(let name, let hash):
+            guard var user = users[name] else { throw .userNotFound }
+            guard !user.usesCertificateOnly else {
+                throw .invalid("the user was added without a password, and cannot be given one")
+            }
+            (user.passwordHash, user.isLocked, user.generation) = (hash, false, revision)
+            users[name] = user
+        case .unlockUser(let name):
+            guard users[name] != nil else { throw .userNotFound }
+            users[name]?.isLocked = false
+        case .grantRole(let user, let role):
+            guard users[user] != nil else { throw .userNotFound }
+            guard roles[role] != nil || BuiltInRole(rawValue: role) != nil else {
+                throw .roleNotFound
+            }
+            users[user]?.roles.insert(role)
+        case .revokeRole(let user, let role):
+            if isEnabled, user == Self.rootUser, role == Self.root { throw .invalidManagement }
+            guard users[user] != nil else { throw .userNotFound }
+            guard users[user]?.roles.remove(role) != nil else { throw .roleNotGranted }
+        case .addRole(let name):
+            guard !name.isEmpty else { throw .roleEmpty }
+            try Self.check(name: name)
+            try Self.refuseBuiltIn(name)
+            guard roles[name] == nil else { throw .roleExists }
+            roles[name] = []
+        case .deleteRole(let name):
+            if isEnabled, name == Self.root { throw .invalidManagement }
+            try Self.refuseBuiltIn(name)
+            guard roles.removeValue(forKey: name) != nil else { throw .roleNotFound }
+            for user in users.keys { users[user]?.roles.remove(name) }
+        case .grantPermission(let role, let permission): try grant(permission, to: role)
+        case .revokePermission(let role, let keyspace, let key, let rangeEnd):
+            try Self.refuseBuiltIn(role)
+            guard let granted = roles[role] else { throw .roleNotFound }
+            let kept = granted.filter {
+                ($0.keyspace, $0.key, $0.rangeEnd) != (keyspace, key, rangeEnd)
+            }
+            guard kept.count < granted.count else { throw .permissionNotGranted }
+            roles[role] = kept
+        case .setLimits(let actor, let new):
+            guard actor.isEmpty || actor.utf8.starts(with: "jwt:".utf8) || users[actor] != nil
+            else {
+                throw .userNotFound
+            }
+            limits[actor] = new
+        case .setAuditing(let keyspace, let reads, let writes):
+            auditedReads = auditedReads.subtracting([keyspace]).union(reads ? [keyspace] : [])
+            auditedWrites = auditedWrites.subtracting([keyspace]).union(writes ? [keyspace] : [])
+        case .setAuditBytesKept(let bytes):
+            guard Self.auditBytesKeptRange ~= bytes else {
+                throw .invalid("the audit log's size must be from 64 KiB to 64 GiB")
+            }
+            auditBytesKept = bytes
+        case .setTwoPersonRule(let isOn):
+            guard !isOn || isEnabled else {
+                throw .invalid("the two-person rule needs authentication: enable that first")
+            }
+            twoPerson.isEnabled = isOn
+            try twoPerson.check()
+        case .setApprover(let name, let key):
+            try Self.check(name: name)
+            try twoPerson.setApprover(name, key: key)
+        case .restore(let backup, let hash, let key):
+            try restore(backup.withoutCredentials, rootPasswordHash: hash)
+            try enable(key)
+        }
+    }
+
+    private mutating func enable(_ key: Bytes) throws(PolicyRefusal) {
+        if isEnabled { return }
+        guard let user = users[Self.rootUser] else { throw .rootUserMissing }
+        guard user.roles.contains(Self.root) else { throw .rootRoleMissing }
+        (isEnabled, tokenKey) = (true, key)
+    }
+
+    private mutating func grant(_ permission: Permission, to role: String) throws(PolicyRefusal) {
+        try Self.refuseBuiltIn(role)
+        guard var granted = roles[role] else { throw .roleNotFound }
+        guard !KeySet([permission.range]).isEmpty,
+            !permission.key.isEmpty || !permission.rangeEnd.isEmpty
+        else { throw .invalidManagement }
+        let same = granted.firstIndex {
+            ($0.keyspace, $0.key, $0.rangeEnd)
+                == (permission.keyspace, permission.key, permission.rangeEnd)
+        }
+        if let same {
+            granted[same] = permission
+        } else {
+            let after = granted.firstIndex { permission.key.lexicographicallyPrecedes($0.key) }
+            granted.insert(permission, at: after ?? granted.endIndex)
+        }
+        roles[role] = granted
+    }
+
+    /// What this cluster already has takes precedence, and auditing is never reduced.
+    private mutating func restore(_ backup: Policy, rootPasswordHash: Bytes?) throws(PolicyRefusal)
+    {
+        guard isEnabled == (rootPasswordHash == nil) else {
+            throw .invalid(
+                isEnabled
+                    ? "authentication is already on here, so a restore cannot set root's password"
+                    : "restoring users needs a new password for root")
+        }
+        for name in Array(backup.users.keys) + backup.roles.keys { try Self.check(name: name) }
+        for name in backup.roles.keys { try Self.refuseBuiltIn(name) }
+        for (name, var user) in backup.users where users[name] == nil {
+            user.generation = revision
+            users[name] = user
+        }
+        // A role of this name may be granted to a user who can log in.
+        let granted = Set(users.values.filter { !$0.isLocked }.flatMap(\.roles))
+        roles.merge(backup.roles.filter { !granted.contains($0.key) }) { own, _ in own }
+        limits.merge(backup.limits.filter { !isEnabled || users[$0.key]?.isLocked == true }) {
+            own, _ in own
+        }
+        auditedReads.formUnion(backup.auditedReads)
+        auditedWrites.formUnion(backup.auditedWrites)
+        auditBytesKept = max(
+            auditBytesKept, min(backup.auditBytesKept, Self.auditBytesKeptRange.upperBound))
+        guard let rootPasswordHash else { return }
+        var root = User()
+        (root.passwordHash, root.generation, root.roles) = (rootPasswordHash, revision, [Self.root])
+        users[Self.rootUser] = root
+    }
+
+    /// A script written for etcd that adds a role `operator` must not hand out that role's duties.
+    private static func refuseBuiltIn(_ role: String) throws(PolicyRefusal) {
+        guard role != root, BuiltInRole(rawValue: role) != nil else { return }
+        throw .invalid("role \(role) is built in and cannot be added, changed or deleted")
+    }
+
+    /// The prefix `jwt:` marks the actors of FHIR bearer tokens.
+    private static func check(name: String) throws(PolicyRefusal) {
+        guard 1...nameBytesMax ~= name.utf8.count, !name.utf8.starts(with: "jwt:".utf8),
+            name.unicodeScalars.allSatisfy({ $0.properties.generalCategory != .control })
+        else {
+            throw .invalid(
+                "a name has 1 to \(nameBytesMax) bytes, no control characters, and does not start with jwt:"
+            )
+        }
+    }
+}

@@ -1,0 +1,120 @@
+import Primitives
+import RecordModel
+
+/// docs/formats/access.md. Equal policies have equal encodings.
+extension Policy {
+    private static let version: UInt8 = 1
+
+    package var encoded: Bytes {
+        var writer = ByteWriter()
+        writer.write(Self.version)
+        writer.writeVarint(revision)
+        writer.write(isEnabled)
+        writer.writeLengthPrefixed(tokenKey)
+        writer.writeNamed(users) { writer, user in
+            writer.writeLengthPrefixed(user.passwordHash)
+            writer.write(user.usesCertificateOnly)
+            writer.write(user.isLocked)
+            writer.writeVarint(user.generation)
+            writer.writeList(user.roles.sorted()) { $0.writeString($1) }
+        }
+        writer.writeNamed(roles) { writer, permissions in
+            writer.writeList(permissions) { writer, permission in
+                writer.write(permission.keyspace.rawValue)
+                writer.write(permission.kind.rawValue)
+                writer.writeLengthPrefixed(permission.key)
+                writer.writeLengthPrefixed(permission.rangeEnd)
+            }
+        }
+        writer.writeNamed(limits) { writer, limits in
+            writer.writeVarint(limits.requestsPerSecond)
+            writer.writeVarint(limits.watches)
+            writer.writeVarint(limits.bytesInFlight)
+        }
+        for keyspaces in [auditedReads, auditedWrites] {
+            writer.writeList(keyspaces.sorted()) { $0.write($1.rawValue) }
+        }
+        writer.writeVarint(auditBytesKept)
+        writer.write(twoPerson.isEnabled)
+        writer.writeNamed(twoPerson.approvers) { $0.writeString($1) }
+        writer.writeList(twoPerson.approvals) { writer, stored in
+            writer.writeLengthPrefixed(stored.approval.encoded)
+            writer.write(stored.isUsed)
+        }
+        return writer.bytes
+    }
+
+    package init(decoding bytes: Bytes) throws(DecodingFailure) {
+        self.init()
+        var reader = ByteReader(bytes)
+        let version = try reader.read(UInt8.self, "version")
+        guard version == Self.version else { throw .unsupportedVersion(UInt64(version)) }
+        revision = try reader.readVarint("revision")
+        isEnabled = try reader.readBool("enabled")
+        tokenKey = Bytes(try reader.readLengthPrefixed("tokenKey"))
+        for _ in 0..<(try reader.readCount("users")) {
+            let name = try reader.readString("user")
+            var user = User()
+            user.passwordHash = Bytes(try reader.readLengthPrefixed("passwordHash"))
+            user.usesCertificateOnly = try reader.readBool("usesCertificateOnly")
+            user.isLocked = try reader.readBool("locked")
+            user.generation = try reader.readVarint("generation")
+            user.roles = Set(try reader.readStrings("roles"))
+            users[name] = user
+        }
+        for _ in 0..<(try reader.readCount("roles")) {
+            let name = try reader.readString("role")
+            var permissions: [Permission] = []
+            for _ in 0..<(try reader.readCount("permissions")) {
+                permissions.append(try Self.readPermission(&reader))
+            }
+            roles[name] = permissions
+        }
+        for _ in 0..<(try reader.readCount("limits")) {
+            let actor = try reader.readString("actor")
+            limits[actor] = TenantLimits(
+                requestsPerSecond: try reader.readVarint("requestsPerSecond"),
+                watches: try reader.readVarint("watches"),
+                bytesInFlight: try reader.readVarint("bytesInFlight"))
+        }
+        auditedReads = try Self.readKeyspaces(&reader)
+        auditedWrites = try Self.readKeyspaces(&reader)
+        auditBytesKept = try reader.readVarint("auditBytesKept")
+        twoPerson.isEnabled = try reader.readBool("twoPerson")
+        for _ in 0..<(try reader.readCount("approvers")) {
+            let name = try reader.readString("approver")
+            twoPerson.approvers[name] = try reader.readString("key")
+        }
+        for _ in 0..<(try reader.readCount("approvals")) {
+            twoPerson.approvals.append(
+                TwoPersonRule.Stored(
+                    approval: try Approval(
+                        decoding: Bytes(try reader.readLengthPrefixed("approval"))),
+                    isUsed: try reader.readBool("used")))
+        }
+        try reader.expectEnd()
+    }
+
+    private static func readPermission(_ reader: inout ByteReader) throws(DecodingFailure)
+        -> Permission
+    {
+        let keyspace = KeyspaceID(try reader.read(UInt32.self, "keyspace"))
+        let offset = reader.offset
+        guard let kind = Permission.Kind(rawValue: try reader.read(UInt8.self, "kind")) else {
+            throw .invalid(field: "kind", offset: offset)
+        }
+        return Permission(
+            keyspace: keyspace, kind: kind, key: Bytes(try reader.readLengthPrefixed("key")),
+            rangeEnd: Bytes(try reader.readLengthPrefixed("rangeEnd")))
+    }
+
+    private static func readKeyspaces(_ reader: inout ByteReader) throws(DecodingFailure) -> Set<
+        KeyspaceID
+    > {
+        var keyspaces: Set<KeyspaceID> = []
+        for _ in 0..<(try reader.readCount("keyspaces")) {
+            keyspaces.insert(KeyspaceID(try reader.read(UInt32.self, "keyspace")))
+        }
+        return keyspaces
+    }
+}

@@ -1,0 +1,148 @@
+import AccessModel
+import Cryptography
+import Primitives
+
+/// Checks blocks in the order of the log, and collects what is wrong with them.
+package struct AuditVerifier {
+    package struct Problem: Hashable, Sendable, CustomStringConvertible {
+        package enum Kind: String, Sendable { case altered, removed, truncated, untrusted }
+
+        package var kind: Kind
+        package var detail: String
+
+        package var description: String { "\(kind.rawValue): \(detail)" }
+    }
+
+    package private(set) var problems: [Problem] = []
+    package private(set) var first: AuditCheckpoint?
+    package private(set) var last: AuditCheckpoint?
+    package private(set) var entryCount = 0
+    /// Without any, the first block's signer is trusted.
+    private var signers: Set<String>
+    /// Hashes that the log must contain, by sequence number.
+    private var expected: [UInt64: [Bytes]] = [:]
+    /// Of the blocks so far, because a repository may hold a block twice.
+    private var hashes: [UInt64: Bytes] = [:]
+    private let mayStartAnywhere: Bool
+
+    /// - Parameter mayStartAnywhere: the oldest blocks may be absent, as in a repository that was enabled later.
+    package init(signers: [Signer], mayStartAnywhere: Bool) {
+        self.signers = Set(signers.map(\.description))
+        self.mayStartAnywhere = mayStartAnywhere
+    }
+
+    /// - Returns: false if the text is not `SEQUENCE:HASH`.
+    package mutating func expect(reference: String) -> Bool {
+        let parts = reference.split(separator: ":")
+        guard parts.count == 2, let sequence = UInt64(parts[0]),
+            let hash = Hex.decode(parts[1].lowercased()), hash.count == 32
+        else { return false }
+        expected[sequence, default: []].append(hash)
+        return true
+    }
+
+    package mutating func report(_ kind: Problem.Kind, _ detail: String) {
+        problems.append(Problem(kind: kind, detail: detail))
+    }
+
+    /// The log continues after this block, which the cluster has trimmed.
+    package mutating func skip(through floor: AuditCheckpoint) throws(CryptoError) {
+        guard isTrusted(floor) else { return }
+        check(try floor.hash(), of: floor.sequence)
+        expected = expected.filter { $0.key > floor.sequence }
+        last = floor
+    }
+
+    /// - Returns: the block's entries, if they are authentic and new.
+    package mutating func add(_ bytes: Bytes) throws(CryptoError) -> (
+        AuditCheckpoint, [AuditEntry]
+    )? {
+        guard let block = try? AuditBlock(decoding: bytes) else {
+            report(.altered, "the block after block \(last?.sequence ?? 0) cannot be decoded")
+            return nil
+        }
+        let checkpoint = block.checkpoint
+        guard isTrusted(checkpoint) else { return nil }
+        let hash = try checkpoint.hash()
+        let isIntact = try Crypto.sha256(block.encodedEntries) == checkpoint.entriesHash
+        if !isIntact {
+            report(
+                .altered,
+                "an entry of block \(checkpoint.sequence), which ends with entry \(checkpoint.lastEntry), was changed or removed"
+            )
+        }
+        if let last, checkpoint.sequence <= last.sequence {
+            if hashes[checkpoint.sequence] != hash {
+                report(
+                    .altered, "block \(checkpoint.sequence) is out of order, or exists in two forms"
+                )
+            }
+            return nil
+        }
+        try checkLink(of: checkpoint)
+        check(hash, of: checkpoint.sequence)
+        hashes[checkpoint.sequence] = hash
+        hashes[checkpoint.sequence &- Self.repeatWindow] = nil
+        (first, last) = (first ?? checkpoint, checkpoint)
+        guard isIntact else { return nil }
+        guard let entries = try? block.entries() else {
+            report(.altered, "the entries of block \(checkpoint.sequence) cannot be decoded")
+            return nil
+        }
+        entryCount += entries.count
+        return (checkpoint, entries)
+    }
+
+    /// Call it after the last block.
+    package mutating func finish() {
+        for sequence in expected.keys.sorted() {
+            let end = last?.sequence ?? 0
+            if sequence > end {
+                report(
+                    .truncated,
+                    "the log ends with block \(end), but a checkpoint names block \(sequence)")
+            } else {
+                report(.removed, "block \(sequence), which a checkpoint names, is missing")
+            }
+        }
+        expected = [:]
+    }
+
+    private static let repeatWindow = UInt64(2 * AuditObject.blocksMax)
+
+    private mutating func check(_ hash: Bytes, of sequence: UInt64) {
+        if expected.removeValue(forKey: sequence)?.contains(where: { $0 != hash }) == true {
+            report(
+                .altered,
+                "block \(sequence) is not the block that a checkpoint names: the log was rewritten")
+        }
+    }
+
+    private mutating func checkLink(of checkpoint: AuditCheckpoint) throws(CryptoError) {
+        if last == nil, mayStartAnywhere { return }
+        let next = (last?.sequence ?? 0) + 1
+        if checkpoint.sequence > next {
+            report(
+                .removed,
+                "blocks \(next) to \(checkpoint.sequence - 1) are missing, after entry \(last?.lastEntry ?? 0)"
+            )
+        } else if let last, try last.hash() != checkpoint.previousHash {
+            report(
+                .altered, "block \(checkpoint.sequence) does not continue block \(last.sequence)")
+        }
+    }
+
+    private mutating func isTrusted(_ checkpoint: AuditCheckpoint) -> Bool {
+        guard checkpoint.hasValidSignature else {
+            report(
+                .altered, "the block after block \(last?.sequence ?? 0) has an invalid signature")
+            return false
+        }
+        if signers.isEmpty { signers = [checkpoint.signer] }
+        if signers.contains(checkpoint.signer) { return true }
+        report(
+            .untrusted,
+            "block \(checkpoint.sequence) is signed by another key, \(checkpoint.signer)")
+        return false
+    }
+}
