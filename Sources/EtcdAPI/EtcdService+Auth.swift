@@ -3,8 +3,8 @@ import ServiceSupport
 import SwiftProtobuf
 import WireProtocol
 
-/// `etcdserverpb.Auth` of a store without users. A client that was given a user name asks for a token before
-/// anything else, and goes on without one when it is told this (clientv3 `getToken`).
+/// `etcdserverpb.Auth` of a store without access control; `spined` serves `AuthService` instead. A client with a user
+/// name asks for a token first, and continues without one after this error (clientv3 `getToken`).
 extension EtcdService {
     var authMethods: [String: RPCMethod] {
         [

@@ -1,3 +1,4 @@
+import AccessModel
 import Primitives
 import RPC
 import RecordModel
@@ -40,7 +41,8 @@ extension EtcdService {
                 result, header: header(revision: reader.revision, keyspace: keyspace))
         }
         let isScan = request.range.end != .single
-        read(keyspace, linearizable: !wire.serializable, isScan: isScan, call, answer)
+        let context = try store.authorize(reading: [request.range], call.context(keyspace))
+        read(context, linearizable: !wire.serializable, isScan: isScan, call, answer)
     }
 
     private func put(_ wire: Etcdserverpb_PutRequest, _ call: ServiceCall) throws(EtcdError) {
@@ -83,7 +85,9 @@ extension EtcdService {
                 return Etcdserverpb_TxnResponse(
                     result, header: header(revision: reader.revision, keyspace: keyspace))
             }
-            return read(keyspace, linearizable: !wire.isSerializable, isScan: true, call, answer)
+            let context = try store.authorize(
+                reading: KeyAccess(.txn(request)).reads, call.context(keyspace))
+            return read(context, linearizable: !wire.isSerializable, isScan: true, call, answer)
         }
         let keyspace = try call.writableKeyspace()
         try write(.txn(request), to: keyspace, call) { outcome, result in
@@ -123,12 +127,12 @@ extension EtcdService {
 
     /// - Parameter isScan: it may go through the whole keyspace (`Store.scan`).
     func read<Response: SwiftProtobuf.Message>(
-        _ keyspace: KeyspaceID, linearizable: Bool, isScan: Bool, _ call: ServiceCall,
+        _ context: RequestContext, linearizable: Bool, isScan: Bool, _ call: ServiceCall,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Response
     ) {
         if isScan {
             return store.scan(
-                mode: ReadMode(linearizable: linearizable), call.context(keyspace), body,
+                mode: ReadMode(linearizable: linearizable), context, body,
                 completion: { result in
                     switch result {
                     case .success(let response): call.succeed(response)
@@ -136,7 +140,7 @@ extension EtcdService {
                     }
                 })
         }
-        store.read(ReadMode(linearizable: linearizable), call.context(keyspace)) { result in
+        store.read(ReadMode(linearizable: linearizable), context) { result in
             switch result {
             case .success(let reader):
                 do throws(RecordReadFailure) {
@@ -168,7 +172,8 @@ extension EtcdService {
             return count
         }
         store.scan(
-            mode: .serializable, call.context(keyspace), keysRead,
+            mode: .serializable, try store.authorize(reading: ranges, call.context(keyspace)),
+            keysRead,
             completion: { result in
                 switch result {
                 case .success(let keys) where keys > keysReadByWritesMax:

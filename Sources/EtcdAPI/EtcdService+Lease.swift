@@ -1,3 +1,4 @@
+import struct Foundation.Data
 import Primitives
 import RPC
 import RecordModel
@@ -68,11 +69,12 @@ extension EtcdService {
     ) throws(EtcdError) {
         let keyspace = try call.keyspace()
         let id = LeaseID(wire.id)
-        store.timeToLive(of: id, call.context(keyspace)) { result in
+        let context = try store.authorize(reading: [], call.context(keyspace))
+        store.timeToLive(of: id, context) { result in
             switch result {
             case .failure(let error): call.fail(error)
             case .success(let (seconds, granted)?):
-                leaseFound(id, seconds, granted, keyspace, wantsKeys: wire.keys, call)
+                leaseFound(id, seconds, granted, context, wantsKeys: wire.keys, call)
             case .success(nil):
                 call.succeed(
                     Etcdserverpb_LeaseTimeToLiveResponse(
@@ -85,9 +87,10 @@ extension EtcdService {
 
     /// The keys are read here, where the lease may have ended meanwhile.
     private func leaseFound(
-        _ id: LeaseID, _ seconds: Int64, _ granted: Int64, _ keyspace: KeyspaceID,
+        _ id: LeaseID, _ seconds: Int64, _ granted: Int64, _ context: RequestContext,
         wantsKeys: Bool, _ call: ServiceCall
     ) {
+        let keyspace = context.keyspace
         @Sendable func answer(
             _ reader: RecordReader
         ) throws(RecordReadFailure) -> Etcdserverpb_LeaseTimeToLiveResponse {
@@ -99,7 +102,20 @@ extension EtcdService {
             return Etcdserverpb_LeaseTimeToLiveResponse(
                 id, seconds: seconds, granted: granted, keys: keys, header: header)
         }
-        read(keyspace, linearizable: true, isScan: wantsKeys, call, answer)
+        guard wantsKeys else {
+            return read(context, linearizable: true, isScan: false, call, answer)
+        }
+        store.scan(
+            mode: .linearizable, context, answer,
+            completion: { result in
+                do throws(EtcdError) {
+                    let response = try result.mapError { EtcdError($0) }.get()
+                    _ = try store.authorize(reading: response.keys.map { .key(Bytes($0)) }, context)
+                    call.succeed(response)
+                } catch {
+                    call.fail(error)
+                }
+            })
     }
 
     private func leaseLeases(
@@ -113,7 +129,8 @@ extension EtcdService {
             return Etcdserverpb_LeaseLeasesResponse(
                 leases, header: header(revision: reader.revision, keyspace: keyspace))
         }
-        read(keyspace, linearizable: true, isScan: true, call, answer)
+        let context = try store.authorize(reading: [], call.context(keyspace))
+        read(context, linearizable: true, isScan: true, call, answer)
     }
 
     func newestRevision(of keyspace: KeyspaceID) -> Revision {

@@ -1,3 +1,4 @@
+import AccessModel
 import NIOCore
 import Primitives
 import RPC
@@ -74,6 +75,15 @@ extension Etcdserverpb_WatchResponse {
             case .duplicateID: "mvcc: duplicate watch ID provided on the WatchStream"
             case .negativeStart: EtcdError.compacted.message
             }
+    }
+
+    /// - Parameter watch: nil if the watcher was never created.
+    init(denied watch: Int64?, _ denial: AccessDenial) {
+        self.init(cancelled: watch ?? Self.noWatch)
+        created = watch == nil
+        // etcd sends the text of its gRPC error.
+        let prefix = denial == .permissionDenied ? "rpc error: code = PermissionDenied desc = " : ""
+        cancelReason = prefix + EtcdError(denial).message
     }
 
     init(cancelled watch: Int64, compactRevision floor: Int64 = 0) {

@@ -151,7 +151,7 @@ extension HTTPStatusService {
         case .storage: "this node's storage failed; see its log"
         case .untrusted: "this node's copy of a keyspace is damaged and being replaced"
         case .refused(.restoring): "a keyspace is being restored"
-        case .refused, .tooLarge: "a read was refused"
+        case .refused, .tooLarge, .denied: "a read was refused"
         }
     }
 }

@@ -143,10 +143,59 @@ extension JSONGateway {
             "/maintenance/transfer-leadership": Route(
                 MethodPath.Maintenance.moveLeader, Etcdserverpb_MoveLeaderRequest.self,
                 Etcdserverpb_MoveLeaderResponse.self),
-            // Refused whatever it says.
+            "/auth/enable": Route(
+                MethodPath.Auth.enable, Etcdserverpb_AuthEnableRequest.self,
+                Etcdserverpb_AuthEnableResponse.self),
+            "/auth/disable": Route(
+                MethodPath.Auth.disable, Etcdserverpb_AuthDisableRequest.self,
+                Etcdserverpb_AuthDisableResponse.self),
+            "/auth/status": Route(
+                MethodPath.Auth.status, Etcdserverpb_AuthStatusRequest.self,
+                Etcdserverpb_AuthStatusResponse.self),
             "/auth/authenticate": Route(
-                MethodPath.Auth.authenticate, Google_Protobuf_Empty.self,
-                Google_Protobuf_Empty.self),
+                MethodPath.Auth.authenticate, Etcdserverpb_AuthenticateRequest.self,
+                Etcdserverpb_AuthenticateResponse.self),
+            "/auth/user/add": Route(
+                MethodPath.Auth.userAdd, Etcdserverpb_AuthUserAddRequest.self,
+                Etcdserverpb_AuthUserAddResponse.self),
+            "/auth/user/get": Route(
+                MethodPath.Auth.userGet, Etcdserverpb_AuthUserGetRequest.self,
+                Etcdserverpb_AuthUserGetResponse.self),
+            "/auth/user/list": Route(
+                MethodPath.Auth.userList, Etcdserverpb_AuthUserListRequest.self,
+                Etcdserverpb_AuthUserListResponse.self),
+            "/auth/user/delete": Route(
+                MethodPath.Auth.userDelete, Etcdserverpb_AuthUserDeleteRequest.self,
+                Etcdserverpb_AuthUserDeleteResponse.self),
+            "/auth/user/changepw": Route(
+                MethodPath.Auth.userChangePassword, Etcdserverpb_AuthUserChangePasswordRequest.self,
+                Etcdserverpb_AuthUserChangePasswordResponse.self),
+            "/auth/user/grant": Route(
+                MethodPath.Auth.userGrantRole, Etcdserverpb_AuthUserGrantRoleRequest.self,
+                Etcdserverpb_AuthUserGrantRoleResponse.self),
+            "/auth/user/revoke": Route(
+                MethodPath.Auth.userRevokeRole, Etcdserverpb_AuthUserRevokeRoleRequest.self,
+                Etcdserverpb_AuthUserRevokeRoleResponse.self),
+            "/auth/role/add": Route(
+                MethodPath.Auth.roleAdd, Etcdserverpb_AuthRoleAddRequest.self,
+                Etcdserverpb_AuthRoleAddResponse.self),
+            "/auth/role/get": Route(
+                MethodPath.Auth.roleGet, Etcdserverpb_AuthRoleGetRequest.self,
+                Etcdserverpb_AuthRoleGetResponse.self),
+            "/auth/role/list": Route(
+                MethodPath.Auth.roleList, Etcdserverpb_AuthRoleListRequest.self,
+                Etcdserverpb_AuthRoleListResponse.self),
+            "/auth/role/delete": Route(
+                MethodPath.Auth.roleDelete, Etcdserverpb_AuthRoleDeleteRequest.self,
+                Etcdserverpb_AuthRoleDeleteResponse.self),
+            "/auth/role/grant": Route(
+                MethodPath.Auth.roleGrantPermission,
+                Etcdserverpb_AuthRoleGrantPermissionRequest.self,
+                Etcdserverpb_AuthRoleGrantPermissionResponse.self),
+            "/auth/role/revoke": Route(
+                MethodPath.Auth.roleRevokePermission,
+                Etcdserverpb_AuthRoleRevokePermissionRequest.self,
+                Etcdserverpb_AuthRoleRevokePermissionResponse.self),
         ]
     }()
 }

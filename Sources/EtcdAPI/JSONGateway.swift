@@ -112,7 +112,8 @@ package struct JSONGateway: Sendable {
         guard bytes.count <= RPCMetadata.forwardedBytesMax,
             bytes.allSatisfy({ $0 > 0x20 && $0 < 0x7F })
         else { return nil }
-        return RPCMetadata(forwarding: request.origin, keyspace: name)
+        return RPCMetadata(
+            forwarding: request.origin, keyspace: name, credentials: request.credentials)
     }
 
     private static func response(

@@ -145,7 +145,9 @@ extension LocalClient {
 
     /// The metadata of calls that are made on behalf of `call`.
     static func forwarding(_ call: RPCCallContext) throws(EtcdError) -> RPCMetadata {
-        RPCMetadata(forwarding: call, keyspace: try call.metadata.keyspace().name)
+        RPCMetadata(
+            forwarding: call, keyspace: try call.metadata.keyspace().name,
+            credentials: call.observer?.identity.map(Credentials.forwarded) ?? .missing)
     }
 
     static func status(of error: any Error) -> RPCStatus {

@@ -25,7 +25,7 @@ extension WatchResponseEncoder {
         }
     }
 
-    private func encode(
+    func encode(
         _ response: Etcdserverpb_WatchResponse, _ revision: Revision
     ) -> ByteBuffer {
         var response = response

@@ -1,3 +1,4 @@
+import AccessModel
 import NIOCore
 import Primitives
 import RPC
@@ -86,6 +87,12 @@ final class WatchStreamHandler: RPCStreamHandler, WatchSubscriber {
         let encoder = WatchResponseEncoder(
             cluster: cluster.rawValue, member: member.rawValue, term: term.rawValue)
         writer.write(encoder.encode(effect))
+    }
+
+    func deny(_ watch: Int64?, _ denial: AccessDenial, revision: Revision, term: Term) {
+        let encoder = WatchResponseEncoder(
+            cluster: cluster.rawValue, member: member.rawValue, term: term.rawValue)
+        writer.write(encoder.encode(Etcdserverpb_WatchResponse(denied: watch, denial), revision))
     }
 
     func requestHandled() {

@@ -139,6 +139,7 @@ extension RecordServiceError {
                     + "answer; it may be applied yet")
         case .tooLarge(let bytes, let limit): self = .tooLarge(bytes: bytes, limit: limit)
         case .refused(let refusal): self = .refused(refusal)
+        case .denied: self = .unavailable(reason: "\(error)")
         }
     }
 }

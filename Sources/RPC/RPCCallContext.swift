@@ -70,6 +70,8 @@ package final class RPCCallContext: @unchecked Sendable {
     var accounted = RequestBytes()
 
     // Any thread.
+    /// Set once, on the event loop, before the method runs.
+    package var observer: (any RPCCallObserver)?
     private let cancelled = Atomic(false)
     private let answered = Atomic(false)
     private let cancelBody = Mutex<(@Sendable () -> Void)?>(nil)
@@ -116,6 +118,7 @@ package final class RPCCallContext: @unchecked Sendable {
     func releaseHandlers() {
         handler = nil
         writer = nil
+        observer?.callEnded()
         cancelBody.withLock { $0 = nil }
     }
 
@@ -152,12 +155,14 @@ package struct RPCReply: Sendable {
 
     package func succeed(_ message: ByteBuffer) {
         call.markAnswered()
+        call.observer?.responded(.ok)
         call.outbox.submit(.succeed(call, message))
     }
 
     package func fail(_ status: RPCStatus) {
         precondition(status.code != .ok, "\(call.path) failed with OK")
         call.markAnswered()
+        call.observer?.responded(status.code)
         call.outbox.submit(.finish(call, status))
     }
 }

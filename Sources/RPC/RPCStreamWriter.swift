@@ -78,6 +78,7 @@ package final class RPCStreamWriter: Sendable {
         }
         if wasClosed { return }
         wakeWaiters()
+        call.observer?.responded(status.code)
         call.outbox.submit(.finish(call, status))
     }
 

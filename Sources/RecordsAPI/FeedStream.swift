@@ -32,6 +32,8 @@ final class FeedStream: RPCStreamHandler, ChangeObserver {
         var phase = Phase.waitingForRequest
         /// What is read next. Its range is the client's.
         var read: ChangeRead?
+        /// Authorized for that range.
+        var context: RequestContext?
         /// Something was written since the last progress message was due.
         var hasSpoken = false
         /// A progress message was due while somebody had the turn, who is to write it.
@@ -70,10 +72,11 @@ final class FeedStream: RPCStreamHandler, ChangeObserver {
         let newest = store.watchableRevision(of: context.keyspace) ?? .initial
         let read = try ChangeRead(request, newest: newest)
         let interval = TimeAmount.seconds(try request.progressInterval())
+        let authorized = try store.authorize(reading: [read.range], context)
         let isFirst = state.withLock { state in
             guard state.phase == .waitingForRequest else { return false }
             state.phase = .busy
-            state.read = read
+            (state.read, state.context) = (read, authorized)
             return true
         }
         guard isFirst else { throw .malformed("a feed has one request") }
@@ -158,7 +161,7 @@ final class FeedStream: RPCStreamHandler, ChangeObserver {
             if hasNews() { takeTurn(from: .asleep) }
             return
         }
-        store.read(.feed, context) { [self] result in
+        store.read(.feed, state.withLock(\.context) ?? context) { [self] result in
             switch result {
             case .success(let reader):
                 do throws(RecordReadFailure) {

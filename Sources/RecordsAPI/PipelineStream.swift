@@ -38,6 +38,8 @@ final class PipelineStream: RPCStreamHandler, RequestStream {
     /// Gets that may be answered by one reader.
     struct Reads: Sendable {
         var consistency: ReadConsistency
+        /// Authorized for each of the gets.
+        var context: RequestContext
         var gets: ArraySlice<Get>
     }
 
@@ -107,7 +109,7 @@ final class PipelineStream: RPCStreamHandler, RequestStream {
         guard request.operations.count <= RequestLimits.refusedOperations else {
             return end(.streamMessageTooMuch)
         }
-        let sorted = SortedOperations(request.operations, service, context.keyspace)
+        let sorted = SortedOperations(request.operations, service, context)
         let mustPause = state.withLock { state in
             state.open += request.operations.count
             state.openBytes += sorted.bytes
@@ -230,7 +232,7 @@ final class PipelineStream: RPCStreamHandler, RequestStream {
     }
 
     private func read(_ reads: Reads) {
-        store.read(consistency: reads.consistency, context) { [self] result in
+        store.read(consistency: reads.consistency, reads.context) { [self] result in
             switch result {
             case .success(let (reader, staleness)): answer(reads, reader, staleness)
             case .failure(let error):
@@ -362,7 +364,7 @@ private struct SortedOperations {
 
     init(
         _ operations: [Spine_V1_PipelineOperation], _ service: RecordsService,
-        _ keyspace: KeyspaceID
+        _ context: RequestContext
     ) {
         for (place, operation) in operations.enumerated() {
             let ticket = PipelineStream.Ticket(
@@ -375,9 +377,9 @@ private struct SortedOperations {
                             + "send the others in the next")
                 }
                 switch operation.operation {
-                case .get(let wire): try add(wire, ticket)
+                case .get(let wire): try add(wire, ticket, service.store, context)
                 case .write(let wire):
-                    try keyspace.checkWritable()
+                    try context.keyspace.checkWritable()
                     writes.append((ticket, try service.command(of: wire)))
                 case nil:
                     throw .malformed(
@@ -390,16 +392,19 @@ private struct SortedOperations {
     }
 
     private mutating func add(
-        _ wire: Spine_V1_GetRequest, _ ticket: PipelineStream.Ticket
+        _ wire: Spine_V1_GetRequest, _ ticket: PipelineStream.Ticket, _ store: any Store,
+        _ context: RequestContext
     ) throws(EtcdError) {
         let asked = try RecordsService.AskedRecord(wire)
         let consistency = try ReadConsistency(wire.serializable, wire.maxStalenessMilliseconds)
+        let context = try store.authorize(reading: [.key(asked.key)], context)
         let get = PipelineStream.Get(ticket: ticket, asked: asked)
         // Nearly always there is one kind.
         if let place = reads.firstIndex(where: { $0.consistency == consistency }) {
             reads[place].gets.append(get)
         } else {
-            reads.append(PipelineStream.Reads(consistency: consistency, gets: [get]))
+            reads.append(
+                PipelineStream.Reads(consistency: consistency, context: context, gets: [get]))
         }
     }
 }

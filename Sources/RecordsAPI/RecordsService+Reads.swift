@@ -16,7 +16,8 @@ extension RecordsService {
         let keyspace = try call.keyspace()
         let asked = try AskedRecord(wire)
         let consistency = try ReadConsistency(wire.serializable, wire.maxStalenessMilliseconds)
-        store.read(consistency: consistency, call.context(keyspace)) { result in
+        let context = try store.authorize(reading: [.key(asked.key)], call.context(keyspace))
+        store.read(consistency: consistency, context) { result in
             call.answer(result, store) { reader, staleness throws(RecordReadFailure) in
                 try asked.answer(reader, staleness)
             }
@@ -55,6 +56,8 @@ extension RecordsService {
         let query = try RecordQuery(wire, scope: scope)
         let consistency = try ReadConsistency(wire.serializable, wire.maxStalenessMilliseconds)
         let limits = QueryLimits(bytesMax: try PageSize(wire.limit, wire.bytesMax).bytes)
+        // A continuation can name any key, so a query needs the whole keyspace.
+        let context = call.context(keyspace)
         @Sendable func page(
             _ reader: RecordReader, _ staleness: Duration?
         ) throws(RecordReadFailure) -> Spine_V1_QueryResponse {
@@ -71,14 +74,16 @@ extension RecordsService {
         }
         // On a reading thread. A page looks at many records, and one of the past at every change since.
         @Sendable func answer(_ found: Result<RecordReader, NodeError>, _ staleness: Duration?) {
-            call.scan(found, of: keyspace, store) { reader throws(RecordReadFailure) in
-                try page(reader, staleness)
+            call.scan(found, context, store) { reader throws(RecordReadFailure) in
+                let response = try page(reader, staleness)
+                store.audit(returning: response.records.map { Bytes($0.key) }, context)
+                return response
             }
         }
         if let revision = query.revision {
-            store.read(.reaching(revision), call.context(keyspace)) { answer($0, nil) }
+            store.read(.reaching(revision), context) { answer($0, nil) }
         } else {
-            store.read(consistency: consistency, call.context(keyspace)) { result in
+            store.read(consistency: consistency, context) { result in
                 switch result {
                 case .success(let (reader, staleness)): answer(.success(reader), staleness)
                 case .failure(let error): answer(.failure(error), nil)
@@ -109,13 +114,14 @@ extension RecordsService {
             below = min(place, below ?? place)
         }
         let consistency = try ReadConsistency(wire.serializable, wire.maxStalenessMilliseconds)
+        let context = try store.authorize(reading: [.key(key)], call.context(keyspace))
         @Sendable func answer(
             _ result: Result<(RecordReader, staleness: Duration?), NodeError>,
             _ below: VersionPosition?
         ) {
             let staleness = (try? result.get())?.staleness
             // A page without values may still read a thousand large versions.
-            call.scan(result.map { $0.0 }, of: keyspace, store) {
+            call.scan(result.map { $0.0 }, context, store) {
                 reader throws(RecordReadFailure) -> Spine_V1_HistoryResponse in
                 if let below,
                     let resumed = reader.skippedRevisions.resumption(after: below.revision)
@@ -137,11 +143,11 @@ extension RecordsService {
         }
         if let below {
             // A node that has not come so far would leave out what lies between.
-            store.read(.reaching(below.revision), call.context(keyspace)) { result in
+            store.read(.reaching(below.revision), context) { result in
                 answer(result.map { ($0, staleness: nil) }, below)
             }
         } else {
-            store.read(consistency: consistency, call.context(keyspace)) { answer($0, nil) }
+            store.read(consistency: consistency, context) { answer($0, nil) }
         }
     }
 
@@ -162,11 +168,11 @@ extension Duration {
 extension ServiceCall {
     /// Responds with the result of a read that may be long (`Store.scan`), and stops it if the call is cancelled.
     fileprivate func scan<Response: SwiftProtobuf.Message>(
-        _ found: Result<RecordReader, NodeError>, of keyspace: KeyspaceID, _ store: any Store,
+        _ found: Result<RecordReader, NodeError>, _ context: RequestContext, _ store: any Store,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Response
     ) {
         store.scan(
-            found, context(keyspace), body,
+            found, context, body,
             completion: { result in
                 switch result {
                 case .success(let response): succeed(response)

@@ -12,7 +12,8 @@ extension RecordsService {
         _ wire: Spine_V1_RetentionRequest, _ call: ServiceCall
     ) throws(EtcdError) {
         let keyspace = try call.keyspace()
-        store.read(.linearizable, call.context(keyspace)) { [store] result in
+        let context = try store.authorize(reading: [], call.context(keyspace))
+        store.read(.linearizable, context) { [store] result in
             switch result {
             case .success(let reader):
                 do throws(RecordReadFailure) {

@@ -11,13 +11,47 @@ extension RPCCallContext: RequestOrigin {
 
     package var requestID: String? { metadata.value(for: RPCMetadata.requestIDName) }
 
+    package var ticket: (any AnyObject & Sendable)? { observer }
+
+    package var credentials: Credentials {
+        if isInProcess, let identity = metadata.value(for: RPCMetadata.identityName) {
+            return .forwarded(identity)
+        }
+        if let token = metadata.value(for: RPCMetadata.tokenName)
+            ?? metadata.value(for: "authorization")
+        {
+            return Credentials(header: token)
+        }
+        let name =
+            isInProcess
+            ? metadata.binaryValue(for: RPCMetadata.certificateName).map {
+                String(decoding: $0, as: UTF8.self)
+            }
+            : certificateName
+        return name.map(Credentials.certificate) ?? .missing
+    }
+
     /// The context for the keyspace that the client chose.
     package func request() throws(EtcdError) -> RequestContext {
         RequestContext(self, keyspace: try metadata.keyspace())
     }
 }
 
+extension Credentials {
+    /// etcd's clients send the bare token, and HTTP clients may put `Bearer` before it.
+    package init(header: String) {
+        let hasScheme =
+            header.utf8.dropFirst(6).first == 0x20 && header.prefix(6).lowercased() == "bearer"
+        self = .token(hasScheme ? String(header.dropFirst(7).drop { $0 == " " }) : header)
+    }
+}
+
 extension HTTP1Request {
+    package var credentials: Credentials {
+        header("authorization").map(Credentials.init(header:)) ?? certificateName.map(
+            Credentials.certificate) ?? .missing
+    }
+
     package var origin: HTTPRequestOrigin {
         HTTPRequestOrigin(peer: peer, requestID: header(RPCMetadata.requestIDName))
     }
@@ -25,8 +59,12 @@ extension HTTP1Request {
 
 extension RPCMetadata {
     fileprivate static let requestIDName = "x-request-id"
-    /// Ignored unless the call comes from within the process.
+    fileprivate static let tokenName = "token"
+    /// These three are ignored unless the call comes from within the process.
     fileprivate static let callerName = "spine-caller"
+    fileprivate static let identityName = "spine-identity"
+    fileprivate static let certificateName = "spine-certificate-bin"
+    private static let credentialBytesMax = 1_024
 
     /// The longest forwarded value. An oversized header would end a connection that many clients share.
     package static let forwardedBytesMax = 128
@@ -34,8 +72,21 @@ extension RPCMetadata {
     /// The metadata of an in-process call that is made on behalf of `origin`.
     ///
     /// - Parameter keyspace: printable ASCII, of at most `forwardedBytesMax` bytes.
-    package init(forwarding origin: any RequestOrigin, keyspace: String?) {
+    package init(forwarding origin: any RequestOrigin, keyspace: String?, credentials: Credentials)
+    {
         self.init()
+        switch credentials {
+        case .missing: break
+        // A token that cannot be forwarded is invalid, which is not the same as absent.
+        case .token(let token):
+            let isSendable =
+                token.utf8.count <= Self.credentialBytesMax
+                && token.utf8.allSatisfy { 0x21...0x7E ~= $0 }
+            add(Self.tokenName, isSendable ? token : "invalid")
+        case .certificate(let name):
+            addBinary(Self.certificateName, Array(name.utf8.prefix(Self.credentialBytesMax)))
+        case .forwarded(let identity): add(Self.identityName, identity)
+        }
         if let keyspace { add("spine-keyspace", keyspace) }
         if let address = origin.caller.address { addIfSendable(Self.callerName, address) }
         if let id = origin.requestID, id.utf8.count <= Self.forwardedBytesMax {

@@ -1,3 +1,4 @@
+import AccessModel
 import WireProtocol
 
 /// Logs use the same words as responses.
@@ -17,6 +18,28 @@ extension EtcdError {
         case .storage(let what): self = .storage(what)
         case .untrusted: self = .untrusted
         case .refused(let refusal): self = EtcdError(refusal)
+        case .denied(let denial): self = EtcdError(denial)
+        }
+    }
+
+    package init(_ denial: AccessDenial) {
+        switch denial {
+        case .noCredentials: self = .userEmpty
+        case .invalidToken: self = .invalidAuthToken
+        case .permissionDenied: self = .permissionDenied
+        case .secretKeys:
+            self.init(
+                7,
+                "spine: no role may read audit/, auth/ or backup/signing-key in keyspace system; choose a narrower range"
+            )
+        case .throttled(let limit): self.init(8, "\(Self.notAppliedText) \(limit)")
+        case .approvalRequired(let request):
+            self = .precondition(
+                "this request needs a second person's approval. An approver runs: spinectl approval sign --signing-key FILE \(request)"
+            )
+        case .auditUnavailable:
+            self.init(14, "\(Self.notAppliedText) the audit log cannot be written")
+        case .policyUnconfirmed: self = .noLeader
         }
     }
 }

@@ -1,3 +1,4 @@
+import AccessModel
 import RecordModel
 
 /// Why a node did not answer a request. The cases differ in what the caller may do next.
@@ -23,4 +24,6 @@ package enum NodeError: Error, Hashable, Sendable {
     case untrusted
     /// The state machine refused, on every replica alike.
     case refused(CommandRefusal)
+    /// Certainly not done: access control did not admit the request.
+    case denied(AccessDenial)
 }

@@ -8,6 +8,8 @@ package struct RequestContext: Sendable {
     package var keyspace: KeyspaceID
     /// Recorded as the author of the versions that the request writes. Set by access control.
     package var actor: String?
+    /// Set by `Store.authorize(reading:_:)`. Without it, a read needs permission for the whole keyspace.
+    package var isReadAuthorized = false
     private let origin: any RequestOrigin
 
     package init(_ origin: any RequestOrigin, keyspace: KeyspaceID) {
@@ -22,10 +24,12 @@ package struct RequestContext: Sendable {
     package var isCancelled: Bool { origin.isCancelled }
     /// The client's `x-request-id`, unchecked; nil if it sent none.
     package var requestID: String? { origin.requestID }
+    package var ticket: (any AnyObject & Sendable)? { origin.ticket }
 
     /// The context of the same request for another keyspace.
     package func with(_ keyspace: KeyspaceID) -> RequestContext {
         var context = self
+        context.isReadAuthorized = isReadAuthorized && keyspace == self.keyspace
         context.keyspace = keyspace
         return context
     }
@@ -51,15 +55,21 @@ package protocol RequestOrigin: AnyObject, Sendable {
     var deadline: NIODeadline? { get }
     var isCancelled: Bool { get }
     var requestID: String? { get }
+    /// Access control's record of having admitted the request; nil if it has not.
+    var ticket: (any AnyObject & Sendable)? { get }
 }
 
 /// The origin of an HTTP request. HTTP has no deadline.
 package final class HTTPRequestOrigin: RequestOrigin {
     package let requestID: String?
+    package let ticket: (any AnyObject & Sendable)?
     private let peer: SocketAddress?
     private let cancelled = Atomic(false)
 
-    package init(peer: SocketAddress?, requestID: String?) {
+    package init(
+        peer: SocketAddress?, requestID: String?, ticket: (any AnyObject & Sendable)? = nil
+    ) {
+        self.ticket = ticket
         self.peer = peer
         self.requestID = requestID
     }

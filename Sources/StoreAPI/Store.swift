@@ -1,6 +1,7 @@
 import Primitives
 import RecordModel
 import RecordStore
+import WireProtocol
 
 package typealias ProposalCompletion = @Sendable (Result<CommandOutcome, NodeError>) -> Void
 package typealias ReadCompletion = @Sendable (Result<RecordReader, NodeError>) -> Void
@@ -47,6 +48,11 @@ package protocol Store: StoreAdministration {
 
     // MARK: Reads
 
+    /// Declares the keys that a read will return; none if it returns only metadata, such as leases.
+    ///
+    /// - Returns: the context to read with.
+    func authorize(reading ranges: [KeyRange], _ context: RequestContext) throws(EtcdError)
+        -> RequestContext
     func read(_ mode: ReadMode, _ context: RequestContext, run: @escaping ReadCompletion)
     /// Also gives the staleness of the read, where it is known. Refused if the member is overloaded.
     func read(
@@ -90,6 +96,19 @@ package protocol Store: StoreAdministration {
     /// Logs a request that changes retention or restores data (docs/client/records.md, "Audit trail").
     func auditRequest(_ operation: String, _ context: RequestContext)
     func auditRefusal(_ operation: String, because reason: String, _ context: RequestContext)
+    /// Records the keys that a query returns, which `authorize(reading:_:)` could not know.
+    func audit(returning keys: @autoclosure () -> [Bytes], _ context: RequestContext)
+}
+
+/// For a store without access control.
+extension Store {
+    package func authorize(reading ranges: [KeyRange], _ context: RequestContext) throws(EtcdError)
+        -> RequestContext
+    {
+        context
+    }
+
+    package func audit(returning keys: @autoclosure () -> [Bytes], _ context: RequestContext) {}
 }
 
 /// Which state a read sees, and in which queue it waits.

@@ -1,4 +1,6 @@
+import AccessModel
 import Primitives
+import RecordModel
 import RecordStore
 
 /// The API's side of a watch stream. The store calls it from its watch thread; no call may block.
@@ -7,6 +9,8 @@ package protocol WatchSubscriber: AnyObject, Sendable {
     var isWritable: Bool { get }
     /// - Parameter term: of the keyspace's group, for the response header.
     func deliver(_ effect: WatchEffect, term: Term)
+    /// Access control has refused to create a watcher (nil), or has cancelled one.
+    func deny(_ watch: Int64?, _ denial: AccessDenial, revision: Revision, term: Term)
     /// One request of `WatchSession.send` has been handled.
     func requestHandled()
     /// The store has ended the stream. Any thread.

@@ -1,3 +1,4 @@
+import AccessControl
 import AdminAPI
 import EtcdAPI
 import Logging
@@ -20,22 +21,29 @@ struct ClientListeners {
     private let backups: Task<Void, Never>
     private let node: Node
 
+    /// - Parameter direct: the store without access control, for the public HTTP routes and the node's own work.
     static func start(
-        node: Node, store: any Store, urls: [HostPort], security: ServerSecurity?,
+        node: Node, store direct: any Store, access: AccessController, urls: [HostPort],
+        security: ServerSecurity?,
         eventLoops: MultiThreadedEventLoopGroup, logger: Logger
     ) async throws -> ClientListeners {
+        let store = SecuredStore(access)
         let recovery = RecoveryService(store: store, logger: logger)
-        let scheduler = BackupScheduler(store: store, logger: logger)
-        node.addMetrics { scheduler.metrics() }
+        let scheduler = BackupScheduler(store: direct, logger: logger)
+        let auditArchiver = AuditArchiver(store: direct, access: access, logger: logger)
+        node.addMetrics { scheduler.metrics() + auditArchiver.metrics() }
         let local = LocalClient(limits: node.configuration.storeLimits)
-        let methods = [
+        let services = [
+            AuthService(access).methods, AccessService(access).methods,
             EtcdService(store: store).methods, recovery.methods,
             RecordsService(store: store).methods,
             ZoneService(store: store).methods, LockService(client: local).methods,
             ElectionService(client: local).methods, UpgradeService(store: store).methods,
             ClockService(store: store).methods,
             BackupService(store: store, scheduler: scheduler).methods,
-        ].reduce([:]) { $0.merging($1) { first, _ in first } }
+        ]
+        let methods = try access.guarded(
+            services.reduce([:]) { $0.merging($1) { first, _ in first } })
         var settings = node.configuration.serverSettings
         // A row of a recovery point holds one version of one record, whatever its size.
         settings.requestBytesMax = RequestLimits.requestBytes
@@ -48,7 +56,7 @@ struct ClientListeners {
             settings: innerSettings, methods: methods, group: eventLoops,
             logger: logger)
         local.connect(to: inner)
-        let status = HTTPStatusService(store: store, gateway: JSONGateway(client: local))
+        let status = HTTPStatusService(store: direct, gateway: JSONGateway(client: local))
         var servers: [RPCServer] = []
         for url in urls {
             let server = RPCServer(
@@ -62,7 +70,11 @@ struct ClientListeners {
         node.clientsAreServed(by: servers)
         return ClientListeners(
             servers: servers, inner: inner, local: local, recovery: recovery,
-            backups: Task { await scheduler.run() }, node: node)
+            backups: Task {
+                async let audit: Void = auditArchiver.run()
+                await scheduler.run()
+                await audit
+            }, node: node)
     }
 
     func stop() async {

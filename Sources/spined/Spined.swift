@@ -1,3 +1,4 @@
+import AccessControl
 import ArgumentParser
 import EtcdAPI
 import FHIRCore
@@ -91,6 +92,7 @@ struct Spined: AsyncParsableCommand {
             "Comma-separated URLs to listen on for FHIR; empty serves none. (default: port 8080 of localhost, https:// with --cert-file)"
     )
     var listenFhirUrls: String?
+    @OptionGroup var accessOptions: AccessOptions
     @OptionGroup var limits: LimitOptions
     @OptionGroup var fhirOptions: FHIROptions
     @OptionGroup var clientSecurity: ClientSecurityOptions
@@ -242,8 +244,10 @@ struct Spined: AsyncParsableCommand {
             eventLoops: eventLoops,
             logger: logger)
         await node.caughtUp()
+        let access = try await accessOptions.start(node: node, store: store, logger: logger)
         let clients = try await ClientListeners.start(
-            node: node, store: store, urls: configuration.listenClientURLs, security: clientPort,
+            node: node, store: store, access: access, urls: configuration.listenClientURLs,
+            security: clientPort,
             eventLoops: eventLoops, logger: logger)
         let fhir = try await FHIRListeners.start(
             node: node, store: store, urls: fhirURLs, settings: fhirOptions.settings,
@@ -261,6 +265,7 @@ struct Spined: AsyncParsableCommand {
         await node.handOverLeadership()
         await fhir.stop()
         await clients.stop()
+        await access.stop()
         await status.stop()
         await node.stop()
         try await eventLoops.shutdownGracefully()

@@ -82,11 +82,11 @@ extension StartFlag {
         "whoever has a certificate of the trusted authorities is let in: give them one of their own"
     private static let certificates = "give certificates with --cert-file and --peer-cert-file"
 
-    /// Without users there is nothing that these could make weaker.
     private static let users: [StartFlag] = [
-        StartFlag("auth-token", .idle(as: ["", "simple"], "there are no users")),
-        StartFlag("auth-token-ttl", .idle("there are no users")),
-        StartFlag("bcrypt-cost", .idle("there are no users")),
+        StartFlag(
+            "auth-token", .idle(as: ["", "simple"], "tokens are signed with the cluster's own key")),
+        StartFlag("auth-token-ttl", .served),
+        StartFlag("bcrypt-cost", .idle("passwords are hashed with scrypt")),
     ]
 
     private static let monitoring: [StartFlag] = [

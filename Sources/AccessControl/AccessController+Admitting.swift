@@ -1,0 +1,197 @@
+import AccessModel
+import Cryptography
+import Primitives
+import RecordModel
+import StoreAPI
+
+extension AccessController {
+    /// The policy for a request that arrives now; nil if the request must wait for `confirm`.
+    func snapshot(for entry: EntryPoint) -> PolicySnapshot? {
+        let (snapshot, isLeased) = cache.current()
+        return isLeased || entry.worksWithoutQuorum ? snapshot : nil
+    }
+
+    /// Decides at once. Denials are audited.
+    ///
+    /// - Parameter bytes: the size of the request.
+    func admit(
+        _ credentials: Credentials, to entry: EntryPoint, under snapshot: PolicySnapshot,
+        isStream: Bool, bytes: Int,
+        _ context: RequestContext
+    ) -> Result<Admission, AccessDenial> {
+        var principal: Principal?
+        do throws(AccessDenial) {
+            var reservation: Tenants.Reservation?
+            if snapshot.isEnabled {
+                let known = try identify(credentials, under: snapshot)
+                principal = known
+                if case .forwarded = credentials {
+                    // The request that it is part of has been counted.
+                } else {
+                    reservation = try tenants.request(by: known, bytes: bytes)
+                }
+                if case .duty(let duty) = entry.requirement, !known.privileges.duties.contains(duty)
+                {
+                    throw .permissionDenied
+                }
+            }
+            return .success(
+                Admission(
+                    principal, entry: entry, snapshot: snapshot, isStream: isStream,
+                    reservation: reservation, controller: self))
+        } catch {
+            var denied = AuditEntry(.denied, actor: principal?.name, operation: entry.name, context)
+            if principal == nil, case .certificate(let name) = credentials {
+                denied.detail = "certificate \(name)"
+            }
+            record(error, denied)
+            return .failure(error)
+        }
+    }
+
+    private func identify(_ credentials: Credentials, under snapshot: PolicySnapshot)
+        throws(AccessDenial) -> Principal
+    {
+        switch credentials {
+        case .missing: throw .noCredentials
+        case .token(let token):
+            guard let principal = tokens.verify(token, under: snapshot, nowSeconds: nowSeconds)
+            else { throw .invalidToken }
+            return principal
+        case .certificate(let name):
+            guard let principal = snapshot.principal(named: name) else { throw .permissionDenied }
+            return principal
+        case .forwarded(let identity):
+            guard let principal = snapshot.principal(identity: identity) else {
+                throw .invalidToken
+            }
+            return principal
+        }
+    }
+
+    /// The steps between the admission of an administrative request and its method: the approval, then the audit
+    /// entry.
+    ///
+    /// - Parameter content: the request's bytes, which an approval signs.
+    func prepare(
+        _ admission: Admission, _ entry: EntryPoint, summary: String, content: Bytes,
+        _ context: RequestContext
+    ) async -> Result<AuditEntry?, AccessDenial> {
+        guard let actor = admission.principal?.name else { return .success(nil) }
+        var record = AuditEntry(.request, actor: actor, operation: entry.name, context)
+        record.detail = summary
+        do throws(AccessDenial) {
+            guard !audit.isFull || entry.worksWithoutQuorum else { throw .auditUnavailable }
+            if entry.needsApproval, admission.snapshot.policy.twoPerson.isEnabled {
+                record.outcome =
+                    "approved by " + (try await useApproval(of: record, content: content))
+                admission.markApproved()
+            }
+        } catch {
+            record.kind = .denied
+            self.record(error, record)
+            return .failure(error)
+        }
+        guard entry.auditing == .durable else {
+            audit.append(record)
+            return .success(record)
+        }
+        if await audit.appendDurably(record) { return .success(record) }
+        (record.kind, record.outcome) = (.result, AccessDenial.auditUnavailable.code)
+        audit.append(record)
+        return .failure(.auditUnavailable)
+    }
+
+    /// - Returns: the approver.
+    private func useApproval(of record: AuditEntry, content: Bytes) async throws(AccessDenial)
+        -> String
+    {
+        do {
+            let request = ApprovalRequest(
+                cluster: store.cluster.rawValue, actor: record.actor, operation: record.operation,
+                keyspace: record.keyspace.name,
+                summary: String(
+                    decoding: record.detail.utf8.prefix(Self.summaryBytesMax), as: UTF8.self),
+                contentDigest: try Crypto.sha256(content))
+            // An approver must see all of what they sign.
+            guard record.detail.utf8.count <= Self.summaryBytesMax,
+                content.count <= Self.summaryBytesMax
+            else {
+                throw AccessDenial.permissionDenied
+            }
+            let digest = try Crypto.sha256(request.encoded)
+            var approver = ""
+            try await update { policy in
+                guard
+                    let name = policy.twoPerson.use(
+                        requestDigest: digest, by: record.actor, at: now)
+                else {
+                    throw AccessDenial.approvalRequired(Base64URL.encode(request.encoded))
+                }
+                approver = name
+            }
+            return approver
+        } catch {
+            throw error as? AccessDenial ?? .policyUnconfirmed
+        }
+    }
+
+    /// The error that carries it must fit in gRPC's usual 8 KiB of trailers.
+    private static let summaryBytesMax = 4_096
+
+    var now: UTCTime { UTCTime(microseconds: store.clockMicroseconds) }
+
+    // MARK: FHIR
+
+    private static let fhir = EntryPoint(.fhir, name: "FHIR")
+
+    /// Admits a request to the FHIR port.
+    ///
+    /// - Parameter external: verifies a credential that is not this cluster's and returns its actor, or returns nil if
+    ///   the credential is not of that kind.
+    /// - Returns: nil while authentication is off.
+    package func admitToFHIR(
+        _ credentials: Credentials, bytes: Int, _ context: RequestContext,
+        external: () async -> Result<String, AccessDenial>?
+    ) async throws(AccessDenial) -> Admission? {
+        guard isEnabled else { return nil }
+        var current = snapshot(for: Self.fhir)
+        if current == nil { current = try? await cache.confirm().get() }
+        guard let snapshot = current else { throw .policyUnconfirmed }
+        guard snapshot.isEnabled else { return nil }
+        guard let verified = await external() else {
+            return try admit(
+                credentials, to: Self.fhir, under: snapshot, isStream: false, bytes: bytes, context
+            ).get()
+        }
+        do throws(AccessDenial) {
+            let actor = try verified.get()
+            let principal = Principal(
+                name: actor, generation: 0, privileges: Privileges(),
+                limits: snapshot.policy.limits(of: actor))
+            return Admission(
+                principal, entry: Self.fhir, snapshot: snapshot, isStream: false,
+                reservation: try tenants.request(by: principal, bytes: bytes), controller: self)
+        } catch {
+            record(
+                error,
+                AuditEntry(.denied, actor: try? verified.get(), operation: Self.fhir.name, context))
+            throw error
+        }
+    }
+
+    package var isAuditFull: Bool { audit.isFull }
+
+    /// Applies the two-person rule to `$expunge`, and audits it before it runs.
+    package func prepareExpunge(
+        of resource: String, _ admission: Admission, _ context: RequestContext
+    ) async -> AccessDenial? {
+        var entry = EntryPoint(.fhir, name: "FHIR/$expunge")
+        (entry.auditing, entry.needsApproval) = (.durable, true)
+        guard
+            case .failure(let denial) = await prepare(
+                admission, entry, summary: resource, content: Bytes(resource.utf8), context)
+        else { return nil }
+        return denial
+    }
+}

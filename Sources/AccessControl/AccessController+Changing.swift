@@ -1,0 +1,64 @@
+import AccessModel
+import Logging
+import RecordModel
+import StoreAPI
+import WireProtocol
+
+extension AccessController {
+    /// Replaces the policy by compare-and-swap, starting over if it has changed meanwhile.
+    func update(_ change: (inout Policy) throws -> Void) async throws {
+        while true {
+            let snapshot = try await cache.confirm().mapError(Self.beforeWrite).get()
+            var policy = snapshot.policy
+            try change(&policy)
+            let unchanged = Compare(
+                range: .key(PolicySnapshot.key), relation: .equal,
+                target: .modRevision(snapshot.modRevision))
+            let put = PutRequest(key: PolicySnapshot.key, value: policy.encoded)
+            guard try await store.commit(TxnRequest(compares: [unchanged], success: [.put(put)]))
+            else { continue }
+            _ = await cache.reload()
+            return
+        }
+    }
+
+    /// A read that timed out before a write must not look like a write of unknown outcome.
+    static func beforeWrite(_ error: NodeError) -> NodeError {
+        error == .readTimedOut ? .noLeader : error
+    }
+
+    /// Returns once no member admits a request under the previous policy.
+    func apply(_ changes: [PolicyChange], named operation: String, _ context: RequestContext)
+        async throws
+    {
+        let admission = context.ticket as? Admission
+        var wasEnabled = false
+        try await update { policy in
+            wasEnabled = policy.isEnabled
+            // The request may have been admitted just before authentication was enabled.
+            if policy.isEnabled, admission?.principal == nil { throw AccessDenial.noCredentials }
+            for change in changes { try policy.apply(change) }
+        }
+        guard wasEnabled || isEnabled else { return }
+        if !wasEnabled {
+            logger.notice("authentication enabled")
+            var entry = AuditEntry(.result, actor: nil, operation: operation, context)
+            entry.outcome = "ok"
+            _ = await audit.appendDurably(entry)
+        }
+        guard changes.contains(where: \.mustReachAllMembers),
+            (try? await store.members(linearizable: false, ofKeyspace: false, .system).get().count)
+                != 1
+        else { return }
+        try? await Task.sleep(for: PolicyCache.lease)
+    }
+
+    /// An older member would serve every client.
+    func requireLevelTwo(_ context: RequestContext) async throws(EtcdError) {
+        guard await store.awaitLevel(.two, context) else {
+            throw .precondition(
+                "authentication needs cluster level 2: every member must be upgraded and started (or removed), and the level not held (spinectl upgrade status)"
+            )
+        }
+    }
+}

@@ -1,0 +1,160 @@
+import AccessModel
+import Cryptography
+import Logging
+import RPC
+import RecordModel
+import ServiceSupport
+import StoreAPI
+import Synchronization
+import WireProtocol
+
+/// Authenticates, limits and audits the requests of all APIs (docs/security.md). It admits a request to its entry
+/// point, and `SecuredStore` then checks what the request does.
+package final class AccessController: Sendable {
+    private static let pollInterval: Duration = .milliseconds(200)
+
+    package let audit: AuditWriter
+    /// Without access control.
+    let store: any Store
+    let cache: PolicyCache
+    let tokens: Tokens
+    let passwords: Passwords
+    let tenants = Tenants()
+    let logger: Logger
+    private let streams = Mutex<[ObjectIdentifier: Admission]>([:])
+    private let denials = Mutex<[String: UInt64]>([:])
+    private let tasks = Mutex<[Task<Void, Never>]>([])
+
+    package init(store: any Store, tokenIdleSeconds: UInt64, logger: Logger) throws(CryptoError) {
+        self.store = store
+        self.logger = logger
+        cache = PolicyCache(store: store)
+        tokens = Tokens(idleSeconds: tokenIdleSeconds)
+        passwords = try Passwords()
+        audit = AuditWriter(store: store, logger: logger)
+    }
+
+    package var isEnabled: Bool { cache.isEnabled }
+    /// As this member has applied it.
+    package var policy: Policy { cache.snapshot.policy }
+    var nowSeconds: UInt64 { store.clockMicroseconds / 1_000_000 }
+
+    // MARK: Start and stop
+
+    /// Call it before any listener opens.
+    package func start() async {
+        cache.onChange { [weak self] in self?.review(under: $0) }
+        _ = await cache.reload()
+        let started = [
+            Task { await audit.run() }, Task { await followPolicy() }, Task { await confirmOnce() },
+        ]
+        tasks.withLock { $0 = started }
+    }
+
+    /// Call it after the listeners have closed, and before the node stops.
+    package func stop() async {
+        if await !audit.flush(within: .seconds(2)) {
+            logger.error(
+                "audit entries were lost at shutdown", metadata: ["bytes": "\(audit.queuedBytes)"])
+        }
+        for task in tasks.withLock(\.self) { task.cancel() }
+    }
+
+    private func followPolicy() async {
+        var seen: Revision?
+        var hasWarned = false
+        while (try? await Task.sleep(for: Self.pollInterval)) != nil {
+            let revision = store.revision(of: .system)
+            if revision != seen, await cache.reload() { seen = revision }
+            let isOpen = cache.wasConfirmed && !cache.isEnabled
+            if isOpen, !hasWarned {
+                logger.warning(
+                    "authentication is off: any client that can connect may read and change every record (spinectl auth enable)"
+                )
+            }
+            hasWarned = isOpen
+        }
+    }
+
+    private func confirmOnce() async {
+        while case .failure = await cache.confirm(),
+            (try? await Task.sleep(for: Self.pollInterval)) != nil
+        {}
+    }
+
+    // MARK: Streams
+
+    func opened(_ admission: Admission) {
+        streams.withLock { $0[ObjectIdentifier(admission)] = admission }
+        // The policy may have changed since the admission.
+        review(admission, under: cache.snapshot)
+    }
+
+    func closed(_ admission: Admission) {
+        streams.withLock { $0[ObjectIdentifier(admission)] = nil }
+    }
+
+    private func review(under snapshot: PolicySnapshot) {
+        for admission in streams.withLock({ Array($0.values) }) {
+            review(admission, under: snapshot)
+        }
+    }
+
+    /// Ends a stream, or those of its watchers, that the policy no longer allows.
+    func review(_ admission: Admission, under snapshot: PolicySnapshot) {
+        guard snapshot.isEnabled else { return }
+        let stream = admission.stream.withLock(\.self)
+        guard let before = admission.principal,
+            let privileges = snapshot.principal(named: before.name, generation: before.generation)?
+                .privileges
+        else {
+            stream.end?(RPCStatus(EtcdError.credentialsChanged))
+            return
+        }
+        var isAllowed =
+            stream.followed.map { privileges.denial(reading: [$0.range], in: $0.keyspace) == nil }
+            ?? true
+        if case .duty(let duty) = admission.entry.requirement {
+            isAllowed = privileges.duties.contains(duty)
+        }
+        if isAllowed {
+            stream.watchers?.review(privileges)
+        } else {
+            stream.end?(RPCStatus(EtcdError.permissionDenied))
+        }
+    }
+
+    // MARK: Denials
+
+    package func record(_ denial: AccessDenial, _ entry: AuditEntry) {
+        var entry = entry
+        entry.outcome = denial.code
+        // These two are the cluster's faults, and the log could not take them anyway.
+        record(
+            denied: entry, isAudited: denial != .auditUnavailable && denial != .policyUnconfirmed)
+    }
+
+    package func record(denied entry: AuditEntry, isAudited: Bool = true) {
+        denials.withLock { $0[entry.outcome, default: 0] += 1 }
+        var bounded = entry
+        bounded.keys = Array(entry.keys.prefix(4))
+        if isAudited, isEnabled { audit.append(denial: bounded) }
+    }
+
+    /// In Prometheus's text format.
+    package func metrics() -> String {
+        func metric(_ name: String, _ type: String, _ help: String, _ samples: [String]) -> String {
+            "# HELP \(name) \(help)\n# TYPE \(name) \(type)\n"
+                + samples.map { "\(name)\($0)\n" }.joined()
+        }
+        let counts = denials.withLock(\.self).sorted { $0.key < $1.key }
+        return metric(
+            "spine_auth_enabled", "gauge", "1 if authentication is on.", [isEnabled ? " 1" : " 0"])
+            + metric(
+                "spine_auth_denials_total", "counter", "Denied requests and failed logins.",
+                counts.map { "{reason=\"\($0.key)\"} \($0.value)" })
+            + metric(
+                "spine_audit_queued_bytes", "gauge", "Audit entries that are not yet in the log.",
+                [" \(audit.queuedBytes)"])
+    }
+}

@@ -1,0 +1,119 @@
+import AccessModel
+import AuditTrail
+import Cryptography
+import struct Foundation.Data
+import Primitives
+import RPC
+import RecordModel
+import ServiceSupport
+import StoreAPI
+import SwiftProtobuf
+import WireProtocol
+
+/// `spine.v1.Access`. `EntryPoint.methods` says who may call each method.
+package struct AccessService: PolicyService {
+    let controller: AccessController
+    package var store: any Store { controller.store }
+
+    package init(_ controller: AccessController) { self.controller = controller }
+
+    package var methods: [String: RPCMethod] {
+        [
+            MethodPath.Access.getPolicy: method(Spine_V1_AccessRequest.self) { _, context in
+                let policy = try await policy(for: context).withoutSecrets
+                return Spine_V1_AccessPolicy.with { $0.policy = Data(policy.encoded) }
+            },
+            MethodPath.Access.unlockUser: change(Spine_V1_UnlockUserRequest.self) {
+                [.unlockUser($0.name)]
+            },
+            MethodPath.Access.setLimits: change(Spine_V1_SetLimitsRequest.self) { request in
+                let limits = TenantLimits(
+                    requestsPerSecond: request.requestsPerSecond, watches: request.watches,
+                    bytesInFlight: request.bytesInFlight)
+                return [.setLimits(actor: request.actor, request.remove ? nil : limits)]
+            },
+            MethodPath.Access.setAuditing: change(Spine_V1_SetAuditingRequest.self) { request in
+                let size =
+                    request.keepBytes == 0
+                    ? [] : [PolicyChange.setAuditBytesKept(request.keepBytes)]
+                if request.keyspace.isEmpty, !request.reads, !request.writes { return size }
+                guard let keyspace = KeyspaceID(name: request.keyspace) else {
+                    throw EtcdError.unknownKeyspace(request.keyspace)
+                }
+                return size + [.setAuditing(keyspace, reads: request.reads, writes: request.writes)]
+            },
+            MethodPath.Access.setTwoPersonRule: change(Spine_V1_SetTwoPersonRuleRequest.self) {
+                [.setTwoPersonRule(isEnabled: $0.enabled)]
+            },
+            MethodPath.Access.setApprover: change(Spine_V1_SetApproverRequest.self) { request in
+                let key = Signer(parsing: request.publicKey)
+                guard key != nil || request.publicKey.isEmpty else {
+                    throw EtcdError.malformed(
+                        "an approver's key is ed25519: and 64 hexadecimal digits")
+                }
+                return [.setApprover(request.name, key: key?.description)]
+            },
+            MethodPath.Access.submitApproval: method(Spine_V1_SubmitApprovalRequest.self) {
+                request, _ in
+                try await submit(Bytes(request.approval))
+            },
+            MethodPath.Access.restorePolicy: method(Spine_V1_RestorePolicyRequest.self) {
+                try await restore($0, $1)
+            },
+            MethodPath.Access.readAudit: method(Spine_V1_ReadAuditRequest.self) {
+                try await readAudit($0, $1)
+            },
+        ]
+    }
+
+    private func change<Request: Message>(
+        _ type: Request.Type, _ make: @escaping @Sendable (Request) throws -> [PolicyChange]
+    ) -> RPCMethod {
+        method(type) { request, context in
+            try await controller.apply(try make(request), named: "", context)
+            return Spine_V1_AccessResponse()
+        }
+    }
+
+    private func submit(_ bytes: Bytes) async throws -> Spine_V1_AccessResponse {
+        guard let approval = try? Approval(decoding: bytes),
+            Signer(parsing: approval.signer)?.signed(approval.signedBytes, with: approval.signature)
+                == true
+        else {
+            throw EtcdError.malformed("the approval is damaged, or its signature does not match")
+        }
+        try await controller.update { try $0.twoPerson.submit(approval, at: controller.now) }
+        return Spine_V1_AccessResponse()
+    }
+
+    private func restore(_ request: Spine_V1_RestorePolicyRequest, _ context: RequestContext)
+        async throws -> Spine_V1_AccessResponse
+    {
+        guard let backup = try? Policy(decoding: Bytes(request.policy)) else {
+            throw EtcdError.malformed("the backup's users and roles cannot be decoded")
+        }
+        try await controller.requireLevelTwo(context)
+        let hash =
+            request.rootPassword.isEmpty
+            ? nil : try await controller.passwords.hash(request.rootPassword)
+        try await controller.apply(
+            [.restore(backup, rootPasswordHash: hash, tokenKey: try Crypto.randomBytes(32))],
+            named: "Access/RestorePolicy", context)
+        return Spine_V1_AccessResponse()
+    }
+
+    private func readAudit(_ request: Spine_V1_ReadAuditRequest, _ context: RequestContext)
+        async throws -> Spine_V1_ReadAuditResponse
+    {
+        _ = try await policy(for: context)
+        let page = try await AuditRecords.page(
+            .linearizable, after: request.afterSequence, blocksMax: request.statusOnly ? 0 : 1_000,
+            bytesMax: 2 << 20, from: store)
+        return .with {
+            ($0.blocks, $0.lastSequence) = (page.blocks.map { Data($0) }, page.lastSequence)
+            $0.head = Data(page.records.head?.encoded ?? [])
+            $0.floor = Data(page.records.floor?.encoded ?? [])
+            $0.copiedSequence = page.records.copied?.sequence ?? 0
+        }
+    }
+}

@@ -1,0 +1,85 @@
+import AccessModel
+import RPC
+import RecordModel
+import StoreAPI
+import Synchronization
+
+/// The ticket of a request that access control has admitted.
+package final class Admission: RPCCallObserver {
+    /// What an open stream depends on.
+    struct Stream {
+        /// Ends the stream.
+        var end: (@Sendable (RPCStatus) -> Void)?
+        /// A feed's range, which counts as a watch.
+        var followed: (keyspace: KeyspaceID, range: KeyRange, watch: Tenants.Reservation)?
+        var watchers: SecuredWatch?
+    }
+
+    /// nil while authentication is off.
+    package let principal: Principal?
+    let entry: EntryPoint
+    let snapshot: PolicySnapshot
+    /// Each operation of a stream is checked against the policy of that moment, and counts as a request.
+    let isStream: Bool
+    let stream = Mutex(Stream())
+    private let controller: AccessController
+    private let reservation: Tenants.Reservation?
+    private let approved = Atomic(false)
+    /// The entry of an administrative request, until its result is recorded.
+    private let request = Mutex<AuditEntry?>(nil)
+
+    init(
+        _ principal: Principal?, entry: EntryPoint, snapshot: PolicySnapshot, isStream: Bool,
+        reservation: Tenants.Reservation?, controller: AccessController
+    ) {
+        self.principal = principal
+        self.entry = entry
+        self.snapshot = snapshot
+        self.isStream = isStream
+        self.reservation = reservation
+        self.controller = controller
+    }
+
+    package func auditsReads(of keyspace: KeyspaceID) -> Bool {
+        snapshot.policy.auditedReads.contains(keyspace)
+    }
+    package func auditsWrites(of keyspace: KeyspaceID) -> Bool {
+        snapshot.policy.auditedWrites.contains(keyspace)
+    }
+
+    var isApproved: Bool { approved.load(ordering: .relaxed) }
+
+    func markApproved() { approved.store(true, ordering: .relaxed) }
+
+    func recorded(_ entry: AuditEntry) { request.withLock { $0 = entry } }
+
+    package var identity: String? { principal?.identity }
+
+    package func responded(_ code: RPCStatusCode) {
+        reservation?.release()
+        guard entry.auditing != .none, var result = request.withLock({ $0.take() }) else { return }
+        (result.kind, result.outcome) = (
+            .result, code == .ok ? "ok" : "failed with gRPC status \(code.rawValue)"
+        )
+        controller.audit.append(result)
+    }
+
+    package func callEnded() {
+        guard isStream else { return }
+        responded(.cancelled)
+        controller.closed(self)
+        // Released outside the lock.
+        _ = stream.withLock { stream in
+            defer { stream = Stream() }
+            return stream
+        }
+    }
+}
+
+extension AuditEntry {
+    package init(_ kind: Kind, actor: String?, operation: String, _ context: RequestContext) {
+        self.init(kind, actor: actor ?? "", operation: operation, keyspace: context.keyspace)
+        address = context.caller.address ?? ""
+        requestID = context.requestID ?? ""
+    }
+}

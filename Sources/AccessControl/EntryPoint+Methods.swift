@@ -1,0 +1,280 @@
+import AccessModel
+import struct Foundation.Data
+import Primitives
+import RecordModel
+import SwiftProtobuf
+import WireProtocol
+
+/// The permission of every gRPC method, which the JSON gateway's routes share. `spined` does not start with a method
+/// that is missing here. docs/security.md has the same table.
+extension EntryPoint {
+    package static let methods: [String: EntryPoint] = Dictionary(
+        uniqueKeysWithValues: [records, cluster, recovery, access].joined().map { path, entry in
+            var named = entry
+            named.name = String(path.split(separator: ".").last ?? "")
+            return (path, named)
+        })
+
+    private static let administer = Requirement.duty(.administer)
+    private static let operate = Requirement.duty(.operate)
+    private static let recover = Requirement.duty(.recover)
+
+    private static let keyMethods = [
+        MethodPath.KV.range, MethodPath.KV.put, MethodPath.KV.txn, MethodPath.Watch.watch,
+        MethodPath.Lease.grant, MethodPath.Lease.revoke, MethodPath.Lease.keepAlive,
+        MethodPath.Lease.timeToLive, MethodPath.Lease.leases,
+        MethodPath.Lock.lock, MethodPath.Lock.unlock,
+        MethodPath.Election.campaign, MethodPath.Election.proclaim, MethodPath.Election.leader,
+        MethodPath.Election.observe, MethodPath.Election.resign,
+        MethodPath.Records.get, MethodPath.Records.query, MethodPath.Records.history,
+        MethodPath.Records.feed, MethodPath.Records.write, MethodPath.Records.pipeline,
+        MethodPath.Records.openSession, MethodPath.Records.keepSession,
+        MethodPath.Records.closeSession,
+        MethodPath.Records.retention,
+    ]
+
+    private static let records: [(String, EntryPoint)] =
+        keyMethods.map { ($0, EntryPoint(.keys)) } + history
+
+    private static let history: [(String, EntryPoint)] = [
+        (
+            MethodPath.KV.deleteRange,
+            EntryPoint(.keys, Etcdserverpb_DeleteRangeRequest.self, .none)
+                .refined(Etcdserverpb_DeleteRangeRequest.self) { entry, request, _ in
+                    let range = KeyRange(key: Bytes(request.key), rangeEnd: Bytes(request.rangeEnd))
+                    if KeySet([range]).isEverything {
+                        (entry.auditing, entry.needsApproval) = (.durable, true)
+                    }
+                }
+        ),
+        (
+            MethodPath.KV.compact,
+            EntryPoint(administer, Etcdserverpb_CompactionRequest.self, approved: true)
+        ),
+        (
+            MethodPath.Records.setRetention,
+            EntryPoint(administer, Spine_V1_SetRetentionRequest.self, approved: true)
+                .refined(Spine_V1_SetRetentionRequest.self) { entry, request, _ in
+                    entry.needsApproval = (try? Retention(request.policy)) != .all
+                }
+        ),
+        (
+            MethodPath.Records.hold,
+            EntryPoint(recover, Spine_V1_HoldRequest.self, approved: true)
+                .refined(Spine_V1_HoldRequest.self) { entry, request, _ in
+                    entry.relax(hold: request.name)
+                }
+        ),
+        (
+            MethodPath.Records.releaseHold,
+            EntryPoint(recover, Spine_V1_ReleaseHoldRequest.self, approved: true)
+                .refined(Spine_V1_ReleaseHoldRequest.self) { entry, request, _ in
+                    entry.relax(hold: request.name)
+                }
+        ),
+    ]
+
+    /// The archive's holds are part of the backup settings. Any other belongs to a reader of the keyspace.
+    private mutating func relax(hold name: String) {
+        guard !RetentionHold(name: Bytes(name.utf8), revision: .none, expiry: 0).isForBackup else {
+            return
+        }
+        (requirement, needsApproval, auditing) = (.keys, false, .queued)
+    }
+
+    private static let cluster: [(String, EntryPoint)] = [
+        (MethodPath.Cluster.memberList, EntryPoint(.user).withoutQuorum),
+        (MethodPath.Maintenance.status, EntryPoint(.user).withoutQuorum),
+        (MethodPath.Zones.get, EntryPoint(.user).withoutQuorum),
+        (MethodPath.Clocks.get, EntryPoint(.user).withoutQuorum),
+        (MethodPath.Upgrade.status, EntryPoint(.user).withoutQuorum),
+        (
+            MethodPath.Cluster.memberAdd,
+            EntryPoint(operate, Etcdserverpb_MemberAddRequest.self, approved: true)
+        ),
+        // A new peer URL can send a member's replicas to another host.
+        (
+            MethodPath.Cluster.memberUpdate,
+            EntryPoint(operate, Etcdserverpb_MemberUpdateRequest.self, approved: true)
+        ),
+        (
+            MethodPath.Cluster.memberRemove,
+            EntryPoint(operate, Etcdserverpb_MemberRemoveRequest.self)
+        ),
+        (
+            MethodPath.Cluster.memberPromote,
+            EntryPoint(operate, Etcdserverpb_MemberPromoteRequest.self)
+        ),
+        (
+            MethodPath.Maintenance.alarm,
+            EntryPoint(operate, Etcdserverpb_AlarmRequest.self, .queued)
+                .refined(Etcdserverpb_AlarmRequest.self) { entry, request, _ in
+                    if request.action == .get {
+                        (entry.requirement, entry.auditing) = (.user, .none)
+                    }
+                }
+        ),
+        (
+            MethodPath.Maintenance.defragment,
+            EntryPoint(operate, Etcdserverpb_DefragmentRequest.self)
+        ),
+        (
+            MethodPath.Maintenance.hash,
+            EntryPoint(operate, Etcdserverpb_HashRequest.self, .queued).withoutQuorum
+        ),
+        (
+            MethodPath.Maintenance.hashKV,
+            EntryPoint(operate, Etcdserverpb_HashKVRequest.self, .queued).withoutQuorum
+        ),
+        (
+            MethodPath.Maintenance.moveLeader,
+            EntryPoint(operate, Etcdserverpb_MoveLeaderRequest.self, .queued)
+        ),
+        (MethodPath.Zones.require, EntryPoint(operate, Spine_V1_RequireZonesRequest.self)),
+        (MethodPath.Zones.prefer, EntryPoint(operate, Spine_V1_PreferZoneRequest.self)),
+        (
+            MethodPath.Zones.override,
+            EntryPoint(operate, Spine_V1_OverrideZonesRequest.self, .queued).withoutQuorum
+        ),
+        (MethodPath.Upgrade.hold, EntryPoint(operate, Spine_V1_UpgradeRequest.self)),
+        (MethodPath.Upgrade.finalize, EntryPoint(operate, Spine_V1_UpgradeRequest.self)),
+    ]
+
+    private static let recovery: [(String, EntryPoint)] = [
+        (MethodPath.Backup.status, EntryPoint(.duty(.monitor))),
+        (MethodPath.Recovery.status, EntryPoint(.duty(.monitor))),
+        (MethodPath.Backup.takePoint, EntryPoint(.duty(.takeBackup), Spine_V1_BackupRequest.self)),
+        (
+            MethodPath.Backup.enable,
+            EntryPoint(recover, Spine_V1_BackupSettings.self, approved: true)
+        ),
+        (
+            MethodPath.Backup.disable,
+            EntryPoint(recover, Spine_V1_BackupRequest.self, approved: true)
+        ),
+        (MethodPath.Backup.release, EntryPoint(recover, Spine_V1_BackupRequest.self)),
+        (
+            MethodPath.Backup.sign,
+            EntryPoint(recover, Spine_V1_SignManifestRequest.self) { $0.manifest = Data() }
+        ),
+        (
+            MethodPath.Backup.reinstate,
+            EntryPoint(recover, Spine_V1_ReinstateRequest.self, .queued) { $0.row = Data() }
+        ),
+        (
+            MethodPath.Maintenance.snapshot,
+            EntryPoint(recover, Etcdserverpb_SnapshotRequest.self, approved: true)
+        ),
+        (
+            MethodPath.Recovery.createSnapshot,
+            EntryPoint(recover, Spine_V1_CreateSnapshotRequest.self, approved: true)
+        ),
+        (MethodPath.Recovery.beginRestore, EntryPoint(recover, Spine_V1_BeginRestoreRequest.self)),
+        // Only between a begin and a finish, which are audited.
+        (MethodPath.Recovery.applyRestoreRows, EntryPoint(recover)),
+        (
+            MethodPath.Recovery.finishRestore,
+            EntryPoint(recover, Spine_V1_FinishRestoreRequest.self) { $0.digest = Data() }
+        ),
+        (
+            MethodPath.Recovery.activateRestore,
+            EntryPoint(recover, Spine_V1_ActivateRestoreRequest.self) { $0.metadata = Data() }
+        ),
+        (MethodPath.Recovery.abortRestore, EntryPoint(recover, Spine_V1_AbortRestoreRequest.self)),
+        (
+            MethodPath.Access.restorePolicy,
+            EntryPoint(recover, Spine_V1_RestorePolicyRequest.self) {
+                ($0.policy, $0.rootPassword) = (Data(), "")
+            }
+        ),
+    ]
+
+    private static let access: [(String, EntryPoint)] = [
+        (MethodPath.Auth.authenticate, EntryPoint(.anyone)),
+        (MethodPath.Auth.status, EntryPoint(.anyone)),
+        // As in etcd, users may read themselves and their own roles. `AuthService` checks the rest.
+        (MethodPath.Auth.userGet, EntryPoint(.user)),
+        (MethodPath.Auth.roleGet, EntryPoint(.user)),
+        (MethodPath.Auth.userList, EntryPoint(.duty(.audit))),
+        (MethodPath.Auth.roleList, EntryPoint(.duty(.audit))),
+        (MethodPath.Access.getPolicy, EntryPoint(.duty(.audit))),
+        (
+            MethodPath.Access.readAudit,
+            EntryPoint(.duty(.audit), Spine_V1_ReadAuditRequest.self, .queued)
+                .refined(Spine_V1_ReadAuditRequest.self) { entry, request, _ in
+                    if request.statusOnly { entry.auditing = .none }
+                }
+        ),
+        (MethodPath.Auth.enable, EntryPoint(administer, Etcdserverpb_AuthEnableRequest.self)),
+        (
+            MethodPath.Auth.disable,
+            EntryPoint(administer, Etcdserverpb_AuthDisableRequest.self, approved: true)
+        ),
+        (
+            MethodPath.Auth.userAdd,
+            EntryPoint(administer, Etcdserverpb_AuthUserAddRequest.self) {
+                ($0.password, $0.hashedPassword) = ("", "")
+            }
+        ),
+        (
+            MethodPath.Auth.userChangePassword,
+            EntryPoint(administer, Etcdserverpb_AuthUserChangePasswordRequest.self) {
+                ($0.password, $0.hashedPassword) = ("", "")
+            }
+        ),
+        (
+            MethodPath.Auth.userDelete,
+            EntryPoint(administer, Etcdserverpb_AuthUserDeleteRequest.self)
+        ),
+        (
+            MethodPath.Auth.userGrantRole,
+            EntryPoint(administer, Etcdserverpb_AuthUserGrantRoleRequest.self)
+        ),
+        (
+            MethodPath.Auth.userRevokeRole,
+            EntryPoint(administer, Etcdserverpb_AuthUserRevokeRoleRequest.self)
+        ),
+        (MethodPath.Auth.roleAdd, EntryPoint(administer, Etcdserverpb_AuthRoleAddRequest.self)),
+        (
+            MethodPath.Auth.roleDelete,
+            EntryPoint(administer, Etcdserverpb_AuthRoleDeleteRequest.self)
+        ),
+        (
+            MethodPath.Auth.roleGrantPermission,
+            EntryPoint(administer, Etcdserverpb_AuthRoleGrantPermissionRequest.self)
+        ),
+        (
+            MethodPath.Auth.roleRevokePermission,
+            EntryPoint(administer, Etcdserverpb_AuthRoleRevokePermissionRequest.self)
+        ),
+        (MethodPath.Access.unlockUser, EntryPoint(administer, Spine_V1_UnlockUserRequest.self)),
+        (MethodPath.Access.setLimits, EntryPoint(administer, Spine_V1_SetLimitsRequest.self)),
+        (
+            MethodPath.Access.setAuditing,
+            EntryPoint(administer, Spine_V1_SetAuditingRequest.self, approved: true)
+                .refined(Spine_V1_SetAuditingRequest.self) { entry, request, policy in
+                    entry.needsApproval = reduces(request, policy)
+                }
+        ),
+        (
+            MethodPath.Access.setTwoPersonRule,
+            EntryPoint(administer, Spine_V1_SetTwoPersonRuleRequest.self, approved: true)
+        ),
+        (
+            MethodPath.Access.setApprover,
+            EntryPoint(administer, Spine_V1_SetApproverRequest.self, approved: true)
+        ),
+        // The signature is the authority.
+        (
+            MethodPath.Access.submitApproval,
+            EntryPoint(.user, Spine_V1_SubmitApprovalRequest.self) { $0.approval = Data() }
+        ),
+    ]
+
+    private static func reduces(_ request: Spine_V1_SetAuditingRequest, _ policy: Policy) -> Bool {
+        if request.keepBytes != 0, request.keepBytes < policy.auditBytesKept { return true }
+        guard let keyspace = KeyspaceID(name: request.keyspace) else { return false }
+        return !request.reads && policy.auditedReads.contains(keyspace)
+            || !request.writes && policy.auditedWrites.contains(keyspace)
+    }
+}

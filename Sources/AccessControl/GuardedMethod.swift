@@ -1,0 +1,178 @@
+import AccessModel
+import NIOCore
+import RPC
+import RecordModel
+import ServiceSupport
+import StoreAPI
+import Synchronization
+import WireProtocol
+
+package struct UndeclaredMethods: Error, CustomStringConvertible {
+    package var paths: [String]
+
+    package var description: String {
+        "no permission is declared for \(paths.joined(separator: ", "))"
+    }
+}
+
+extension AccessController {
+    /// Puts each method behind the permission that `EntryPoint.methods` declares for it.
+    package func guarded(_ methods: [String: RPCMethod]) throws(UndeclaredMethods) -> [String:
+        RPCMethod]
+    {
+        var guarded: [String: RPCMethod] = [:]
+        for (path, method) in methods {
+            guarded[path] = EntryPoint.methods[path].map {
+                GuardedMethod(controller: self, entry: $0).wrap(method)
+            }
+        }
+        guard guarded.count == methods.count else {
+            throw UndeclaredMethods(paths: methods.keys.filter { guarded[$0] == nil }.sorted())
+        }
+        return guarded
+    }
+}
+
+/// Runs a gRPC method only for calls that are admitted.
+private struct GuardedMethod: Sendable {
+    typealias Completion = @Sendable (Result<Admission, AccessDenial>) -> Void
+
+    let controller: AccessController
+    let entry: EntryPoint
+
+    func wrap(_ method: RPCMethod) -> RPCMethod {
+        if entry.requirement == .anyone { return method }
+        switch method {
+        case .unary(let handle):
+            return .unary { message, call, reply in
+                // `SecuredStore` refuses such a call if authentication is enabled before it gets there.
+                guard controller.isEnabled else { return handle(message, call, reply) }
+                admit(message, call, isStream: false) { result in
+                    switch result {
+                    case .success: handle(message, call, reply)
+                    case .failure(let denial): reply.fail(RPCStatus(EtcdError(denial)))
+                    }
+                }
+            }
+        case .serverStreaming(let handle):
+            return .serverStreaming { message, call, writer in
+                admit(message, call, isStream: true) { result in
+                    if open(result, writer, end: { writer.finish($0) }) {
+                        handle(message, call, writer)
+                    }
+                }
+            }
+        case .bidirectional(let start):
+            return .bidirectional { call, writer in
+                let stream = GuardedStream(writer: writer)
+                admit(ByteBuffer(), call, isStream: true) { result in
+                    let isOpen = open(result, writer) { status in
+                        writer.finish(status)
+                        call.eventLoop.execute { stream.cancelled() }
+                    }
+                    stream.admitted(isOpen ? start(call, writer) : nil)
+                }
+                stream.pauseUntilAdmitted()
+                return stream
+            }
+        }
+    }
+
+    /// - Returns: whether the stream's method may start.
+    private func open(
+        _ result: Result<Admission, AccessDenial>, _ writer: RPCStreamWriter,
+        end: @escaping @Sendable (RPCStatus) -> Void
+    ) -> Bool {
+        switch result {
+        case .failure(let denial): writer.finish(RPCStatus(EtcdError(denial)))
+        case .success(let admission) where writer.isClosed: admission.callEnded()
+        case .success(let admission):
+            admission.stream.withLock { $0.end = end }
+            controller.opened(admission)
+        }
+        return !writer.isClosed
+    }
+
+    /// Completes on the call's event loop: at once, unless the policy must be confirmed or the call audited first.
+    private func admit(
+        _ message: ByteBuffer, _ call: RPCCallContext, isStream: Bool,
+        _ completion: @escaping Completion
+    ) {
+        if let snapshot = isStream && !controller.isEnabled
+            ? controller.cache.snapshot : controller.snapshot(for: entry)
+        {
+            return admit(message, call, isStream: isStream, under: snapshot, completion)
+        }
+        controller.cache.confirm { result in
+            call.eventLoop.execute {
+                guard case .success(let snapshot) = result else {
+                    return completion(.failure(.policyUnconfirmed))
+                }
+                admit(message, call, isStream: isStream, under: snapshot, completion)
+            }
+        }
+    }
+
+    private func admit(
+        _ message: ByteBuffer, _ call: RPCCallContext, isStream: Bool,
+        under snapshot: PolicySnapshot,
+        _ completion: @escaping Completion
+    ) {
+        var refined = entry
+        entry.refine?(&refined, message, snapshot.policy)
+        // The method reports an unknown keyspace.
+        let context = RequestContext(call, keyspace: (try? call.metadata.keyspace()) ?? .default)
+        let result = controller.admit(
+            call.credentials, to: refined, under: snapshot, isStream: isStream,
+            bytes: message.readableBytes, context)
+        guard case .success(let admission) = result else { return completion(result) }
+        guard refined.auditing != .none, admission.principal != nil else {
+            call.observer = admission
+            return completion(result)
+        }
+        Task {
+            let entry = admission.entry
+            let prepared = await controller.prepare(
+                admission, entry, summary: entry.describe(message), content: Array(buffer: message),
+                context)
+            call.eventLoop.execute {
+                if case .success(let record?) = prepared { admission.recorded(record) }
+                call.observer = admission
+                completion(prepared.map { _ in admission })
+            }
+        }
+    }
+}
+
+/// Stands in for a stream's handler until the call is admitted, and forwards to it afterwards. Event loop only.
+private final class GuardedStream: RPCStreamHandler, @unchecked Sendable {
+    private let writer: RPCStreamWriter
+    private var handler: (any RPCStreamHandler)?
+    private var isDecided = false
+    private var isPaused = false
+    private var isHalfClosed = false
+
+    init(writer: RPCStreamWriter) { self.writer = writer }
+
+    func pauseUntilAdmitted() {
+        guard !isDecided else { return }
+        isPaused = true
+        writer.pauseReading()
+    }
+
+    /// - Parameter handler: nil if the call was denied.
+    func admitted(_ handler: (any RPCStreamHandler)?) {
+        (self.handler, isDecided) = (handler, true)
+        if isHalfClosed { handler?.receivedHalfClose() }
+        if isPaused { writer.resumeReading() }
+    }
+
+    func received(message: ByteBuffer) { handler?.received(message: message) }
+    func becameWritable() { handler?.becameWritable() }
+    func cancelled() { handler.take()?.cancelled() }
+
+    func receivedHalfClose() {
+        isHalfClosed = true
+        handler?.receivedHalfClose()
+    }
+}

@@ -1,0 +1,62 @@
+import AccessModel
+import Primitives
+import RecordModel
+
+/// An authenticated caller.
+package final class Principal: Sendable {
+    package let name: String
+    package let privileges: Privileges
+    let generation: UInt64
+    let limits: TenantLimits
+
+    init(name: String, generation: UInt64, privileges: Privileges, limits: TenantLimits) {
+        self.name = name
+        self.generation = generation
+        self.privileges = privileges
+        self.limits = limits
+    }
+
+    /// For `Credentials.forwarded`.
+    var identity: String { "\(generation):\(Hex.encode(name.utf8))" }
+}
+
+/// One version of the policy, prepared for requests.
+final class PolicySnapshot: Sendable {
+    static let key = Bytes("auth/policy".utf8)
+
+    let policy: Policy
+    /// Of the record; `Revision.none` if there is none.
+    let modRevision: Revision
+    /// The users that are not locked.
+    private let principals: [String: Principal]
+
+    init(_ policy: Policy = Policy(), modRevision: Revision = .none) {
+        self.policy = policy
+        self.modRevision = modRevision
+        var principals: [String: Principal] = [:]
+        for (name, user) in policy.users where !user.isLocked {
+            principals[name] = Principal(
+                name: name, generation: user.generation,
+                privileges: Privileges(roles: user.roles, in: policy),
+                limits: policy.limits(of: name))
+        }
+        self.principals = principals
+    }
+
+    var isEnabled: Bool { policy.isEnabled }
+
+    func principal(named name: String) -> Principal? { principals[name] }
+
+    /// nil if the user's credentials have changed since that generation.
+    func principal(named name: String, generation: UInt64) -> Principal? {
+        principals[name].flatMap { $0.generation == generation ? $0 : nil }
+    }
+
+    func principal(identity: String) -> Principal? {
+        let parts = identity.split(separator: ":")
+        guard parts.count == 2, let generation = UInt64(parts[0]),
+            let name = Hex.decode(String(parts[1]))
+        else { return nil }
+        return principal(named: String(decoding: name, as: UTF8.self), generation: generation)
+    }
+}

@@ -1,0 +1,152 @@
+import AccessModel
+import Primitives
+import RecordModel
+import RecordStore
+import StoreAPI
+import Synchronization
+import WireProtocol
+
+extension SecuredStore {
+    private static let feed = EntryPoint.methods[MethodPath.Records.feed]?.name
+
+    package func authorize(reading ranges: [KeyRange], _ context: RequestContext) throws(EtcdError)
+        -> RequestContext
+    {
+        do { return try authorized(reading: ranges, context) } catch { throw EtcdError(error) }
+    }
+
+    func authorized(reading ranges: [KeyRange], _ context: RequestContext) throws(NodeError)
+        -> RequestContext
+    {
+        guard controller.isEnabled else { return context }
+        let admission = context.ticket as? Admission
+        let isFeed = admission?.isStream == true && admission?.entry.name == Self.feed
+        do throws(AccessDenial) {
+            if let watch = try check(reading: ranges, isWatch: isFeed, context), let admission,
+                let range = ranges.first
+            {
+                admission.stream.withLock {
+                    $0.followed = $0.followed ?? (context.keyspace, range, watch)
+                }
+                controller.review(admission, under: controller.cache.snapshot)
+            }
+        } catch {
+            throw .denied(error)
+        }
+        var authorized = context
+        authorized.isReadAuthorized = true
+        return authorized
+    }
+
+    /// Checks, counts and audits one read.
+    ///
+    /// - Returns: the reservation of a watch.
+    func check(reading ranges: [KeyRange], isWatch: Bool, _ context: RequestContext)
+        throws(AccessDenial) -> Tenants.Reservation?
+    {
+        do throws(AccessDenial) {
+            guard case .keys(let principal, let admission, let snapshot) = try authority(context)
+            else { return nil }
+            let (privileges, keyspace) = (principal.privileges, context.keyspace)
+            if admission.isStream { _ = try controller.tenants.request(by: principal, bytes: 0) }
+            guard !ranges.isEmpty else {
+                guard
+                    privileges.hasPermissions(in: keyspace) || privileges.duties.contains(.monitor)
+                else { throw .permissionDenied }
+                return nil
+            }
+            if let denial = privileges.denial(reading: ranges, in: keyspace) { throw denial }
+            let watch = isWatch ? try controller.tenants.watch(by: principal) : nil
+            if snapshot.policy.auditedReads.contains(keyspace) {
+                guard !controller.audit.isFull else { throw .auditUnavailable }
+                var entry = AuditEntry(
+                    .read, actor: principal.name, operation: admission.entry.name, context)
+                entry.keys = ranges
+                controller.audit.append(entry)
+            }
+            return watch
+        } catch {
+            _ = denied(error, ranges, context)
+            throw error
+        }
+    }
+
+    package func audit(returning keys: @autoclosure () -> [Bytes], _ context: RequestContext) {
+        guard case .keys(let principal, let admission, _)? = try? authority(context),
+            admission.auditsReads(of: context.keyspace)
+        else { return }
+        var entry = AuditEntry(
+            .read, actor: principal.name, operation: admission.entry.name, context)
+        entry.keys = keys().map(KeyRange.key)
+        controller.audit.append(entry)
+    }
+
+    /// Calls `completion` with nil if the read may go ahead.
+    func whenReadable(
+        _ context: RequestContext, needsQuorum: Bool,
+        _ completion: @escaping @Sendable (NodeError?) -> Void
+    ) {
+        do throws(AccessDenial) {
+            switch try authority(context) {
+            case .open, .method: break
+            case .unconfirmed:
+                // A member without a quorum serves what it had applied while authentication was off.
+                let isCutOff =
+                    controller.cache.hasLoaded && store.status(of: .system)?.leader == nil
+                if needsQuorum || !isCutOff { return whenConfirmedOpen(completion) }
+            case .keys(let principal, let admission, _):
+                if context.isReadAuthorized { break }
+                if let denial = principal.privileges.denial(
+                    reading: [.everything], in: context.keyspace)
+                {
+                    throw denial
+                }
+                if admission.auditsReads(of: context.keyspace), controller.audit.isFull {
+                    throw .auditUnavailable
+                }
+            }
+        } catch {
+            return completion(denied(error, [], context))
+        }
+        completion(nil)
+    }
+
+    private var isOpen: Bool { controller.cache.wasConfirmed && !controller.isEnabled }
+
+    package func read(_ mode: ReadMode, _ context: RequestContext, run: @escaping ReadCompletion) {
+        if isOpen { return store.read(mode, context, run: run) }
+        let needsQuorum =
+            switch mode {
+            case .linearizable, .reaching, .probe(linearizable: true): true
+            case .serializable, .feed, .probe(linearizable: false): false
+            }
+        whenReadable(context, needsQuorum: needsQuorum) { [store] error in
+            if let error { return run(.failure(error)) }
+            store.read(mode, context, run: run)
+        }
+    }
+
+    package func read(
+        consistency: ReadConsistency, _ context: RequestContext,
+        run: @escaping @Sendable (Result<(RecordReader, staleness: Duration?), NodeError>) -> Void
+    ) {
+        if isOpen { return store.read(consistency: consistency, context, run: run) }
+        whenReadable(context, needsQuorum: consistency != .applied) { [store] error in
+            if let error { return run(.failure(error)) }
+            store.read(consistency: consistency, context, run: run)
+        }
+    }
+
+    /// The reader comes from `read`, which has checked the request.
+    package func scan<Value: Sendable>(
+        _ found: Result<RecordReader, NodeError>, _ context: RequestContext,
+        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value,
+        completion: @escaping @Sendable (Result<Value, NodeError>) -> Void
+    ) {
+        store.scan(found, context, body, completion: completion)
+    }
+
+    package func failed(_ failure: RecordReadFailure, of reader: RecordReader) -> NodeError {
+        store.failed(failure, of: reader)
+    }
+}

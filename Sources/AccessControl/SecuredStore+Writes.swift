@@ -1,0 +1,197 @@
+import AccessModel
+import Primitives
+import RecordModel
+import RecordStore
+import StoreAPI
+
+extension SecuredStore {
+    /// A command that the caller's key permissions allow, apart from the keys of its leases.
+    private struct Permitted {
+        /// Also audits the outcome.
+        var completion: ProposalCompletion
+        var uncheckedLeases: [LeaseID]
+    }
+
+    package func submit(
+        _ body: Command.Body, _ context: RequestContext, completion: @escaping ProposalCompletion
+    ) {
+        var authored = context
+        do throws(AccessDenial) {
+            switch try authority(context) {
+            case .open: store.submit(body, context, completion: completion)
+            case .unconfirmed:
+                whenConfirmedOpen { [store] error in
+                    if let error {
+                        return completion(.failure(AccessController.beforeWrite(error)))
+                    }
+                    store.submit(body, context, completion: completion)
+                }
+            case .method(let actor):
+                authored.actor = actor
+                store.submit(body, authored, completion: completion)
+            case .keys(let principal, let admission, let snapshot):
+                authored.actor = principal.name
+                guard
+                    let permitted = permit(
+                        body, principal, admission, snapshot, context, completion)
+                else { return }
+                submit(
+                    body, permitted, writable: principal.privileges.writable(in: context.keyspace),
+                    authored)
+            }
+        } catch {
+            completion(.failure(denied(error, [], context)))
+        }
+    }
+
+    package func submit(
+        together commands: [(body: Command.Body, completion: ProposalCompletion)],
+        _ context: RequestContext
+    ) {
+        switch try? authority(context) {
+        case .open: store.submit(together: commands, context)
+        case .keys(let principal, let admission, let snapshot):
+            var authored = context
+            authored.actor = principal.name
+            var batch: [(body: Command.Body, completion: ProposalCompletion)] = []
+            for (body, completion) in commands {
+                guard
+                    let permitted = permit(
+                        body, principal, admission, snapshot, context, completion)
+                else { continue }
+                if permitted.uncheckedLeases.isEmpty {
+                    batch.append((body, permitted.completion))
+                } else {
+                    submit(
+                        body, permitted,
+                        writable: principal.privileges.writable(in: context.keyspace), authored)
+                }
+            }
+            store.submit(together: batch, authored)
+        case .unconfirmed, .method, nil:
+            for (body, completion) in commands { submit(body, context, completion: completion) }
+        }
+    }
+
+    /// - Returns: nil if `completion` has been called with a denial.
+    private func permit(
+        _ body: Command.Body, _ principal: Principal, _ admission: Admission,
+        _ snapshot: PolicySnapshot,
+        _ context: RequestContext, _ completion: @escaping ProposalCompletion
+    ) -> Permitted? {
+        let (access, keyspace) = (KeyAccess(body), context.keyspace)
+        do throws(AccessDenial) {
+            guard let access else { throw .permissionDenied }
+            let reservation =
+                admission.isStream
+                ? try controller.tenants.request(by: principal, bytes: body.valueBytes) : nil
+            if let denial = principal.privileges.denial(of: access, in: keyspace) { throw denial }
+            if access.deletesEverything, snapshot.policy.twoPerson.isEnabled, !admission.isApproved
+            {
+                throw .permissionDenied
+            }
+            let isAudited =
+                snapshot.policy.auditedWrites.contains(keyspace)
+                && !(access.writes.isEmpty && access.leases.isEmpty)
+            // A write can return or compare values.
+            let auditsReads =
+                snapshot.policy.auditedReads.contains(keyspace) && !access.reads.isEmpty
+                && !access.writes.isEmpty
+            if isAudited || auditsReads, controller.audit.isFull { throw .auditUnavailable }
+            if auditsReads {
+                var read = AuditEntry(
+                    .read, actor: principal.name, operation: admission.entry.name, context)
+                read.keys = access.reads
+                controller.audit.append(read)
+            }
+            let mustCheck =
+                !access.leases.isEmpty && !principal.privileges.writable(in: keyspace).isEverything
+            var permitted = Permitted(
+                completion: completion, uncheckedLeases: mustCheck ? access.leases : [])
+            guard isAudited || reservation != nil else { return permitted }
+            let entry =
+                isAudited
+                ? AuditEntry(
+                    .write, actor: principal.name, operation: admission.entry.name, context) : nil
+            permitted.completion = { [controller] result in
+                reservation?.release()
+                if let entry { controller.audit.append(entry.completed(access, result)) }
+                completion(result)
+            }
+            return permitted
+        } catch {
+            completion(
+                .failure(denied(error, (access?.writes ?? []) + (access?.reads ?? []), context)))
+            return nil
+        }
+    }
+
+    /// As in etcd, revoking a lease or attaching a key to it needs permission to write all its keys.
+    private func submit(
+        _ body: Command.Body, _ permitted: Permitted, writable: KeySet, _ context: RequestContext
+    ) {
+        let (leases, completion) = (permitted.uncheckedLeases, permitted.completion)
+        guard !leases.isEmpty else { return store.submit(body, context, completion: completion) }
+        @Sendable func firstDenied(_ reader: RecordReader) throws(RecordReadFailure) -> Bytes? {
+            for lease in Set(leases) {
+                if let key = try reader.keys(of: lease).first(where: { !writable.covers(.key($0)) })
+                {
+                    return key
+                }
+            }
+            return nil
+        }
+        store.scan(
+            mode: .linearizable, context, firstDenied,
+            completion: { [self] result in
+                switch result {
+                case .success(nil): store.submit(body, context, completion: completion)
+                case .success(let key?):
+                    completion(.failure(denied(.permissionDenied, [.key(key)], context)))
+                case .failure(let error): completion(.failure(AccessController.beforeWrite(error)))
+                }
+            })
+    }
+
+    /// Follows a compaction that was submitted, and reveals nothing.
+    package func whenRemoved(
+        through revision: Revision, _ context: RequestContext,
+        completion: @escaping @Sendable (Result<Void, NodeError>) -> Void
+    ) {
+        store.whenRemoved(through: revision, context, completion: completion)
+    }
+}
+
+extension Command.Body {
+    /// Of a pipeline's write.
+    fileprivate var valueBytes: Int {
+        guard case .write(let batch, _) = self else { return 0 }
+        return batch.writes.reduce(0) { bytes, write in
+            guard case .put(let value, _, _) = write.change else { return bytes + write.key.count }
+            return bytes + write.key.count + value.count
+        }
+    }
+}
+
+extension AuditEntry {
+    fileprivate func completed(_ access: KeyAccess, _ result: Result<CommandOutcome, NodeError>)
+        -> AuditEntry
+    {
+        var entry = self
+        entry.keys = access.writes
+        if !access.leases.isEmpty {
+            entry.detail = access.leases.map { "lease \($0)" }.joined(separator: " ")
+        }
+        switch result {
+        case .success(let outcome):
+            if case .success = outcome.result {
+                entry.outcome = "revision \(outcome.revision)"
+            } else {
+                entry.outcome = "refused"
+            }
+        case .failure(.outcomeUnknown), .failure(.zonesMissing): entry.outcome = "unknown"
+        case .failure: entry.outcome = "refused"
+        }
+        return entry
+    }
+}

@@ -1,0 +1,141 @@
+import AccessModel
+import Primitives
+import RecordModel
+import RecordStore
+import StoreAPI
+import Synchronization
+
+/// Stands between a watch stream and the store: checks each watcher when it is created, and cancels it when its
+/// permission is revoked.
+final class SecuredWatch: WatchSession, WatchSubscriber {
+    private struct Watcher {
+        var range: KeyRange
+        var reservation: Tenants.Reservation?
+        /// Its events are dropped until the store has cancelled it.
+        var isRevoked = false
+    }
+
+    private struct State {
+        var session: (any WatchSession)?
+        /// The store responds to each create request, in order.
+        var creating: [Result<Watcher, AccessDenial>] = []
+        var watchers: [Int64: Watcher] = [:]
+        /// Cancel requests of this class, which the subscriber has not counted.
+        var ownRequests = 0
+    }
+
+    private let subscriber: any WatchSubscriber
+    private let keyspace: KeyspaceID
+    private let authorize: @Sendable (KeyRange) -> Result<Tenants.Reservation?, AccessDenial>
+    private let state = Mutex(State())
+
+    init(
+        _ subscriber: any WatchSubscriber, keyspace: KeyspaceID,
+        authorize: @escaping @Sendable (KeyRange) -> Result<Tenants.Reservation?, AccessDenial>
+    ) {
+        self.subscriber = subscriber
+        self.keyspace = keyspace
+        self.authorize = authorize
+    }
+
+    private var session: (any WatchSession)? { state.withLock(\.session) }
+
+    func attach(_ session: any WatchSession) { state.withLock { $0.session = session } }
+
+    func review(_ privileges: Privileges) {
+        func isDenied(_ watcher: Watcher) -> Bool {
+            privileges.denial(reading: [watcher.range], in: keyspace) != nil
+        }
+        let revoked = state.withLock { state in
+            state.creating = state.creating.map {
+                $0.map {
+                    Watcher(
+                        range: $0.range, reservation: $0.reservation,
+                        isRevoked: $0.isRevoked || isDenied($0))
+                }
+            }
+            let ids = state.watchers.filter { !$0.value.isRevoked && isDenied($0.value) }.map(\.key)
+            for id in ids { state.watchers[id]?.isRevoked = true }
+            return ids
+        }
+        revoked.forEach(cancel)
+    }
+
+    private func cancel(_ id: Int64) {
+        state.withLock { $0.ownRequests += 1 }
+        session?.send(.cancel(id))
+    }
+
+    // MARK: WatchSession
+
+    func send(_ request: WatchStreamRequest) {
+        guard case .create(let create) = request else {
+            session?.send(request)
+            return
+        }
+        let decision = authorize(create.range).map { Watcher(range: create.range, reservation: $0) }
+        state.withLock { $0.creating.append(decision) }
+        // The store refuses a negative start, so a denial takes its place in the order of the responses.
+        let refused = WatchRequest(range: .key([0]), start: Revision(-1))
+        session?.send((try? decision.get()) == nil ? .create(refused) : request)
+    }
+
+    func becameWritable() { session?.becameWritable() }
+
+    func close() {
+        let session = state.withLock { state in
+            defer { state = State() }
+            return state.session
+        }
+        session?.close()
+    }
+
+    // MARK: WatchSubscriber
+
+    var isWritable: Bool { subscriber.isWritable }
+
+    func deliver(_ effect: WatchEffect, term: Term) {
+        switch effect {
+        case .created(_, let id, _):
+            guard case .success(let watcher)? = nextCreated() else { return }
+            state.withLock { $0.watchers[id] = watcher }
+            if watcher.isRevoked { cancel(id) }
+        case .refused(_, _, let revision):
+            if case .failure(let denial)? = nextCreated() {
+                return subscriber.deny(nil, denial, revision: revision, term: term)
+            }
+        case .cancelled(_, let id, let revision):
+            if state.withLock({ $0.watchers.removeValue(forKey: id) })?.isRevoked == true {
+                return subscriber.deny(id, .permissionDenied, revision: revision, term: term)
+            }
+        case .compacted(_, let id, _): state.withLock { $0.watchers[id] = nil }
+        case .events(let delivery):
+            guard state.withLock({ $0.watchers[delivery.watch]?.isRevoked }) == false else {
+                return
+            }
+        case .progress: break
+        }
+        subscriber.deliver(effect, term: term)
+    }
+
+    private func nextCreated() -> Result<Watcher, AccessDenial>? {
+        state.withLock { $0.creating.isEmpty ? nil : $0.creating.removeFirst() }
+    }
+
+    func deny(_ watch: Int64?, _ denial: AccessDenial, revision: Revision, term: Term) {
+        subscriber.deny(watch, denial, revision: revision, term: term)
+    }
+
+    func requestHandled() {
+        let isOwn = state.withLock { state in
+            defer { state.ownRequests = max(0, state.ownRequests - 1) }
+            return state.ownRequests > 0
+        }
+        if !isOwn { subscriber.requestHandled() }
+    }
+
+    func ended(_ error: NodeError) {
+        state.withLock { $0 = State() }
+        subscriber.ended(error)
+    }
+}

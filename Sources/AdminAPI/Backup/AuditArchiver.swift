@@ -1,0 +1,150 @@
+import AccessControl
+import AccessModel
+import AuditTrail
+import BackupRepository
+import Consensus
+import Logging
+import ObjectStorage
+import Primitives
+import RecordModel
+import RecordStore
+import StoreAPI
+import Synchronization
+import Threading
+
+/// While this member leads the `system` keyspace, copies the audit log to the backup repository and trims it to the
+/// policy's size. While backups are enabled, a block is trimmed only after it has been copied.
+package final class AuditArchiver: Sendable {
+    private static let pollInterval: Duration = .seconds(1)
+    /// The `system` keyspace would otherwise keep every trimmed block in its history.
+    private static let systemRevisionsKept: Int64 = 1_000
+
+    private let store: any Store
+    private let access: AccessController
+    private let logger: Logger
+    private let uncopied = Atomic<UInt64>(0)
+
+    package init(store: any Store, access: AccessController, logger: Logger) {
+        self.store = store
+        self.access = access
+        self.logger = logger
+    }
+
+    package func metrics() -> String {
+        let name = "spine_audit_uncopied_blocks"
+        return
+            "# HELP \(name) Audit blocks that the backup repository lacks; 0 unless this member archives.\n"
+            + "# TYPE \(name) gauge\n\(name) \(uncopied.load(ordering: .relaxed))\n"
+    }
+
+    /// Until the task is cancelled.
+    package func run() async {
+        var settledAt: Revision?
+        var nextCopy = ContinuousClock.now
+        var isFailing = false
+        while (try? await Task.sleep(for: Self.pollInterval)) != nil {
+            let revision = store.revision(of: .system)
+            guard store.status(of: .system)?.role == .leader else {
+                uncopied.store(0, ordering: .relaxed)
+                continue
+            }
+            guard revision != settledAt else { continue }
+            do {
+                if try await step(nextCopy: &nextCopy) { settledAt = revision }
+                isFailing = false
+            } catch {
+                guard !isFailing, !(error is NodeError), !Task.isCancelled else { continue }
+                isFailing = true
+                logger.error(
+                    "the audit log cannot be copied to the backup repository",
+                    metadata: ["cause": "\(error)"])
+            }
+        }
+    }
+
+    /// - Returns: true if nothing is left to do.
+    private func step(nextCopy: inout ContinuousClock.Instant) async throws -> Bool {
+        let records = try await AuditRecords.read(.serializable, from: store)
+        guard let head = records.head else { return true }
+        var copied = head.sequence
+        if let settings = try await BackupRecords.read(.serializable, store, .system).settings {
+            copied =
+                records.copied.flatMap { $0.repository == settings.repository ? $0.sequence : nil }
+                ?? 0
+            copied = max(copied, records.floor?.sequence ?? 0)
+            uncopied.store(head.sequence - min(copied, head.sequence), ordering: .relaxed)
+            if copied < head.sequence, nextCopy <= .now {
+                nextCopy = .now + .seconds(settings.archiveIntervalSeconds)
+                while copied < head.sequence { copied = try await copy(after: copied, settings) }
+            }
+        }
+        uncopied.store(head.sequence - min(copied, head.sequence), ordering: .relaxed)
+        while try await trim(through: copied) {}
+        try await eraseHistory()
+        return copied >= head.sequence
+    }
+
+    /// - Returns: the last block that the repository now has.
+    private func copy(after sequence: UInt64, _ settings: BackupSettings) async throws -> UInt64 {
+        let page = try await AuditRecords.page(
+            .serializable, after: sequence, blocksMax: AuditObject.blocksMax,
+            bytesMax: AuditObject.bytesTarget, from: store)
+        if let first = page.blocks.first, let last = page.blocks.last {
+            let policy = try settings.policy()
+            let file = try await offload(isBackground: true) {
+                try AuditObject.seal(page.blocks, to: policy.recipients)
+            }
+            let key = AuditObject.key(
+                first: try AuditCheckpoint(prefixOf: first),
+                last: try AuditCheckpoint(prefixOf: last))
+            // An object of that name is a previous leader's copy of the same blocks.
+            _ = try await RepositoryLocation(parsing: settings.repository).open()
+                .create(
+                    key, file,
+                    lock: policy.lock(keepingUntil: store.now.adding(seconds: settings.keepSeconds))
+                )
+        }
+        try await AuditRecords.noteCopied(
+            through: page.lastSequence, to: settings.repository, in: store)
+        return page.lastSequence
+    }
+
+    /// Trims to seven eighths of the size, so that it happens in few steps.
+    ///
+    /// - Returns: true if it has trimmed something.
+    private func trim(through limit: UInt64) async throws -> Bool {
+        let kept = access.policy.auditBytesKept
+        let records = try await AuditRecords.read(.serializable, from: store)
+        guard let head = records.head, head.storedBytes - (records.floor?.storedBytes ?? 0) > kept
+        else { return false }
+        let page = try await AuditRecords.page(
+            .serializable, after: 0, blocksMax: 1_000, bytesMax: 8 << 20, from: store)
+        let candidates = try page.blocks.map { try AuditCheckpoint(prefixOf: $0) }.filter {
+            $0.sequence <= limit
+        }
+        guard
+            let last = candidates.first(where: { $0.storedBytes + kept / 8 * 7 >= head.storedBytes }
+            ) ?? candidates.last
+        else { return false }
+        try await page.records.trim(through: last, in: store)
+        var entry = AuditEntry(.result, actor: "", operation: "Audit/Trim", keyspace: .system)
+        (entry.outcome, entry.detail) = ("ok", "through block \(last.sequence)")
+        access.audit.append(entry)
+        return true
+    }
+
+    private func eraseHistory() async throws {
+        let (revision, floor) = try await store.reading(.serializable, .system) {
+            ($0.revision, $0.historyFloor)
+        }
+        guard revision.rawValue - floor.rawValue > 10 * Self.systemRevisionsKept else { return }
+        let command = RetentionCommand.set(
+            .revisions(Self.systemRevisionsKept), erasesHistory: true)
+        _ = try await store.submit(.retention(command), .system).get()
+    }
+}
+
+extension AuditCheckpoint {
+    /// Entries, and about the size of each block's header and key.
+    fileprivate var storedBytes: UInt64 { totalBytes + sequence * 300 }
+}

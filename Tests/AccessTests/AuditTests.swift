@@ -1,0 +1,116 @@
+import AccessModel
+import Cryptography
+import Primitives
+import RecordModel
+import Testing
+
+@testable import AccessControl
+@testable import AuditTrail
+
+@Suite struct AuditTests {
+    private let key: SigningKey
+
+    init() throws { key = try SigningKey.generate() }
+
+    private static func entry(_ number: Int) -> AuditEntry {
+        var entry = AuditEntry(
+            .read, actor: "user-\(number)", operation: "KV/Range", keyspace: .default)
+        entry.keys = [.key(bytes("k\(number)")), .prefix(bytes("p/")), .everything]
+        return entry
+    }
+
+    private func chain(_ count: Int, from first: Int = 0, key: SigningKey? = nil) throws
+        -> [AuditBlock]
+    {
+        var blocks: [AuditBlock] = []
+        for number in first..<first + count {
+            var writer = ByteWriter()
+            for _ in 0..<3 { Self.entry(number).encode(into: &writer) }
+            blocks.append(
+                try AuditBlock(
+                    entries: writer.bytes, count: 3, after: blocks.last?.checkpoint, cluster: 1,
+                    member: 2, key: key ?? self.key))
+        }
+        return blocks
+    }
+
+    private func problems(_ blocks: [Bytes], expecting head: AuditBlock? = nil) throws
+        -> [AuditVerifier.Problem.Kind]
+    {
+        var verifier = AuditVerifier(signers: [key.signer], mayStartAnywhere: false)
+        if let head { _ = verifier.expect(reference: try head.checkpoint.reference()) }
+        for block in blocks { _ = try verifier.add(block) }
+        verifier.finish()
+        return verifier.problems.map(\.kind)
+    }
+
+    @Test func anIntactLogVerifiesEvenWithARepeatedBlock() throws {
+        let blocks = try chain(4)
+        #expect(
+            try problems((blocks[..<3] + blocks[1...]).map(\.encoded), expecting: blocks[3]) == [])
+        #expect(try blocks[2].entries() == Array(repeating: Self.entry(2), count: 3))
+        #expect(blocks[3].checkpoint.lastEntry == 12)
+    }
+
+    @Test func everyChangedByteIsFound() throws {
+        let blocks = try chain(3).map(\.encoded)
+        for offset in blocks[1].indices {
+            var damaged = blocks
+            damaged[1][offset] ^= 1
+            #expect(try problems(damaged).first == .altered, "byte \(offset)")
+        }
+    }
+
+    @Test func removalsTruncationsAndRewritesAreNamed() throws {
+        let blocks = try chain(4)
+        let encoded = blocks.map(\.encoded)
+        #expect(try problems([encoded[0], encoded[2], encoded[3]]) == [.removed])
+        #expect(try problems(Array(encoded[1...])) == [.removed])
+        #expect(try problems(Array(encoded[..<3]), expecting: blocks[3]) == [.truncated])
+        #expect(
+            try problems([
+                encoded[0], Bytes(encoded[1].dropLast(blocks[1].encodedEntries.count / 3)),
+            ]) == [.altered])
+        // With the cluster's own key.
+        let rewritten = try chain(4, from: 10).map(\.encoded)
+        #expect(try problems(rewritten, expecting: blocks[3]) == [.altered])
+        #expect(try problems([encoded[0], encoded[1], rewritten[2], rewritten[3]]) == [.altered])
+        #expect(try problems(try chain(1, key: try .generate()).map(\.encoded)) == [.untrusted])
+    }
+
+    @Test func aSearchFindsAKeyThatWasTooLongToLog() throws {
+        var (entry, writer, filter) = (Self.entry(1), ByteWriter(), AuditFilter())
+        filter.key = Bytes(repeating: 65, count: 5_000)
+        entry.keys = [.key(filter.key!)]
+        entry.encode(into: &writer)
+        var reader = ByteReader(writer.bytes)
+        #expect(filter.matches(try AuditEntry(decoding: &reader)) && writer.count < 2_200)
+    }
+
+    @Test func aFloodOfDenialsIsCountedInBoundedSpace() throws {
+        var queue = AuditQueue()
+        for number in 0..<50_000 {
+            queue.append(
+                denial: AuditEntry(
+                    .denied, actor: "a\(number % 500)", operation: "KV/Put", keyspace: .default))
+        }
+        let taken = queue.take()
+        let batch = try #require(taken)
+        let entries = try AuditBlock(
+            entries: batch.writer.bytes, count: batch.count, after: nil, cluster: 1, member: 1,
+            key: key
+        ).entries()
+        #expect(entries.count <= 201 && entries.map(\.count).reduce(0, +) == 50_000)
+        #expect(queue.isEmpty)
+    }
+
+    @Test func aQueueIsFullUntilItsBatchesAreWritten() {
+        var (queue, entry) = (AuditQueue(), Self.entry(1))
+        entry.detail = String(repeating: "x", count: 8_000)
+        for _ in 0..<2_200 { queue.append(entry) }
+        let batches = Array(AnyIterator { queue.take() })
+        #expect(queue.isFull && batches.map(\.count).reduce(0, +) == 2_200)
+        for batch in batches { queue.written(batch) }
+        #expect(!queue.isFull && queue.writtenThrough == 2_200 && queue.bytes == 0)
+    }
+}
