@@ -61,10 +61,14 @@ final class RecordPipeline: RPCDuplexHandler {
     }
 
     private let metadata: RPCMetadata
+    private let login: Login
     private let eventLoop = MultiThreadedEventLoopGroup.singleton.next()
     private let state = Mutex(State())
 
-    init(metadata: RPCMetadata) { self.metadata = metadata }
+    init(metadata: RPCMetadata, login: Login = Login(nil)) {
+        self.metadata = metadata
+        self.login = login
+    }
 
     /// Nil: it is to be a call of its own, and has certainly not been done.
     func ask(
@@ -103,7 +107,8 @@ final class RecordPipeline: RPCDuplexHandler {
         }
         watch(operation.deadline)
         if mustOpen {
-            let call = rpc.duplex(MethodPath.Records.pipeline, metadata: metadata, handler: self)
+            let call = rpc.duplex(
+                MethodPath.Records.pipeline, metadata: login.adding(to: metadata), handler: self)
             state.withLock { $0.call = call }
             call.start()
         } else {
@@ -186,7 +191,11 @@ final class RecordPipeline: RPCDuplexHandler {
         for operation in sent.values {
             operation.waiter?.resume(returning: isUnsupported ? nil : .failure(unanswered))
         }
-        let unsent = RPCClientError(status: error.status, wasSent: false)
+        // A stream that access control has refused would refuse these too, at every endpoint.
+        let isDenied =
+            !hasAnswered
+            && [.invalidArgument, .permissionDenied, .unauthenticated].contains(error.status.code)
+        let unsent = RPCClientError(status: error.status, wasSent: isDenied && error.wasSent)
         for operation in waiting {
             operation.waiter?.resume(returning: isUnsupported ? nil : .failure(unsent))
         }

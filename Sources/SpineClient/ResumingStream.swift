@@ -27,17 +27,19 @@ struct ResumingStream<Response: SwiftProtobuf.Message> {
     ///   cancelled, or the client closed.
     mutating func next(_ request: some SwiftProtobuf.Message) async throws(SpineError) -> Response {
         while true {
-            var reading: RPCMessageStream.AsyncIterator
-            if let stream { reading = stream } else { reading = try open(request) }
+            let opening = stream == nil ? try client.encode(request) : nil
             var failure = SpineError(code: .unavailable, message: "the stream was ended")
             var message: ByteBuffer?
             do throws(RPCClientError) {
-                message = try await reading.next()
+                if let opening {
+                    message = try await open(opening)
+                } else {
+                    message = try await stream?.next()
+                }
             } catch {
                 failure = SpineError(error, endpoint: client.endpoints[place], .harmless)
             }
             if let message {
-                stream = reading
                 failingSince = nil
                 return try client.decode(message)
             }
@@ -64,13 +66,13 @@ struct ResumingStream<Response: SwiftProtobuf.Message> {
         client.preferNext(after: place)
     }
 
-    private mutating func open(
-        _ request: some SwiftProtobuf.Message
-    ) throws(SpineError) -> RPCMessageStream.AsyncIterator {
+    /// Returns the first message.
+    private mutating func open(_ request: ByteBuffer) async throws(RPCClientError) -> ByteBuffer? {
         openings += 1
         place = client.first
-        return client.connection(place).rpc.serverStreaming(
-            path, try client.encode(request), metadata: metadata.addingCallersContext()
-        ).makeAsyncIterator()
+        let (first, rest) = try await client.connection(place).stream(
+            path, request, metadata: metadata.addingCallersContext(), loginTimeout: client.timeout)
+        stream = rest
+        return first
     }
 }

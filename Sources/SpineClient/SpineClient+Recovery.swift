@@ -95,16 +95,17 @@ extension SpineClient {
         _ receive: (SnapshotEvent) async throws -> Void
     ) async throws -> SpineError? {
         let connection = connection(index)
-        var messages = connection.rpc.serverStreaming(
-            MethodPath.Recovery.createSnapshot, try encode(request)
-        ).makeAsyncIterator()
         var isWhole = false
         do {
-            while let message = try await messages.next() {
+            var (next, messages) = try await connection.stream(
+                MethodPath.Recovery.createSnapshot, try encode(request), metadata: [:],
+                loginTimeout: timeout)
+            while let message = next {
                 for event in try events(message) {
                     if case .end = event { isWhole = true }
                     try await receive(event)
                 }
+                next = try await messages.next()
             }
         } catch let error as RPCClientError {
             return isWhole ? nil : SpineError(error, endpoint: connection.endpoint, .harmless)

@@ -22,6 +22,8 @@ public final class SpineClient: Sendable {
         /// TLS. Endpoints that begin with `https://` always use it, those with `http://` never;
         /// the others use it when this is given.
         public var security: Security?
+        /// For a cluster with authentication. Use TLS with them, or the password travels in clear text.
+        public var credentials: Credentials?
         public init() {}
     }
 
@@ -40,16 +42,30 @@ public final class SpineClient: Sendable {
         var rpc: RPCClient
         /// Takes what is asked of `spine.v1.Records` at the same time to the server together.
         var pipeline: RecordPipeline
+        var login: Login
 
         /// One request, one answer.
         func unary(
             _ path: String, _ message: ByteBuffer, metadata: RPCMetadata, timeout: Duration
         ) async throws(RPCClientError) -> ByteBuffer {
             let deadline = ContinuousClock.now + timeout
-            let answer = try await pipeline.ask(path, message, timeout: timeout, over: rpc)
-            if let answer { return answer }
-            return try await rpc.unary(
-                path, message, metadata: metadata, timeout: deadline - .now)
+            if let answer = try await shared(path, message, timeout: timeout) { return answer }
+            return try await login.run(over: rpc, timeout: timeout) {
+                () async throws(RPCClientError) in
+                try await rpc.unary(
+                    path, message, metadata: login.adding(to: metadata), timeout: deadline - .now)
+            }
+        }
+
+        /// The same on the pipeline; nil if the request must be a call of its own.
+        func shared(_ path: String, _ message: ByteBuffer, timeout: Duration)
+            async throws(RPCClientError) -> ByteBuffer?
+        {
+            let deadline = ContinuousClock.now + timeout
+            return try await login.run(over: rpc, timeout: timeout) {
+                () async throws(RPCClientError) in
+                try await pipeline.ask(path, message, timeout: deadline - .now, over: rpc)
+            }
         }
     }
 
@@ -109,9 +125,11 @@ public final class SpineClient: Sendable {
                 code: .invalidArgument, message: "keyspace names are printable ASCII")
         }
         connections = servers.map { endpoint, rpc in
-            Connection(
+            let login = Login(settings.credentials)
+            return Connection(
                 endpoint: endpoint, rpc: rpc,
-                pipeline: RecordPipeline(metadata: Self.metadata(keyspace)))
+                pipeline: RecordPipeline(metadata: Self.metadata(keyspace), login: login),
+                login: login)
         }
         self.keyspace = keyspace
         self.settings = settings
@@ -318,12 +336,13 @@ public final class SpineClient: Sendable {
         let request = try encode(shared.request)
         let answer: ByteBuffer?
         do throws(RPCClientError) {
-            answer = try await connection.pipeline.ask(
-                shared.path, request, timeout: timeout, over: connection.rpc)
+            answer = try await connection.shared(shared.path, request, timeout: timeout)
         } catch {
             let failure = SpineError(error, endpoint: connection.endpoint, question.repetition)
             // The call is refused, too, in the words that etcd has for it.
-            if failure.code == .refused { return nil }
+            if failure.code == .refused, failure.message != EtcdError.authFailed.message {
+                return nil
+            }
             throw failure
         }
         guard let answer else { return nil }
@@ -411,6 +430,7 @@ public final class SpineClient: Sendable {
     }
 
     var timeout: Duration { settings.timeout }
+    var credentials: Credentials? { settings.credentials }
 
     /// How long to wait for one endpoint with a request that may be given to the next: so long that
     /// each gets its turn.

@@ -170,12 +170,13 @@ extension SpineClient {
         let connection = connection(place)
         observed.attempted(at: connection.endpoint)
         // One question on a stream of its own: etcd has no other way.
-        var messages = connection.rpc.serverStreaming(
-            MethodPath.Lease.keepAlive, request, metadata: observed.headers(metadata),
-            timeout: timeout
-        ).makeAsyncIterator()
         let message: ByteBuffer?
-        do throws(RPCClientError) { message = try await messages.next() } catch {
+        do throws(RPCClientError) {
+            message = try await connection.stream(
+                MethodPath.Lease.keepAlive, request, metadata: observed.headers(metadata),
+                loginTimeout: timeout, timeout: timeout
+            ).first
+        } catch {
             throw SpineError(error, endpoint: connection.endpoint, .harmless)
         }
         guard let message else {

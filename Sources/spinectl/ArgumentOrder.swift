@@ -3,12 +3,12 @@
 enum ArgumentOrder {
     private static let sharedOptions: Set<String> = [
         "--endpoints", "--keyspace", "--timeout", "--output", "-o", "--cacert", "--cert", "--key",
-        "--url",
+        "--url", "--credentials",
     ]
     /// Verbs whose own verbs follow.
     private static let families: Set<String> = [
         "snapshot", "member", "zones", "alarm", "retention", "hold", "upgrade", "fhir", "backup",
-        "drill",
+        "drill", "auth", "user", "role", "audit", "approval",
     ]
 
     static func verbFirst(_ arguments: [String]) -> [String] {

@@ -55,7 +55,9 @@ func reportingFailures(_ body: () async throws -> Void) async throws {
     do {
         try await body()
     } catch let error where !(error is ExitCode || error is ValidationError) {
-        complain(error is CancellationError ? "interrupted" : "\(error)")
+        complain(
+            error is CancellationError
+                ? "interrupted" : (error as? SpineError)?.explained ?? "\(error)")
         throw ExitCode((error as? SpineError)?.code == .outcomeUnknown ? 3 : 1)
     }
 }

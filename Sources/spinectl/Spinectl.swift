@@ -1,6 +1,8 @@
 import ArgumentParser
 import Foundation
 import SpineClient
+import Synchronization
+import WireProtocol
 
 /// The operators' CLI: one file per verb; what verbs share is `ConnectionOptions` and `Output`.
 ///
@@ -14,6 +16,8 @@ struct Spinectl: AsyncParsableCommand {
         version: "spinectl 0.2.0-dev",
         subcommands: [
             PutCommand.self, GetCommand.self, DeleteCommand.self, TxnCommand.self,
+            AuthCommand.self, UserCommand.self, RoleCommand.self, AuditCommand.self,
+            ApprovalCommand.self,
             QueryCommand.self, HistoryCommand.self, StatusCommand.self, MembersCommand.self,
             MemberCommand.self, ZonesCommand.self, AlarmCommand.self, RetentionCommand.self,
             HoldCommand.self, SnapshotCommand.self, BackupCommand.self, DrillCommand.self,
@@ -45,6 +49,26 @@ struct ConnectionOptions: ParsableArguments {
     var cert = ""
     @Option(help: "PEM file of that certificate's key.")
     var key = ""
+    @Option(
+        help: ArgumentHelp(
+            "A file with one line, user:password. (default: $SPINE_CREDENTIALS_FILE, or $SPINE_USER and $SPINE_PASSWORD)",
+            valueName: "file"))
+    var credentials: String?
+
+    /// A pipe can be read only once, and some verbs make several clients.
+    private static let loaded = Mutex<SpineClient.Credentials?>(nil)
+
+    /// Later clients of this process log in with these.
+    static func use(_ credentials: SpineClient.Credentials) { loaded.withLock { $0 = credentials } }
+
+    private func loadCredentials() throws -> SpineClient.Credentials? {
+        try Self.loaded.withLock { loaded in
+            loaded =
+                try loaded ?? credentials.map { try SpineClient.Credentials(file: $0) }
+                ?? .fromEnvironment()
+            return loaded
+        }
+    }
 
     func validate() throws {
         guard cert.isEmpty == key.isEmpty else {
@@ -60,6 +84,7 @@ struct ConnectionOptions: ParsableArguments {
         do {
             var settings = SpineClient.Settings()
             settings.timeout = .milliseconds(Int64(timeout * 1000))
+            settings.credentials = try loadCredentials()
             if !cacert.isEmpty || !cert.isEmpty {
                 settings.security = SpineClient.Security(
                     authorities: cacert.isEmpty ? nil : cacert,
@@ -77,9 +102,19 @@ struct ConnectionOptions: ParsableArguments {
             }
             await client.close()
         } catch let error as SpineError {
-            complain("\(error)")
+            complain(error.explained)
             throw ExitCode(error.code == .outcomeUnknown ? 3 : 1)
         }
+    }
+}
+
+extension SpineError {
+    /// With advice, where etcd's words give none.
+    var explained: String {
+        if message.contains("spinectl approval sign") { return message }
+        guard message == EtcdError.userEmpty.message else { return description }
+        return
+            "\(self): this cluster needs a user; give --credentials FILE, or set SPINE_USER and SPINE_PASSWORD"
     }
 }
 

@@ -22,12 +22,15 @@ struct StatusCommand: AsyncParsableCommand {
         var applied: UInt64?
         var revision: Int64?
         var bytes: Int64?
+        var authentication: Bool?
     }
 
     func run() async throws {
         try await connection.run { client in
             var rows: [Row] = []
             let statuses = await client.status()
+            let isAnyUp = statuses.contains { (try? $0.status.get()) != nil }
+            let isSecured = isAnyUp ? try? await client.isAuthenticationEnabled() : nil
             for (endpoint, status) in statuses {
                 switch status {
                 case .success(let node):
@@ -37,7 +40,8 @@ struct StatusCommand: AsyncParsableCommand {
                             cluster: hexadecimal(node.clusterID), version: node.version,
                             leader: node.isLeader, term: node.raftTerm, index: node.raftIndex,
                             applied: node.raftAppliedIndex, revision: node.revision,
-                            bytes: node.databaseBytes))
+                            bytes: node.databaseBytes, authentication: isSecured))
+                case .failure(let error) where error.code == .refused && !isAnyUp: throw error
                 case .failure(let error):
                     rows.append(Row(endpoint: endpoint, error: error.message))
                 }
@@ -56,6 +60,11 @@ struct StatusCommand: AsyncParsableCommand {
                         "\(row.bytes ?? 0)",
                     ]
                 }, json: rows)
+            if isSecured == false {
+                complain(
+                    "warning: authentication is off, so any client may read and change every record (spinectl auth enable)"
+                )
+            }
             let nodes = statuses.compactMap { try? $0.status.get() }
             if let problem = await Self.quorumProblem(nodes, client) {
                 complain(problem)

@@ -1,0 +1,38 @@
+import SwiftProtobuf
+import WireProtocol
+
+/// `etcdserverpb.Auth` and `spine.v1.Access`, for `spinectl`.
+extension SpineClient {
+    /// A call that changes the policy. It is never repeated once it has been sent.
+    package func changeAccess(_ path: String, _ request: some SwiftProtobuf.Message)
+        async throws(SpineError)
+    {
+        _ = try await call(path, request, Google_Protobuf_Empty.self, repetition: .harmful)
+    }
+
+    package func readAccess<Response: SwiftProtobuf.Message>(
+        _ path: String, _ request: some SwiftProtobuf.Message, _ type: Response.Type
+    ) async throws(SpineError) -> Response {
+        try await call(path, request, type, repetition: .harmless)
+    }
+
+    /// Logs in with the client's credentials.
+    package func token() async throws(SpineError) -> String {
+        guard let credentials else {
+            throw SpineError(code: .invalidArgument, message: EtcdError.userEmpty.message)
+        }
+        var request = Etcdserverpb_AuthenticateRequest()
+        (request.name, request.password) = try credentials.load()
+        return try await readAccess(
+            MethodPath.Auth.authenticate, request, Etcdserverpb_AuthenticateResponse.self
+        ).token
+    }
+
+    /// nil if the servers cannot say (etcd 3.4, or release 0.1.0).
+    package func isAuthenticationEnabled() async throws(SpineError) -> Bool? {
+        try await callWhereImplemented(
+            MethodPath.Auth.status, Etcdserverpb_AuthStatusRequest(),
+            Etcdserverpb_AuthStatusResponse.self
+        )?.enabled
+    }
+}

@@ -1,0 +1,125 @@
+import Foundation
+
+extension SpineClient {
+    /// A user's name and password. The client logs in at each endpoint when it first needs to, and again whenever its
+    /// token has expired. A client with a certificate whose common name is a user's needs none of this.
+    public struct Credentials: Sendable, CustomStringConvertible, CustomReflectable {
+        private enum Source: Sendable {
+            case given(user: String, password: String)
+            case file(String)
+        }
+
+        package static let fileBytesMax = 4_096
+        private let source: Source
+
+        public init(user: String, password: String) {
+            source = .given(user: user, password: password)
+        }
+
+        /// A file with one line, `user:password`. It is read again for each login, so it can be replaced while the
+        /// client runs.
+        ///
+        /// - Throws: `invalidArgument`, if it cannot be read now.
+        public init(file path: String) throws(SpineError) {
+            let (user, password) = try Self.read(path)
+            // A pipe, such as `<(pass show spine)`, can be read only once.
+            var status = stat()
+            let isRegular = stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFREG
+            source = isRegular ? .file(path) : .given(user: user, password: password)
+        }
+
+        /// `SPINE_USER` and `SPINE_PASSWORD`, or the file that `SPINE_CREDENTIALS_FILE` names; nil if none is set.
+        ///
+        /// - Throws: `invalidArgument`, if they are incomplete or both forms are set.
+        public static func fromEnvironment(
+            _ environment: [String: String] = ProcessInfo.processInfo.environment
+        ) throws(SpineError) -> Credentials? {
+            func value(_ name: String) -> String? {
+                environment[name].flatMap { $0.isEmpty ? nil : $0 }
+            }
+            switch (value("SPINE_CREDENTIALS_FILE"), value("SPINE_USER"), value("SPINE_PASSWORD")) {
+            case (nil, nil, nil): return nil
+            case (let path?, nil, nil): return try Credentials(file: path)
+            case (nil, let user?, let password?): return Credentials(user: user, password: password)
+            default:
+                throw SpineError(
+                    code: .invalidArgument,
+                    message:
+                        "set either SPINE_CREDENTIALS_FILE, or both SPINE_USER and SPINE_PASSWORD")
+            }
+        }
+
+        /// Never the password.
+        public var description: String {
+            switch source {
+            case .given(let user, _): "credentials of \(user)"
+            case .file(let path): "credentials in \(path)"
+            }
+        }
+
+        public var customMirror: Mirror { Mirror(self, children: []) }
+
+        /// May block: reads the file.
+        func load() throws(SpineError) -> (user: String, password: String) {
+            switch source {
+            case .given(let user, let password): (user, password)
+            case .file(let path): try Self.read(path)
+            }
+        }
+
+        private static func read(_ path: String) throws(SpineError) -> (
+            user: String, password: String
+        ) {
+            let parts = try secretLine(in: path).utf8.split(
+                separator: UInt8(ascii: ":"), maxSplits: 1)
+            guard parts.count == 2 else {
+                throw SpineError(
+                    code: .invalidArgument, message: "\(path) must hold one line, user:password")
+            }
+            return (
+                String(decoding: parts[0], as: UTF8.self), String(decoding: parts[1], as: UTF8.self)
+            )
+        }
+
+        /// The only line of a file. Spaces are kept, since a password may have them.
+        package static func secretLine(in path: String) throws(SpineError) -> String {
+            func refusal(_ reason: String) -> SpineError {
+                SpineError(code: .invalidArgument, message: "\(path) \(reason)")
+            }
+            guard let file = fopen(path, "rbe") else {
+                throw refusal("cannot be read: \(String(cString: strerror(errno)))")
+            }
+            defer { fclose(file) }
+            var bytes = [UInt8](repeating: 0, count: fileBytesMax + 1)
+            let count = fread(&bytes, 1, bytes.count, file)
+            guard ferror(file) == 0 else {
+                throw refusal("cannot be read: \(String(cString: strerror(errno)))")
+            }
+            guard count <= fileBytesMax else {
+                throw refusal("is larger than \(fileBytesMax) bytes")
+            }
+            guard let text = text(of: Array(bytes[..<count])) else {
+                throw refusal("is neither UTF-8 nor UTF-16")
+            }
+            let lines = text.split(whereSeparator: \.isNewline).filter {
+                !$0.allSatisfy { $0.isWhitespace || $0 == "\u{1A}" }
+            }
+            guard lines.count == 1 else { throw refusal("must hold exactly one line") }
+            return String(lines[0])
+        }
+
+        private static func text(of bytes: [UInt8]) -> String? {
+            let isBigEndian = bytes.starts(with: [0xFE, 0xFF])
+            guard isBigEndian || bytes.starts(with: [0xFF, 0xFE]) else {
+                let hasMark = bytes.starts(with: [0xEF, 0xBB, 0xBF])
+                return bytes.contains(0)
+                    ? nil : String(validating: bytes.dropFirst(hasMark ? 3 : 0), as: UTF8.self)
+            }
+            let high = isBigEndian ? 0 : 1
+            let units = stride(from: 2, to: bytes.count - 1, by: 2).map {
+                UInt16(bytes[$0 + high]) << 8 | UInt16(bytes[$0 + 1 - high])
+            }
+            return String(validating: units, as: UTF16.self)
+        }
+    }
+}

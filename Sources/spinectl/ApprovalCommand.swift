@@ -1,0 +1,203 @@
+import AccessModel
+import ArgumentParser
+import Cryptography
+import Foundation
+import Primitives
+import RecoveryTools
+import SpineClient
+import SwiftProtobuf
+import WireProtocol
+
+/// The two-person rule (docs/operations/audit.md).
+struct ApprovalCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "approval",
+        abstract: "Sets up the two-person rule, and signs and submits approvals.",
+        subcommands: [
+            Enrol.self, Remove.self, Enable.self, Disable.self, Status.self, Show.self, Sign.self,
+            Submit.self,
+        ])
+
+    struct Enrol: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Adds or replaces an approver's public key.", aliases: ["enroll"])
+        @OptionGroup var access: AccessOptions
+        @Argument(
+            help:
+                "Use the approver's user name, if they have one: nobody can approve their own request."
+        )
+        var name: String
+        @Argument(
+            help: "ed25519:… or a file with the public key, as `openssl pkey -pubout` writes it.")
+        var publicKey: String
+
+        func run() async throws {
+            try await reportingFailures {
+                let keys =
+                    try Signer(parsing: publicKey).map { [$0] }
+                    ?? readFile(publicKey, for: "the public key") { try Signer.parse(file: $0) }
+                guard keys.count == 1 else {
+                    throw ValidationError(
+                        "\(publicKey) holds \(keys.count) keys; an approver has one")
+                }
+                try await access.change(
+                    MethodPath.Access.setApprover,
+                    Spine_V1_SetApproverRequest.with {
+                        ($0.name, $0.publicKey) = (name, "\(keys[0])")
+                    },
+                    done: "approver \(escaped(name)) enrolled")
+            }
+        }
+    }
+
+    struct Remove: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Removes an approver. Their unused approvals no longer count.")
+        @OptionGroup var access: AccessOptions
+        @Argument var name: String
+
+        func run() async throws {
+            try await access.change(
+                MethodPath.Access.setApprover, Spine_V1_SetApproverRequest.with { $0.name = name },
+                done: "approver \(escaped(name)) removed")
+        }
+    }
+
+    struct Enable: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(abstract: "Turns the two-person rule on.")
+        @OptionGroup var access: AccessOptions
+
+        func run() async throws {
+            try await access.change(
+                MethodPath.Access.setTwoPersonRule,
+                Spine_V1_SetTwoPersonRuleRequest.with { $0.enabled = true },
+                done: "the two-person rule is on")
+        }
+    }
+
+    struct Disable: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Turns the two-person rule off, which needs an approval.")
+        @OptionGroup var access: AccessOptions
+
+        func run() async throws {
+            try await access.change(
+                MethodPath.Access.setTwoPersonRule, Spine_V1_SetTwoPersonRuleRequest(),
+                done: "the two-person rule is off")
+        }
+    }
+
+    struct Status: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Prints whether the rule is on, and the approvers.")
+        @OptionGroup var access: AccessOptions
+
+        private struct Report: Encodable {
+            var enabled: Bool
+            var approvers: [String: String]
+        }
+
+        func run() async throws {
+            let rule = try await access.policy().twoPerson
+            try access.output.print(
+                columns: [],
+                rows: [["the two-person rule is \(rule.isEnabled ? "on" : "off")"]]
+                    + rule.approvers.sorted { $0.key < $1.key }.map {
+                        [escaped($0.key), $0.value]
+                    },
+                json: Report(enabled: rule.isEnabled, approvers: rule.approvers))
+        }
+    }
+
+    struct Request: ParsableArguments {
+        @Argument(help: "The text from the error of the refused command.") var request: String
+
+        func decoded() throws -> ApprovalRequest {
+            guard let bytes = Base64URL.decode(request),
+                let decoded = try? ApprovalRequest(decoding: bytes)
+            else {
+                throw ValidationError(
+                    "the request is incomplete or damaged; copy all of it from the error")
+            }
+            return decoded
+        }
+
+        func text() throws -> String {
+            let request = try decoded()
+            return [
+                ("cluster", hexadecimal(request.cluster)), ("requested by", request.actor),
+                ("operation", request.operation),
+                ("keyspace", request.keyspace),
+                ("arguments", request.summary.isEmpty ? "none" : request.summary),
+            ].map { "\($0): \(escaped($1))\n" }.joined()
+        }
+    }
+
+    struct Show: ParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Prints what a request would do. It needs no cluster.")
+        @OptionGroup var request: Request
+
+        func run() throws { print(try request.text(), terminator: "") }
+    }
+
+    struct Sign: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Approves one request, and prints the approval. It needs no cluster.",
+            discussion: "At a terminal it shows the request and asks first.")
+        @OptionGroup var request: Request
+        @Option(
+            help: ArgumentHelp(
+                "The approver's key, from `openssl genpkey -algorithm ed25519`.", valueName: "file")
+        )
+        var signingKey: String
+        @Option(help: "How long the approval is valid, up to 24h. (default: 15m)")
+        var validFor: TimeSpan?
+
+        func validate() throws {
+            guard 1...Approval.validSecondsMax ~= validFor?.seconds ?? 1 else {
+                throw ValidationError("--valid-for is from 1s to 24h")
+            }
+        }
+
+        func run() async throws {
+            try await reportingFailures {
+                let key = try readFile(signingKey, for: "--signing-key") {
+                    try SigningKey.parse(file: $0)
+                }
+                let asks = isatty(STDIN_FILENO) == 1
+                FileHandle.standardError.write(
+                    Data((try request.text() + (asks ? "Approve? [y/N] " : "")).utf8))
+                guard !asks || ["y", "yes"].contains(readLine()?.lowercased()) else {
+                    throw ExitCode(1)
+                }
+                let now = UTCTime(microseconds: UInt64(Date().timeIntervalSince1970 * 1e6))
+                var approval = Approval(
+                    requestDigest: try Crypto.sha256(try request.decoded().encoded),
+                    expiry: now.adding(seconds: validFor?.seconds ?? 900),
+                    nonce: try Crypto.randomBytes(Approval.nonceBytes), signer: "\(key.signer)")
+                approval.signature = try key.signature(of: approval.signedBytes)
+                print(Base64URL.encode(approval.encoded))
+            }
+        }
+    }
+
+    struct Submit: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Gives an approval to the cluster. Then repeat the refused command.")
+        @OptionGroup var access: AccessOptions
+        @Argument(help: "The text that `approval sign` printed.") var approval: String
+
+        func run() async throws {
+            guard let bytes = Base64URL.decode(approval), (try? Approval(decoding: bytes)) != nil
+            else {
+                throw ValidationError(
+                    "the approval is incomplete or damaged; copy all that `approval sign` printed")
+            }
+            try await access.change(
+                MethodPath.Access.submitApproval,
+                Spine_V1_SubmitApprovalRequest.with { $0.approval = Data(bytes) },
+                done: "approval stored; the requester can now repeat the command once")
+        }
+    }
+}

@@ -1,0 +1,167 @@
+import AccessModel
+import ArgumentParser
+import SpineClient
+import SwiftProtobuf
+import WireProtocol
+
+/// RPCs: the `User…` methods of `etcdserverpb.Auth`, and `spine.v1.Access/UnlockUser`.
+struct UserCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "user", abstract: "Adds, lists and changes users.",
+        subcommands: [
+            Add.self, List.self, Get.self, Delete.self, Passwd.self, GrantRole.self,
+            RevokeRole.self, Unlock.self,
+        ])
+
+    struct Add: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(abstract: "Adds a user without roles.")
+        @OptionGroup var access: AccessOptions
+        @OptionGroup var password: PasswordOptions
+        @Argument var name: String
+        @Flag(help: "The user has only a client certificate with this common name.")
+        var noPassword = false
+
+        func validate() throws {
+            if noPassword, password.passwordFile != nil {
+                throw ValidationError("--no-password contradicts --password-file")
+            }
+            // Not repeated, since it probably holds a password.
+            if name.utf8.contains(UInt8(ascii: ":")), !noPassword {
+                throw ValidationError(
+                    "a name with a colon cannot be used in a credentials file; give the password with --password-file"
+                )
+            }
+        }
+
+        func run() async throws {
+            var request = Etcdserverpb_AuthUserAddRequest()
+            (request.name, request.options.noPassword) = (name, noPassword)
+            if !noPassword { request.password = try password.password(for: name) }
+            try await access.change(
+                MethodPath.Auth.userAdd, request, done: "user \(escaped(name)) added")
+        }
+    }
+
+    struct List: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Lists the users with their roles.")
+        @OptionGroup var access: AccessOptions
+
+        private struct Row: Encodable {
+            var name: String
+            var login: String
+            var roles: [String]
+        }
+
+        func run() async throws {
+            let rows = try await access.policy().users.sorted { $0.key < $1.key }.map {
+                name, user in
+                Row(
+                    name: name,
+                    login: user.isLocked
+                        ? "locked" : user.passwordHash.isEmpty ? "certificate" : "password",
+                    roles: user.roles.sorted())
+            }
+            try access.output.print(
+                columns: ["USER", "LOGIN", "ROLES"],
+                rows: rows.map {
+                    [$0.name, $0.login, $0.roles.joined(separator: " ")].map(escaped)
+                },
+                json: rows)
+        }
+    }
+
+    struct Get: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Prints a user's roles. Users may ask about themselves.")
+        @OptionGroup var access: AccessOptions
+        @Argument var name: String
+
+        func run() async throws {
+            try access.refuseKeyspace()
+            try await access.connection.run { client in
+                let roles = try await client.readAccess(
+                    MethodPath.Auth.userGet,
+                    Etcdserverpb_AuthUserGetRequest.with { $0.name = name },
+                    Etcdserverpb_AuthUserGetResponse.self
+                ).roles
+                try access.output.print(
+                    columns: ["ROLE"], rows: roles.map { [escaped($0)] }, json: ["roles": roles])
+            }
+        }
+    }
+
+    struct Delete: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Deletes a user, and ends their tokens and streams.")
+        @OptionGroup var access: AccessOptions
+        @Argument var name: String
+
+        func run() async throws {
+            try await access.change(
+                MethodPath.Auth.userDelete,
+                Etcdserverpb_AuthUserDeleteRequest.with { $0.name = name },
+                done: "user \(escaped(name)) deleted")
+        }
+    }
+
+    struct Passwd: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Sets a user's password, ends their tokens, and unlocks them.")
+        @OptionGroup var access: AccessOptions
+        @OptionGroup var password: PasswordOptions
+        @Argument var name: String
+
+        func run() async throws {
+            var request = Etcdserverpb_AuthUserChangePasswordRequest()
+            (request.name, request.password) = (name, try password.password(for: name))
+            try await access.change(
+                MethodPath.Auth.userChangePassword, request,
+                done: "password of \(escaped(name)) changed")
+        }
+    }
+
+    struct GrantRole: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(abstract: "Gives a user a role.")
+        @OptionGroup var access: AccessOptions
+        @Argument var name: String
+        @Argument var role: String
+
+        func run() async throws {
+            try await access.change(
+                MethodPath.Auth.userGrantRole,
+                Etcdserverpb_AuthUserGrantRoleRequest.with { ($0.user, $0.role) = (name, role) },
+                done: "role \(escaped(role)) granted to \(escaped(name))")
+        }
+    }
+
+    struct RevokeRole: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(abstract: "Takes a role from a user.")
+        @OptionGroup var access: AccessOptions
+        @Argument var name: String
+        @Argument var role: String
+
+        func run() async throws {
+            try await access.change(
+                MethodPath.Auth.userRevokeRole,
+                Etcdserverpb_AuthUserRevokeRoleRequest.with { ($0.name, $0.role) = (name, role) },
+                done: "role \(escaped(role)) revoked from \(escaped(name))")
+        }
+    }
+
+    struct Unlock: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Accepts a restored user's client certificates again.",
+            discussion:
+                "Replace the client CA first, or a stolen certificate works again. For a user with a password, use passwd."
+        )
+        @OptionGroup var access: AccessOptions
+        @Argument var name: String
+
+        func run() async throws {
+            try await access.change(
+                MethodPath.Access.unlockUser, Spine_V1_UnlockUserRequest.with { $0.name = name },
+                done: "user \(escaped(name)) unlocked")
+        }
+    }
+}
