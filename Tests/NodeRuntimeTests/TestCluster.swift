@@ -1,6 +1,7 @@
 import Foundation
 import Glibc
 import Logging
+import NIOCore
 import NIOPosix
 import Primitives
 import RPC
@@ -170,14 +171,9 @@ final class TestCluster {
         var reuse: Int32 = 1
         setsockopt(
             descriptor, SOL_SOCKET, SO_REUSEADDR, &reuse, socklen_t(MemoryLayout<Int32>.size))
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
-        address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
-        address.sin_port = UInt16(port).bigEndian
-        return withUnsafePointer(to: &address) { pointer in
-            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) { raw in
-                bind(descriptor, raw, socklen_t(MemoryLayout<sockaddr_in>.size)) == 0
-            }
+        guard let address = try? SocketAddress(ipAddress: "127.0.0.1", port: port) else {
+            return false
         }
+        return address.withSockAddr { bind(descriptor, $0, socklen_t($1)) == 0 }
     }
 }
