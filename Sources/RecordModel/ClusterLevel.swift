@@ -9,7 +9,7 @@ package struct ClusterLevel: Hashable, Comparable, Sendable, CustomStringConvert
 
     /// The formats of release 0.1.0, which has no notion of levels.
     package static let one = ClusterLevel(1)
-    /// Adds restores that skip a range of revisions, and the derived index.
+    /// Adds restores that skip a range of revisions, the derived index, actors and expunges.
     package static let two = ClusterLevel(2)
     /// The highest level that this program supports.
     package static let latest = two

@@ -11,6 +11,10 @@ extension Command {
         writer.write(id.node.rawValue)
         writer.writeVarint(id.incarnation)
         writer.writeVarint(id.sequence)
+        if let actor {
+            writer.write(BodyTag.actor)
+            writer.writeLengthPrefixed(actor.utf8)
+        }
         switch body {
         case .operation(let operation):
             writer.write(BodyTag.operation)
@@ -58,6 +62,9 @@ extension Command {
         case .derived(let command):
             writer.write(BodyTag.derived)
             command.encode(into: &writer)
+        case .expunge(let key):
+            writer.write(BodyTag.expunge)
+            writer.writeLengthPrefixed(key)
         }
         return writer.bytes
     }
@@ -71,8 +78,12 @@ extension Command {
             while at < bytes.count, bytes[at] >= 0x80 { at += 1 }
             at += 1
         }
-        return at < bytes.count && (bytes[at] == BodyTag.restore || bytes[at] == BodyTag.derived)
-            ? ClusterLevel.two.semantics : .first
+        guard at < bytes.count else { return .first }
+        switch bytes[at] {
+        case BodyTag.restore, BodyTag.derived, BodyTag.expunge, BodyTag.actor:
+            return ClusterLevel.two.semantics
+        default: return .first
+        }
     }
 
     package init(decoding bytes: Bytes) throws(DecodingFailure) {
@@ -89,8 +100,13 @@ extension Command {
             node: NodeID(try reader.read(UInt64.self, "id.node")),
             incarnation: try reader.readVarint("id.incarnation"),
             sequence: try reader.readVarint("id.sequence"))
-        let at = reader.offset
-        let tag = try reader.read(UInt8.self, "body")
+        var at = reader.offset
+        var tag = try reader.read(UInt8.self, "body")
+        if tag == BodyTag.actor {
+            actor = try reader.readActor()
+            at = reader.offset
+            tag = try reader.read(UInt8.self, "body")
+        }
         switch tag {
         case BodyTag.operation:
             body = .operation(try Operation(decoding: &reader, depth: 0))
@@ -136,6 +152,7 @@ extension Command {
             body = .retention(try RetentionCommand(decoding: &reader))
         case BodyTag.restore: body = .restore(try RestoreCommand(decoding: &reader))
         case BodyTag.derived: body = .derived(try DerivedCommand(decoding: &reader))
+        case BodyTag.expunge: body = .expunge(key: Bytes(try reader.readLengthPrefixed("key")))
         default:
             throw .invalid(field: "body", offset: at)
         }
@@ -157,6 +174,9 @@ extension Command {
         static let restoreBeginWithFloor: UInt8 = 13
         static let restore: UInt8 = 14
         static let derived: UInt8 = 15
+        static let expunge: UInt8 = 16
+        /// Not a body: the actor's name follows, and then the body's tag.
+        static let actor: UInt8 = 17
     }
 }
 
@@ -180,5 +200,14 @@ extension ByteReader {
             throw .invalid(field: field, offset: at)
         }
         return text
+    }
+
+    mutating func readActor() throws(DecodingFailure) -> String {
+        let at = offset
+        let actor = try readText("actor")
+        guard 1...RecordLimits.actorBytesMax ~= actor.utf8.count else {
+            throw .invalid(field: "actor", offset: at)
+        }
+        return actor
     }
 }

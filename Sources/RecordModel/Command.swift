@@ -46,12 +46,20 @@ package struct Command: Hashable, Sendable {
         case restore(RestoreCommand)
         /// Only at cluster level 2 and above.
         case derived(DerivedCommand)
+        /// Erases every version of a key, whatever the retention and the holds, and leaves an expunge marker
+        /// (docs/formats/record-tables.md, "Expunge"). Only at cluster level 2 and above.
+        case expunge(key: Bytes)
     }
 
     package var id: ProposalID
     package var body: Body
-    package init(id: ProposalID, body: Body) {
+    /// The author of the versions that the command writes: 1 to `RecordLimits.actorBytesMax` bytes. Only at
+    /// cluster level 2 and above.
+    package var actor: String?
+
+    package init(id: ProposalID, body: Body, actor: String? = nil) {
         self.id = id
         self.body = body
+        self.actor = actor
     }
 }

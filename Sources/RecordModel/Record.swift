@@ -79,15 +79,21 @@ package struct RecordVersion: Hashable, Sendable {
     package var subRevision: UInt32
     package var timestamp: HybridTimestamp
     package var kind: Kind
+    /// Who wrote the version; nil if the command had no actor.
+    package var actor: String?
+    /// The version is an *expunge marker*: a deletion that has erased the key's earlier versions.
+    package var isExpunge: Bool
 
     package init(
         key: Bytes, modRevision: Revision, subRevision: UInt32, timestamp: HybridTimestamp,
-        kind: Kind
+        kind: Kind, actor: String? = nil, isExpunge: Bool = false
     ) {
         self.key = key
         self.modRevision = modRevision
         self.subRevision = subRevision
         self.timestamp = timestamp
         self.kind = kind
+        self.actor = actor
+        self.isExpunge = isExpunge
     }
 }

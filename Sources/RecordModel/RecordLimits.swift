@@ -9,6 +9,8 @@ package struct RecordLimits: Hashable, Sendable {
     /// Of a term's name, and of its value.
     package static let termBytesMax = 4 << 10
     package static let contentTypeBytesMax = 255
+    /// Of the name of a version's author, in UTF-8.
+    package static let actorBytesMax = 255
     package static let sessionSecondsDefault: Int64 = 60
     package static let sessionSecondsMax: Int64 = 86_400
 

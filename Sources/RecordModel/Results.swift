@@ -124,6 +124,8 @@ package enum CommandResult: Hashable, Sendable {
     case held(RetentionHold)
     /// A pass of the derived index has begun, or a step was applied or ignored.
     case indexed
+    /// The number of versions erased, deletions included. With 0 the revision has not changed.
+    case expunged(versions: Int)
 }
 
 /// Where a restore into a keyspace stands.

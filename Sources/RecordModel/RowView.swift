@@ -13,7 +13,11 @@ package struct RowView {
     package let subRevision: UInt32
     /// Microseconds since 1970.
     package let microseconds: UInt64
+    /// The author's name in UTF-8; nil if the version has none.
+    package private(set) var actor: ArraySlice<UInt8>?
     package private(set) var lease = LeaseID.none
+
+    package var isExpunge: Bool { RecordVersion.isExpunge(fields: fields) }
 
     /// Takes the first row off `rows`.
     package init(taking rows: inout ArraySlice<UInt8>) throws(DecodingFailure) {
@@ -29,8 +33,11 @@ package struct RowView {
         modRevision = Revision(try reader.readPositive("modRevision"))
         subRevision = try reader.readVarint32("subRevision")
         microseconds = try reader.readVarint("timestamp")
-        if isDeletion { return }
         _ = try reader.readVarint("timestamp.logical")
+        if RecordVersion.holdsActor(fields: fields) {
+            actor = try reader.readLengthPrefixed("actor")
+        }
+        if isDeletion { return }
         _ = try reader.readVarint("createRevision")
         _ = try reader.readVarint("version")
         lease = LeaseID(Int64(bitPattern: try reader.readVarint("lease")))

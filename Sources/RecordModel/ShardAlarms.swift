@@ -42,7 +42,7 @@ extension Command.Body {
         case .derived(.txn(let txn, _, _, _)): Operation.txn(txn).puts
         case .derived: true
         case .lease(.grant), .restoreBegin, .restoreRows, .restore(.begin): true
-        case .restore(.activate), .restore(.abort): false
+        case .restore(.activate), .restore(.abort), .expunge: false
         // Whoever wants to delete through one needs one, and their number is bounded.
         case .lease, .compact, .restoreFinish, .restoreActivate, .alarms, .retention: false
         }
@@ -52,7 +52,7 @@ extension Command.Body {
         switch self {
         case .operation(let operation): operation.changesState
         case .write, .compact, .restoreBegin, .restoreRows, .restoreFinish, .restoreActivate: true
-        case .restore(.begin), .restore(.activate), .derived: true
+        case .restore(.begin), .restore(.activate), .derived, .expunge: true
         // A restore that an alarm has stopped must be able to roll back.
         case .restore(.abort): false
         case .lease(.grant), .lease(.revoke), .lease(.openSession), .lease(.closeSession): true

@@ -77,10 +77,24 @@ extension RecordVersion {
     /// Bits of a put's tag, which is 0 without them.
     private static let hasContentType: UInt8 = 2
     private static let hasChecksum: UInt8 = 4
+    /// A bit of a put's or a deletion's tag.
+    private static let hasActor: UInt8 = 8
+    /// A bit of a deletion's tag.
+    private static let expunges: UInt8 = 16
 
     /// Whether fields that `encodeFields` wrote are those of a deletion.
     package static func isDeletion(fields: some Collection<UInt8>) -> Bool {
-        fields.first == deletionTag
+        (fields.first ?? 0) & deletionTag != 0
+    }
+
+    /// Whether fields that `encodeFields` wrote are those of an expunge marker.
+    package static func isExpunge(fields: ArraySlice<UInt8>) -> Bool {
+        (fields.first ?? 0) & expunges != 0
+    }
+
+    /// Whether fields that `encodeFields` wrote hold an actor.
+    package static func holdsActor(fields: ArraySlice<UInt8>) -> Bool {
+        (fields.first ?? 0) & hasActor != 0
     }
 
     /// Whether fields that `encodeFields` wrote hold a record checksum.
@@ -90,18 +104,19 @@ extension RecordVersion {
 
     /// Everything but the key: what a version row and a stored value have in common.
     package func encodeFields(into writer: inout ByteWriter) {
+        var tag: UInt8 = actor == nil ? 0 : Self.hasActor
         switch kind {
         case .put(let record):
-            var tag: UInt8 = 0
             if !record.contentType.isEmpty { tag |= Self.hasContentType }
             if record.checksum != nil { tag |= Self.hasChecksum }
-            writer.write(tag)
-        case .deletion: writer.write(Self.deletionTag)
+        case .deletion: tag |= Self.deletionTag | (isExpunge ? Self.expunges : 0)
         }
+        writer.write(tag)
         writer.writeVarint(UInt64(bitPattern: modRevision.rawValue))
         writer.writeVarint(UInt64(subRevision))
         writer.writeVarint(timestamp.microseconds)
         writer.writeVarint(UInt64(timestamp.logical))
+        if let actor { writer.writeLengthPrefixed(actor.utf8) }
         guard case .put(let record) = kind else { return }
         precondition(
             record.key == key && record.modRevision == modRevision
@@ -120,7 +135,10 @@ extension RecordVersion {
     package init(key: Bytes, decodingFields reader: inout ByteReader) throws(DecodingFailure) {
         let tagOffset = reader.offset
         let tag = try reader.read(UInt8.self, "kind")
-        guard tag == Self.deletionTag || tag & ~(Self.hasContentType | Self.hasChecksum) == 0 else {
+        let isDeletion = tag & Self.deletionTag != 0
+        let allowed =
+            isDeletion ? Self.deletionTag | Self.expunges : Self.hasContentType | Self.hasChecksum
+        guard tag & ~(allowed | Self.hasActor) == 0 else {
             throw .invalid(field: "kind", offset: tagOffset)
         }
         let modRevision = Revision(try reader.readPositive("modRevision"))
@@ -128,8 +146,10 @@ extension RecordVersion {
         let timestamp = HybridTimestamp(
             microseconds: try reader.readVarint("timestamp"),
             logical: try reader.readVarint32("timestamp.logical"))
+        var actor: String?
+        if tag & Self.hasActor != 0 { actor = try reader.readActor() }
         var kind = Kind.deletion
-        if tag != Self.deletionTag {
+        if !isDeletion {
             let createRevision = Revision(try reader.readPositive("createRevision"))
             let version = try reader.readPositive("version")
             let lease = Int64(bitPattern: try reader.readVarint("lease"))
@@ -155,7 +175,7 @@ extension RecordVersion {
         }
         self.init(
             key: key, modRevision: modRevision, subRevision: subRevision, timestamp: timestamp,
-            kind: kind)
+            kind: kind, actor: actor, isExpunge: tag & Self.expunges != 0)
     }
 }
 

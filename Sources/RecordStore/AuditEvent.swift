@@ -14,4 +14,6 @@ package enum AuditEvent: Hashable, Sendable {
     case restoreBegun(restoreID: String, revision: Revision, discardedID: String?)
     case restoreActivated(restoreID: String, SkippedRevisions.Gap, historyFloor: Revision)
     case restoreAborted(restoreID: String, rowsDropped: UInt64)
+    /// `revision` is the expunge marker's.
+    case expunged(revision: Revision, versions: Int)
 }

@@ -36,6 +36,19 @@ extension RecordReader {
             holds: status.holds.filter { !$0.isForBackup }, leases: leases)
     }
 
+    /// Whether a key has been expunged after a recent revision. It reads every change since.
+    package func hasExpunge(after past: Revision) throws(RecordReadFailure) -> Bool {
+        try read { shard throws(RecordStoreError) in
+            let cursor = try shard.tables.cursor(
+                RawRange(lower: layout.revisions(past.next, 0), upper: layout.revisionsRange.upper))
+            while let row = cursor.key {
+                if try StoredChange(decoding: cursor.value, under: row).isExpunge { return true }
+                try cursor.advance()
+            }
+            return false
+        }
+    }
+
     /// Refused if history after `after` has been erased.
     ///
     /// - Parameter bytesTarget: the export ends with the revision in which it reaches this size.

@@ -126,8 +126,11 @@ extension RecordVersion {
     }
 
     var answerBytes: Int {
-        guard case .put(let record) = kind else { return Record.overheadBytes + key.count }
-        return record.answerBytes
+        let actorBytes = actor?.utf8.count ?? 0
+        guard case .put(let record) = kind else {
+            return Record.overheadBytes + key.count + actorBytes
+        }
+        return record.answerBytes + actorBytes
     }
 }
 
@@ -135,6 +138,6 @@ extension StoredRow {
     var version: RecordVersion {
         RecordVersion(
             key: record.key, modRevision: record.modRevision, subRevision: subRevision,
-            timestamp: record.timestamp, kind: .put(record))
+            timestamp: record.timestamp, kind: .put(record), actor: actor)
     }
 }

@@ -192,7 +192,8 @@ package final class RecordStore: Sendable {
             shared.state = writer.state
             for mark in marks { shared.trail.note(mark) }
         }
-        let changes = writer.changes ?? ShardChanges(from: writer.state)
+        var changes = writer.changes ?? ShardChanges(from: writer.state)
+        changes.expunged = writer.expunged
         return (applied, changes)
     }
 
@@ -209,6 +210,9 @@ package final class RecordStore: Sendable {
             after: writer.pending.bytesWritten, at: writer.state.newestTimestamp)
         {
             batch.keep(StoredKeyCounts(revision: writer.state.revision, parts: parts), of: group)
+        } else if !writer.expunged.isEmpty {
+            // A start updates the kept counts from table `revisions`, which has lost the key's changes.
+            batch.delete(KeyLayout.keyCounts(group))
         }
         do throws(RecordStoreError) {
             try storage { () throws(StorageError) in try engine.commit(batch) }

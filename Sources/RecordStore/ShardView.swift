@@ -34,7 +34,8 @@ struct ShardView {
         guard let raw = try tables.value(for: row) else { return nil }
         let version = try StoredVersion.decode(raw, key: key, in: .current)
         return StoredRow(
-            key: row, raw: raw, subRevision: version.subRevision, record: try live(version))
+            key: row, raw: raw, subRevision: version.subRevision, record: try live(version),
+            actor: version.actor)
     }
 
     /// The record as a read at the revision sees it.
@@ -226,4 +227,5 @@ struct StoredRow {
     var raw: Bytes
     var subRevision: UInt32
     var record: Record
+    var actor: String?
 }

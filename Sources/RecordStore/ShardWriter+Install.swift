@@ -23,6 +23,7 @@ enum Effect {
     static let historyFloor: UInt64 = 25
     static let derivedRow: UInt64 = 26
     static let restoredRow: UInt64 = 27
+    static let expunge: UInt64 = 28
 }
 
 extension ShardWriter {
@@ -71,7 +72,7 @@ extension ShardWriter {
     }
 
     /// Both lists are in order: what stands in one only is written or deleted.
-    private func index(_ key: Bytes, from old: [IndexTerm], to new: [IndexTerm]) {
+    func index(_ key: Bytes, from old: [IndexTerm], to new: [IndexTerm]) {
         var (o, n) = (0, 0)
         while o < old.count || n < new.count {
             if n == new.count || (o < old.count && old[o] < new[n]) {

@@ -234,6 +234,10 @@ extension RestoreState {
             }
         }
         let isLive = (before?.version ?? 0) > 0
+        if row.isExpunge {
+            return isLive
+                ? "the expunge at \(row.modRevision) follows a version that it erased" : nil
+        }
         guard case .put(let record) = row.kind else {
             return isLive ? nil : "a deletion at \(row.modRevision) of a key that is not there"
         }

@@ -7,7 +7,7 @@ import StorageEngine
 ///
 /// Invariants, after each entry:
 /// 1. `state.appliedIndex` is the entry's index.
-/// 2. The revision has risen by one if anything changed through an operation, else not at all.
+/// 2. The revision has risen by one if anything changed through an operation or an expunge, else not at all.
 /// 3. A refused command has left nothing pending, and nothing in the state but index, term, stamp
 ///    and digest of the entry.
 final class ShardWriter {
@@ -32,6 +32,11 @@ final class ShardWriter {
 
     /// The derived terms that the command in hand supplies, by key.
     var suppliedTerms: [Bytes: DerivedTerms] = [:]
+
+    /// The author of the versions that the current command writes.
+    private(set) var actor: String?
+    /// The keys that the batch has expunged, each with the revision of its last marker.
+    var expunged: [Bytes: Revision] = [:]
 
     let limits: CommandLimits
 
@@ -92,6 +97,7 @@ final class ShardWriter {
                 result: .failure(.malformed("\(error)")))
             return AppliedEntry(index: entry.index, proposalID: nil, outcome: outcome)
         }
+        actor = command.actor
         let eventCount = changes?.events.count ?? 0
         let result = try run(command.body, at: entry.timestamp)
         changes?.commandEnded(count: eventCount, state: state)
@@ -165,6 +171,7 @@ final class ShardWriter {
             return .alarmsTaken
         case .retention(let command): return try perform(command, at: timestamp)
         case .derived(let command): return try perform(command, at: timestamp)
+        case .expunge(let key): return .expunged(versions: try expunge(key, at: timestamp))
         }
     }
 
@@ -364,7 +371,7 @@ final class ShardWriter {
     /// is pending and in the engine's batch.
     private static let changeOverheadBytes = 512
 
-    private var changeTooLarge: RecordReadFailure {
+    var changeTooLarge: RecordReadFailure {
         .refused(.changeTooLarge(limit: limits.changeBytesMax))
     }
 
@@ -389,7 +396,7 @@ final class ShardWriter {
         install(
             RecordVersion(
                 key: key, modRevision: state.revision.next, subRevision: changeCount,
-                timestamp: timestamp, kind: kind),
+                timestamp: timestamp, kind: kind, actor: actor),
             over: previous)
         try reading { () throws(RecordStoreError) in
             try updateDerivedIndex(

@@ -17,6 +17,9 @@ struct StoredChange: Hashable, Sendable {
     var previousSubRevision: UInt32?
     var key: Bytes
 
+    /// An expunge marker is the only deletion without a previous version.
+    var isExpunge: Bool { isDeletion && previousRevision == .none }
+
     /// By how many the live keys have become more: -1, 0 or 1.
     var keysAdded: Int { (isDeletion ? 0 : 1) - (previousRevision > .none ? 1 : 0) }
 

@@ -10,6 +10,8 @@ enum StoredVersion {
     /// Of a record with its writer's checksum: a program that knows none says that it does not read the row, and
     /// not that it is damaged.
     private static let formatVersionWithChecksum: UInt8 = 2
+    /// Likewise of a version with an actor, and of an expunge marker (cluster level 2).
+    private static let formatVersionWithActor: UInt8 = 3
     private static let checksumBytes = 4
 
     static func encode(_ version: RecordVersion) -> Bytes {
@@ -19,7 +21,8 @@ enum StoredVersion {
             valueBytes = record.value.count
             if record.checksum != nil { formatVersion = formatVersionWithChecksum }
         }
-        var writer = ByteWriter(reserving: valueBytes + 64)
+        if version.actor != nil || version.isExpunge { formatVersion = formatVersionWithActor }
+        var writer = ByteWriter(reserving: valueBytes + (version.actor?.utf8.count ?? 0) + 64)
         writer.write(formatVersion)
         version.encodeFields(into: &writer)
         var crc = CRC32C()
@@ -32,8 +35,12 @@ enum StoredVersion {
     /// The same bytes, from fields that `RecordVersion.encodeFields` wrote.
     static func encode(key: Bytes, fields: ArraySlice<UInt8>) -> Bytes {
         var writer = ByteWriter(reserving: fields.count + 1 + checksumBytes)
-        writer.write(
-            RecordVersion.holdsChecksum(fields: fields) ? formatVersionWithChecksum : formatVersion)
+        var format = formatVersion
+        if RecordVersion.holdsChecksum(fields: fields) { format = formatVersionWithChecksum }
+        if RecordVersion.holdsActor(fields: fields) || RecordVersion.isExpunge(fields: fields) {
+            format = formatVersionWithActor
+        }
+        writer.write(format)
         writer.writeRaw(fields)
         return writer.seal(under: key)
     }
@@ -68,7 +75,7 @@ enum StoredVersion {
         guard stored == crc.value else {
             throw .corruptRow(table: "\(table)", .invalid(field: "checksum", offset: end))
         }
-        guard version == formatVersion || version == formatVersionWithChecksum else {
+        guard version >= formatVersion, version <= formatVersionWithActor else {
             throw .corruptRow(table: "\(table)", .unsupportedVersion(UInt64(version)))
         }
         return raw[1..<end]

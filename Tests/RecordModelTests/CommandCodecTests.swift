@@ -104,6 +104,28 @@ import Testing
         #expect(try Command(decoding: operation) == put)
     }
 
+    /// docs/formats/command.md, "Actor".
+    @Test func anActorAndAnExpungeAreEncodedAsDocumentedAtLevelTwo() throws {
+        let command = Command(id: id, body: .expunge(key: bytes("p1")), actor: "ann")
+        let header = "01  88 77 66 55 44 33 22 11  03  ac 02"
+        let documented = hex(header + "11 03 61 6e 6e  10 02 70 31")
+        #expect(command.encode() == documented)
+        #expect(try Command(decoding: documented) == command)
+        let put = Command.Body.operation(.put(PutRequest(key: [1], value: [])))
+        let levels = [
+            Command(id: id, body: put), Command(id: id, body: put, actor: "ann"),
+            Command(id: id, body: command.body),
+        ].map { Command.semantics(ofEncoded: $0.encode()) }
+        #expect(levels == [.first, ClusterLevel.two.semantics, ClusterLevel.two.semantics])
+        // Empty, not UTF-8, too long, and two of them.
+        let long = "11 80 02" + String(repeating: "61", count: 256)
+        for bad in ["11 00", "11 01 ff", long, "11 01 61 11 01 62"] {
+            #expect(throws: DecodingFailure.self) {
+                try Command(decoding: hex(header + bad + "10 02 70 31"))
+            }
+        }
+    }
+
     @Test(arguments: [UInt64(1), 2, 3])
     func whatIsEncodedIsDecoded(seed: UInt64) throws {
         print("seed \(seed)")

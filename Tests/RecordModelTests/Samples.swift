@@ -196,7 +196,8 @@ struct CommandGenerator {
     mutating func command() -> Command {
         let name = ["", "restore-1", "Wiederherstellung ü"][Int.random(in: 0..<3, using: &random)]
         let body: Command.Body
-        switch Int.random(in: 0..<15, using: &random) {
+        switch Int.random(in: 0..<16, using: &random) {
+        case 15: body = .expunge(key: text(max: 20))
         case 14: body = .retention(retentionCommand())
         case 11, 12, 13:
             let token = SessionToken(
@@ -230,6 +231,7 @@ struct CommandGenerator {
         let id = ProposalID(
             node: NodeID(random.next()), incarnation: random.next() >> 40,
             sequence: random.next() >> 20)
-        return Command(id: id, body: body)
+        let hasActor = !name.isEmpty && Bool.random(using: &random)
+        return Command(id: id, body: body, actor: hasActor ? name : nil)
     }
 }

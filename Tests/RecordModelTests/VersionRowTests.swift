@@ -51,6 +51,29 @@ import Testing
         #expect(record.only(.terms).checksum == nil)
     }
 
+    /// The same, "Worked example".
+    @Test func actorsAndMarkersAreEncodedAsDocumented() throws {
+        var (put, marker) = (Self.put, Self.deletion)
+        (put.actor, marker.actor, marker.isExpunge) = ("ann", "ann", true)
+        let documented = hex(
+            """
+            20  02 70 31  08 09 01 c0 84 3d 02  03 61 6e 6e  07 03 00
+                01 03 6e 68 73 03 39 39 39  05 68 65 6c 6c 6f
+            0f  02 70 31  19 ac 02 00 c1 84 3d 00  03 61 6e 6e
+            """)
+        #expect(VersionRow.encode(put) + VersionRow.encode(marker) == documented)
+        #expect(try VersionRow.decodeAll(documented) == [put, marker])
+        var rest = documented[...]
+        let views = [try RowView(taking: &rest), try RowView(taking: &rest)]
+        #expect(views.allSatisfy { $0.actor == bytes("ann")[...] && $0.lease == .none })
+        #expect(
+            views.map(\.isDeletion) == [false, true] && views.map(\.isExpunge) == [false, true])
+        // Only a deletion can be a marker.
+        #expect(throws: DecodingFailure.invalid(field: "kind", offset: 2)) {
+            try VersionRow.decodeAll(hex("0c 01 61 10 02 00 05 00 02 01 00 00 00"))
+        }
+    }
+
     @Test func rowsAreCountedAndSummedInAnyOrderAndPieces() throws {
         let first = VersionRow.encode(Self.put)
         let second = VersionRow.encode(Self.deletion)

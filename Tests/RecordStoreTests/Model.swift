@@ -7,6 +7,10 @@ struct Model {
     var revision: Int64 = 1
     var floor: Int64 = 0
     var versions: [Bytes: [RecordVersion]] = [:]
+    /// Of the next command.
+    var actor: String?
+    /// False in a keyspace that retains all versions.
+    var compactsHistory = true
 
     struct Refused: Error {
         var refusal: CommandRefusal
@@ -49,6 +53,9 @@ struct Model {
                 let result = try run(operation, &changes, stamp, before)
                 if changes > 0 { revision += 1 }
                 return .success(.operation(result))
+            case .expunge(let key):
+                if key.isEmpty { throw refused(.emptyKey) }
+                return .success(.expunged(versions: expunge(key, stamp)))
             default:
                 preconditionFailure("the model restores nothing")
             }
@@ -57,6 +64,21 @@ struct Model {
             guard let refused = error as? Refused else { preconditionFailure("\(error)") }
             return .failure(refused.refusal)
         }
+    }
+
+    private mutating func expunge(_ key: Bytes, _ stamp: HybridTimestamp) -> Int {
+        let seen = visible(key, retainsAll: !compactsHistory)
+        let count = versions[key, default: []].count {
+            !$0.isExpunge && (seen.contains($0) || $0.modRevision.rawValue == floor)
+        }
+        versions[key]?.removeAll { !$0.isExpunge }
+        guard count > 0 else { return 0 }
+        revision += 1
+        versions[key]?.append(
+            RecordVersion(
+                key: key, modRevision: Revision(revision), subRevision: 0, timestamp: stamp,
+                kind: .deletion, actor: actor, isExpunge: true))
+        return count
     }
 
     private func refused(_ refusal: CommandRefusal) -> Refused { Refused(refusal: refusal) }
@@ -133,7 +155,7 @@ struct Model {
         versions[key, default: []].append(
             RecordVersion(
                 key: key, modRevision: Revision(revision + 1), subRevision: changes,
-                timestamp: stamp, kind: kind))
+                timestamp: stamp, kind: kind, actor: actor))
         changes += 1
     }
 

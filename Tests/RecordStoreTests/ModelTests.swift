@@ -15,14 +15,21 @@ import Testing
         print("seed \(seed), keyspace \(keyspace)")
         var chance = ChanceGenerator(seed: seed)
         var model = Model()
+        model.compactsHistory = !keyspace.retainsAllVersions
+        // One seed keeps to the commands of cluster level 1.
+        let isLevelTwo = seed == 12
         let shard = try Shard(keyspace, counting: CountTests.small())
         var entries: [LogEntry] = []
         while entries.count < Self.commandsPerSeed {
             var batch: [LogEntry] = []
             var wanted: [CommandOutcome] = []
             for _ in 0..<Int.random(in: 1...12, using: &chance.random) {
-                let body = chance.body(model.revision)
-                let entry = entry(UInt64(entries.count + batch.count + 1), body)
+                var body = chance.body(model.revision)
+                if isLevelTwo {
+                    if chance.chance(15) { body = .expunge(key: chance.key()) }
+                    model.actor = chance.pick([nil, "ann", "Zoë of the pharmacy"])
+                }
+                let entry = entry(UInt64(entries.count + batch.count + 1), body, by: model.actor)
                 let result = model.apply(body, entry.timestamp)
                 wanted.append(
                     CommandOutcome(

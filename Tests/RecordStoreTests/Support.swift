@@ -32,10 +32,10 @@ func delete(_ key: String) -> Operation {
 func get(_ key: String) -> Operation { .range(RangeRequest(range: .key(bytes(key)))) }
 
 func entry(
-    _ index: UInt64, _ body: Command.Body, stamp: UInt64? = nil
+    _ index: UInt64, _ body: Command.Body, stamp: UInt64? = nil, by actor: String? = nil
 ) -> LogEntry {
     let id = ProposalID(node: NodeID(1), incarnation: 1, sequence: index)
-    let command = Command(id: id, body: body).encode()
+    let command = Command(id: id, body: body, actor: actor).encode()
     return LogEntry(
         term: Term(1), index: LogIndex(index),
         timestamp: HybridTimestamp(microseconds: stamp ?? 1_000 + index),
@@ -85,8 +85,10 @@ final class Shard {
     }
 
     @discardableResult
-    func run(_ body: Command.Body, stamp: UInt64? = nil) throws -> CommandOutcome {
-        let next = entry(store.appliedIndex.rawValue + 1, body, stamp: stamp)
+    func run(_ body: Command.Body, stamp: UInt64? = nil, by actor: String? = nil) throws
+        -> CommandOutcome
+    {
+        let next = entry(store.appliedIndex.rawValue + 1, body, stamp: stamp, by: actor)
         let applied = try store.apply([next])
         return try #require(applied.first?.outcome)
     }

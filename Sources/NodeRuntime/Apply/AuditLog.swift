@@ -73,6 +73,10 @@ struct AuditLog: Sendable {
                 .warning, "restore aborted",
                 ["restore": text(restoreID), "rows_dropped": "\(rows)"]
             )
+        case .expunged(let revision, let versions):
+            return (
+                .warning, "record expunged", ["revision": "\(revision)", "versions": "\(versions)"]
+            )
         }
     }
 

@@ -48,20 +48,25 @@ extension RecordReader {
     }
 
     /// What another replica's piece is here; nil when that cannot be told: this one has not come so far,
-    /// or has compacted more.
+    /// has compacted more, or has expunged one of the keys since.
     package func digest(of piece: KeyPiece) throws(RecordStoreError) -> LogicalDigest? {
-        guard !isRestoring, revision >= piece.revision, historyFloor <= piece.floor else {
-            return nil
-        }
+        guard hasHistory(of: piece) else { return nil }
         var digest = LogicalDigest()
-        try scan(piece) { row in
-            if !piece.through.isEmpty, piece.through.lexicographicallyPrecedes(row.key) {
-                return false
-            }
+        let isIntact = try scan(piece) { row in
             _ = digest.add(row)
             return true
         }
-        return digest
+        return isIntact ? digest : nil
+    }
+
+    /// Whether one of the piece's keys has been expunged after its revision.
+    package func hasExpunge(in piece: KeyPiece) throws(RecordStoreError) -> Bool {
+        guard hasHistory(of: piece) else { return false }
+        return try !scan(piece) { _ in true }
+    }
+
+    private func hasHistory(of piece: KeyPiece) -> Bool {
+        !isRestoring && revision >= piece.revision && historyFloor <= piece.floor
     }
 
     private var isRestoring: Bool {
@@ -69,9 +74,11 @@ extension RecordReader {
     }
 
     /// - Parameter take: false ends the scan.
+    /// - Returns: false if the scan stopped at an expunge marker from after the piece's revision.
+    @discardableResult
     private func scan(
         _ piece: KeyPiece, _ take: (RowScan.Row) -> Bool
-    ) throws(RecordStoreError) {
+    ) throws(RecordStoreError) -> Bool {
         let scan = try RowScan(
             layout, tables, hidingThrough: piece.floor,
             after: piece.after.isEmpty
@@ -79,9 +86,14 @@ extension RecordReader {
                 : RowScan.Place(
                     key: piece.after, revision: Revision(.max), subRevision: .max, isCurrent: true))
         while let row = try scan.next() {
-            if row.place.revision > piece.revision { continue }
-            guard take(row) else { return }
+            if !piece.through.isEmpty, piece.through.lexicographicallyPrecedes(row.key) { break }
+            if row.place.revision > piece.revision {
+                if RecordVersion.isExpunge(fields: row.fields) { return false }
+            } else if !take(row) {
+                break
+            }
         }
+        return true
     }
 }
 

@@ -1,8 +1,10 @@
+import Primitives
 import RecordModel
 
 /// The newest events of a shard, for watchers that are behind by little.
 ///
-/// Invariant: holds every event above `after` and up to the newest revision it was given.
+/// Invariant: holds every event above `after` and up to the newest revision it was given, except
+/// expunged ones.
 struct RecentEvents {
     private(set) var after: Revision
     /// Events before `head` have been let go.
@@ -25,6 +27,12 @@ struct RecentEvents {
             events.removeFirst(head)
             head = 0
         }
+    }
+
+    /// - Parameter expunged: keys with the revisions of their expunge markers.
+    mutating func erase(_ expunged: [Bytes: Revision]) {
+        events.removeAll { $0?.isErased(by: expunged) == true }
+        bytes = events.reduce(0) { $0 + ($1?.bytes ?? 0) }
     }
 
     /// Nothing is known but what will be added above the revision.

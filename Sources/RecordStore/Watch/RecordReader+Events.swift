@@ -83,7 +83,8 @@ private struct EventScan {
         let event = WatchEvent(
             key: change.key, revision: revision, subRevision: subRevision,
             record: change.isDeletion ? nil : try record(change.key, revision, subRevision),
-            previous: wantsPrevious ? try previous(change, revision) : nil)
+            previous: wantsPrevious ? try previous(change, revision) : nil,
+            isExpunge: change.isExpunge)
         for item in takers {
             matches.append(WatchMatch(item: item, event: Int32(events.count)))
         }

@@ -17,6 +17,8 @@ package struct ShardChanges: Sendable {
     package var events: [WatchEvent] = []
     /// As they stand at the end.
     package var skippedRevisions = SkippedRevisions.none
+    /// The keys that were expunged, with the revisions of their markers; also when the events are not here.
+    package var expunged: [Bytes: Revision] = [:]
 
     package init(
         after: Revision, through: Revision, compactRevision: Revision, events: [WatchEvent] = []
@@ -86,6 +88,7 @@ package struct ShardChanges: Sendable {
         through = next.through
         compactRevision = next.compactRevision
         skippedRevisions = next.skippedRevisions
+        if !next.expunged.isEmpty { expunged.merge(next.expunged) { $1 } }
     }
 
     /// Forgets the events: they are on disk.

@@ -13,15 +13,19 @@ package final class WatchEvent: Sendable {
     /// The version that was live at the revision before. nil where there was none, where the event
     /// creates the key, where nobody asked for it, or where it has been compacted.
     package let previous: Record?
+    /// The deletion is an expunge marker.
+    package let isExpunge: Bool
 
     package init(
-        key: Bytes, revision: Revision, subRevision: UInt32, record: Record?, previous: Record?
+        key: Bytes, revision: Revision, subRevision: UInt32, record: Record?, previous: Record?,
+        isExpunge: Bool = false
     ) {
         self.key = key
         self.revision = revision
         self.subRevision = subRevision
         self.record = record
         self.previous = previous
+        self.isExpunge = isExpunge
     }
 
     convenience init(_ version: RecordVersion, previous: Record?) {
@@ -29,11 +33,16 @@ package final class WatchEvent: Sendable {
         if case .put(let put) = version.kind { record = put }
         self.init(
             key: version.key, revision: version.modRevision, subRevision: version.subRevision,
-            record: record, previous: previous)
+            record: record, previous: previous, isExpunge: version.isExpunge)
     }
 
     package var isDeletion: Bool { record == nil }
     var isCreation: Bool { record?.createRevision == revision }
+
+    /// - Parameter expunged: keys with the revisions of their expunge markers.
+    func isErased(by expunged: [Bytes: Revision]) -> Bool {
+        !isExpunge && revision < expunged[key] ?? .none
+    }
 
     /// Keys and values, and what an event costs besides, in bytes: what limits are held against.
     package var bytes: Int {

@@ -7,6 +7,7 @@ extension WatchHub {
     /// (there were too many at once, or the shard was restored) they are read from disk first.
     package mutating func applied(_ changes: ShardChanges) {
         isSuspended = false
+        if !changes.expunged.isEmpty { erase(changes.expunged) }
         #if PlantedBugs
             if PlantedBug.active == .unreadEventsForgotten, held == nil {
                 return dispatch(changes.events[...], through: changes.through)
@@ -31,10 +32,24 @@ extension WatchHub {
         }
     }
 
+    /// Forgets the earlier events of expunged keys, and drops those that are still to be dispatched.
+    private mutating func erase(_ markers: [Bytes: Revision]) {
+        expunged.merge(markers) { max($0, $1) }
+        recent.erase(markers)
+    }
+
     /// - Parameter events: all above `revision` and up to `through`; those before are skipped.
     mutating func dispatch(_ events: ArraySlice<WatchEvent>, through: Revision) {
-        let events = Array(events.drop { $0.revision <= revision })
+        var events = Array(events.drop { $0.revision <= revision })
         guard through > revision else { return }
+        // After a group snapshot, a marker read from disk is the only sign of an expunge.
+        for event in events where event.isExpunge && expunged[event.key] ?? .none < event.revision {
+            erase([event.key: event.revision])
+        }
+        if !expunged.isEmpty {
+            events.removeAll { $0.isErased(by: expunged) }
+            expunged = expunged.filter { $0.value > through }
+        }
         guard !index.isEmpty else { return hand(events, [], through: through) }
         var matches: [WatchMatch] = []
         var start = 0

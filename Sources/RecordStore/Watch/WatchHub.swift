@@ -16,6 +16,8 @@ import RecordModel
 /// 4. A watcher that is behind and whose stream takes more is in the stream's queue, the stream is in
 ///    `ready`, or a read for the watcher is under way.
 /// 5. `recent` ends at `revision`.
+///
+/// In 1 and 2, an expunge marker stands for the earlier events of its key.
 package struct WatchHub {
     /// Marks an id of a stream that is taken although its watcher is gone.
     static let goneSeat: Int32 = -1
@@ -37,6 +39,8 @@ package struct WatchHub {
     var ready: [Int32] = []
     /// What was applied behind a gap that has to be read first.
     var held: ShardChanges?
+    /// Keys whose expunge markers are above `revision`. Their earlier events are not dispatched.
+    var expunged: [Bytes: Revision] = [:]
     var isReading = false
     /// The shard did not serve the last read: no other until it has applied something.
     var isSuspended = false

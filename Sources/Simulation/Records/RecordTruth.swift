@@ -152,6 +152,7 @@ struct RecordTruth {
         case .restoreBegin, .restoreRows, .restoreFinish, .restoreActivate, .restore:
             preconditionFailure("no workload restores")
         case .derived: preconditionFailure("no workload uses the derived index")
+        case .expunge: preconditionFailure("no workload expunges")
         }
     }
 
