@@ -5,6 +5,10 @@ import WireProtocol
 public struct SpineChange: Hashable, Sendable {
     public var key: [UInt8]
     public var version: SpineVersion
+    /// Who wrote the version; nil if no authenticated user did.
+    public var actor: String?
+    /// The version is a deletion that erased the key's earlier versions. Erase your copies of them too.
+    public var isExpunge = false
 }
 
 /// Changes of whole revisions, in order. None while nothing changes: then only `throughRevision` rises.
@@ -90,9 +94,12 @@ public struct SpineFeed: AsyncSequence, Sendable {
 extension SpineChange {
     fileprivate init(_ wire: Spine_V1_Change) throws(SpineError) {
         key = [UInt8](wire.key)
+        actor = wire.actor.isEmpty ? nil : wire.actor
         switch wire.change {
         case .record(let record): version = .put(try SpineRecord(record, asked: wire.key))
-        case .deletion(let deletion): version = .deletion(modRevision: deletion.modRevision)
+        case .deletion(let deletion):
+            version = .deletion(modRevision: deletion.modRevision)
+            isExpunge = deletion.expunged
         case nil:
             throw SpineError(
                 code: .protocolViolation, message: "a change of a kind that is not known here")

@@ -63,13 +63,18 @@ extension SpineClient {
         return try await call(MethodPath.Records.history, request, repetition: .harmless) {
             [asked = request.key] (response: Spine_V1_HistoryResponse) throws(SpineError)
                 -> SpineHistoryPage in
-            var versions: [SpineVersion] = []
+            var changes: [SpineChange] = []
             for version in response.versions {
+                let actor = version.actor.isEmpty ? nil : version.actor
                 switch version.version {
                 case .record(let record):
-                    versions.append(.put(try SpineRecord(record, asked: asked)))
+                    let put = try SpineRecord(record, asked: asked)
+                    changes.append(SpineChange(key: key, version: .put(put), actor: actor))
                 case .deletion(let deletion):
-                    versions.append(.deletion(modRevision: deletion.modRevision))
+                    changes.append(
+                        SpineChange(
+                            key: key, version: .deletion(modRevision: deletion.modRevision),
+                            actor: actor, isExpunge: deletion.expunged))
                 case nil:
                     throw SpineError(
                         code: .protocolViolation,
@@ -77,8 +82,9 @@ extension SpineClient {
                 }
             }
             return SpineHistoryPage(
-                versions: versions, continuation: SpineContinuation(response.continuation),
-                compactedThrough: response.compactedThrough)
+                versions: changes.map(\.version),
+                continuation: SpineContinuation(response.continuation),
+                compactedThrough: response.compactedThrough, changes: changes)
         }
     }
 

@@ -107,6 +107,8 @@ public struct SpineHistoryPage: Hashable, Sendable {
     public var continuation: SpineContinuation?
     /// What was replaced or deleted at this revision or before is no longer told; 0: all is.
     public var compactedThrough: Int64
+    /// The same versions in the same order, each with its author.
+    public var changes: [SpineChange] = []
 }
 
 /// A record with what is known of its age.

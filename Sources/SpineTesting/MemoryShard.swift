@@ -57,10 +57,11 @@ final class MemoryShard {
     // MARK: Commands
 
     /// Applies a command, and what follows from it. Watchers are told before its client is answered.
-    func apply(_ body: Command.Body) -> CommandOutcome {
+    func apply(_ body: Command.Body, by actor: String? = nil) -> CommandOutcome {
         let id = ProposalID(
             node: MemoryNode.member, incarnation: 1, sequence: index.next.rawValue)
-        let applied = append(.command(Command(id: id, body: body).encode()))
+        let command = Command(id: id, body: body, actor: actor).encode()
+        let applied = append(.command(command), semantics: Command.semantics(ofEncoded: command))
         guard let outcome = applied.outcome else {
             preconditionFailure("a command was applied without an outcome")
         }
@@ -72,12 +73,14 @@ final class MemoryShard {
         return outcome
     }
 
-    private func append(_ payload: LogEntry.Payload) -> AppliedEntry {
+    private func append(_ payload: LogEntry.Payload, semantics: SemanticsLevel = .first)
+        -> AppliedEntry
+    {
         index = index.next
         let entry = LogEntry(
             term: Self.term, index: index,
             timestamp: store.newestTimestamp.next(wallClock: clock.wallMicroseconds),
-            payload: payload)
+            semantics: semantics, payload: payload)
         let (applied, changes) = Self.sound { () throws(RecordStoreError) in
             try store.applySome([entry], capturing: true)
         }
@@ -93,9 +96,9 @@ final class MemoryShard {
     }
 
     /// Checks a client's command as a member does, then applies it.
-    func submit(_ body: Command.Body) -> Result<CommandOutcome, NodeError> {
+    func submit(_ body: Command.Body, by actor: String?) -> Result<CommandOutcome, NodeError> {
         let refusal = body.resourceWriteRefusal(in: keyspace) { ResourceKey($0) != nil }
-        return refusal.map { .failure(.refused($0)) } ?? .success(apply(body))
+        return refusal.map { .failure(.refused($0)) } ?? .success(apply(body, by: actor))
     }
 
     // MARK: Reads

@@ -79,7 +79,7 @@ final class MemoryStore: Store {
     func submit(
         _ body: Command.Body, _ context: RequestContext, completion: @escaping ProposalCompletion
     ) {
-        perform(context, completion) { $0.submit(body) }
+        perform(context, completion) { $0.submit(body, by: context.actor) }
     }
 
     func submit(

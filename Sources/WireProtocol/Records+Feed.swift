@@ -36,6 +36,7 @@ extension Spine_V1_FeedResponse {
         self.changes = changes.map { version in
             var change = Spine_V1_Change()
             change.key = Data(version.key)
+            change.actor = version.actor ?? ""
             switch version.kind {
             case .put(let record): change.record = Spine_V1_Record(record)
             case .deletion: change.deletion = Spine_V1_Deletion(version)
@@ -50,6 +51,7 @@ extension Spine_V1_Deletion {
         self.init()
         modRevision = version.modRevision.rawValue
         deletedAt = Spine_V1_HybridTime(version.timestamp)
+        expunged = version.isExpunge
     }
 }
 

@@ -113,6 +113,7 @@ package struct PageSize: Hashable, Sendable {
 extension Spine_V1_Version {
     package init(_ version: RecordVersion) {
         self.init()
+        actor = version.actor ?? ""
         switch version.kind {
         case .put(let record): self.record = Spine_V1_Record(record)
         case .deletion: deletion = Spine_V1_Deletion(version)

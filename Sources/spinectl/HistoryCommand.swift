@@ -4,7 +4,8 @@ import SpineClient
 /// RPC: `spine.v1.Records/History`. Prints the versions of a record, the newest first.
 struct HistoryCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "history", abstract: "Tells the versions of a record, with its deletions.")
+        commandName: "history",
+        abstract: "Lists the versions of a record, with their authors and its deletions.")
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -23,44 +24,54 @@ struct HistoryCommand: AsyncParsableCommand {
 
     func run() async throws {
         try await connection.run { client in
-            var versions: [SpineVersion] = []
+            var changes: [SpineChange] = []
             var page: SpineHistoryPage?
             repeat {
                 let next = try await client.history(
-                    of: Array(key.utf8), upTo: rev == 0 ? nil : rev, limit: limit - versions.count,
+                    of: Array(key.utf8), upTo: rev == 0 ? nil : rev, limit: limit - changes.count,
                     after: page?.continuation)
-                versions += next.versions
+                changes += next.changes
                 page = next
-            } while page?.continuation != nil && versions.count < limit
+            } while page?.continuation != nil && changes.count < limit
+            // The table of a cluster without authentication keeps its three columns.
+            let showsActors = changes.contains { $0.actor != nil }
             try output.print(
-                columns: ["MODIFIED", "VERSION", "VALUE"],
-                rows: versions.map { version in
-                    switch version {
-                    case .put(let record):
-                        [
-                            "\(record.modRevision)", "\(record.keyValue.version)",
-                            display(record.value),
-                        ]
-                    case .deletion(let revision): ["\(revision)", "-", "(deleted)"]
-                    }
-                }, json: versions.map(VersionOutput.init))
+                columns: ["MODIFIED", "VERSION"] + (showsActors ? ["ACTOR"] : []) + ["VALUE"],
+                rows: changes.map { Self.row($0, showsActor: showsActors) },
+                json: changes.map(VersionOutput.init))
         }
+    }
+
+    private static func row(_ change: SpineChange, showsActor: Bool) -> [String] {
+        var cells =
+            switch change.version {
+            case .put(let record):
+                ["\(record.modRevision)", "\(record.keyValue.version)", display(record.value)]
+            case .deletion(let revision):
+                ["\(revision)", "-", change.isExpunge ? "(expunged)" : "(deleted)"]
+            }
+        if showsActor { cells.insert(printable(change.actor ?? "-"), at: 2) }
+        return cells
     }
 }
 
 private struct VersionOutput: Encodable {
     var record: RecordOutput?
     var deletedAt: Int64?
+    var actor: String?
+    var expunged: Bool?
 
-    init(_ version: SpineVersion) {
-        switch version {
+    init(_ change: SpineChange) {
+        switch change.version {
         case .put(let put): record = RecordOutput(put)
         case .deletion(let revision): deletedAt = revision
         }
+        actor = change.actor
+        expunged = change.isExpunge ? true : nil
     }
 
     private enum CodingKeys: String, CodingKey {
-        case record
+        case record, actor, expunged
         case deletedAt = "deleted_at"
     }
 }

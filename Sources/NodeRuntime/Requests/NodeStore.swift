@@ -44,14 +44,32 @@ package final class NodeStore: Store {
     package func submit(
         _ body: Command.Body, _ context: RequestContext, completion: @escaping ProposalCompletion
     ) {
-        node.proposer.submit(body, to: context.keyspace, completion: completion)
+        if let refusal = refusal(of: body) { return completion(.failure(.refused(refusal))) }
+        node.proposer.submit(
+            body, to: context.keyspace, by: actor(of: context), completion: completion)
     }
 
     package func submit(
         together commands: [(body: Command.Body, completion: ProposalCompletion)],
         _ context: RequestContext
     ) {
-        node.proposer.submit(together: commands, to: context.keyspace)
+        guard commands.allSatisfy({ refusal(of: $0.body) == nil }) else {
+            for (body, completion) in commands { submit(body, context, completion: completion) }
+            return
+        }
+        node.proposer.submit(together: commands, to: context.keyspace, by: actor(of: context))
+    }
+
+    /// nil below cluster level 2: a member of release 0.1.0 stops at an entry with an actor.
+    private func actor(of context: RequestContext) -> String? {
+        guard let actor = context.actor, !actor.isEmpty, clusterLevel >= .two else { return nil }
+        return actor
+    }
+
+    private func refusal(of body: Command.Body) -> CommandRefusal? {
+        guard case .expunge = body, clusterLevel < .two else { return nil }
+        return .malformed(
+            "an expunge needs cluster level 2; nothing was erased. See `spinectl upgrade status`")
     }
 
     package func whenRemoved(

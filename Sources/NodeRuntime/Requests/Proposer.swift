@@ -30,8 +30,10 @@ final class Proposer: NodeComponent {
     }
 
     /// Proposes a command; `completion` is called once, from any thread, and must not block.
+    ///
+    /// - Parameter actor: the author of the command's versions; only at cluster level 2 and above.
     func submit(
-        _ body: Command.Body, to keyspace: KeyspaceID,
+        _ body: Command.Body, to keyspace: KeyspaceID, by actor: String? = nil,
         completion: @escaping @Sendable (Result<CommandOutcome, NodeError>) -> Void
     ) {
         let store = stores[keyspace.group]
@@ -40,11 +42,11 @@ final class Proposer: NodeComponent {
             return completion(.failure(.untrusted))
         }
         guard store?.alarms.refusal(of: body) != nil else {
-            return propose(body, to: keyspace, completion: completion)
+            return propose(body, to: keyspace, by: actor, completion: completion)
         }
         refusalByAlarms(of: body, in: keyspace) { [self] refusal in
             if let refusal { return completion(.failure(.refused(refusal))) }
-            propose(body, to: keyspace, completion: completion)
+            propose(body, to: keyspace, by: actor, completion: completion)
         }
     }
 
@@ -61,7 +63,7 @@ final class Proposer: NodeComponent {
     /// not block.
     func submit(
         together commands: [(body: Command.Body, completion: ProposalCompletion)],
-        to keyspace: KeyspaceID
+        to keyspace: KeyspaceID, by actor: String? = nil
     ) {
         guard takesWrites else {
             for command in commands { command.completion(.failure(.overloaded)) }
@@ -72,8 +74,8 @@ final class Proposer: NodeComponent {
         proposals.reserveCapacity(commands.count)
         for (body, completion) in commands {
             if store?.takes(body) == false || store?.alarms.refusal(of: body) != nil {
-                submit(body, to: keyspace, completion: completion)
-            } else if let proposal = prepare(body, for: keyspace, completion) {
+                submit(body, to: keyspace, by: actor, completion: completion)
+            } else if let proposal = prepare(body, for: keyspace, by: actor, completion) {
                 proposals.append(proposal)
             }
         }
@@ -84,10 +86,10 @@ final class Proposer: NodeComponent {
     }
 
     private func propose(
-        _ body: Command.Body, to keyspace: KeyspaceID,
+        _ body: Command.Body, to keyspace: KeyspaceID, by actor: String?,
         completion: @escaping @Sendable (Result<CommandOutcome, NodeError>) -> Void
     ) {
-        guard let proposal = prepare(body, for: keyspace, completion) else { return }
+        guard let proposal = prepare(body, for: keyspace, by: actor, completion) else { return }
         if !mailboxes.turns.post(.propose(proposal)) {
             completions.take(proposal.sequence)?(.failure(.overloaded))
         }
@@ -95,7 +97,8 @@ final class Proposer: NodeComponent {
 
     /// Notes who waits for the command. Nil: `completion` has been told why it cannot be proposed.
     private func prepare(
-        _ body: Command.Body, for keyspace: KeyspaceID, _ completion: @escaping ProposalCompletion
+        _ body: Command.Body, for keyspace: KeyspaceID, by actor: String?,
+        _ completion: @escaping ProposalCompletion
     ) -> NodeProposal? {
         func refuse(_ error: NodeError) -> NodeProposal? {
             completion(.failure(error))
@@ -105,10 +108,18 @@ final class Proposer: NodeComponent {
         let refusal = body.resourceWriteRefusal(
             in: keyspace, isResourceKey: context.configuration.isResourceKey)
         if let refusal { return refuse(.refused(refusal)) }
+        // Replicas could not decode the command, and its client would get no response.
+        if let actor, actor.utf8.count > RecordLimits.actorBytesMax {
+            return refuse(
+                .refused(
+                    .malformed(
+                        "the user's name is longer than \(RecordLimits.actorBytesMax) bytes; nothing was written"
+                    )))
+        }
         let sequence = sequence.wrappingAdd(1, ordering: .relaxed).oldValue
         let command = Command(
             id: ProposalID(node: id, incarnation: context.incarnation, sequence: sequence),
-            body: body
+            body: body, actor: actor
         ).encode()
         guard command.count <= RequestLimits.commandBytes else {
             return refuse(.tooLarge(bytes: command.count, limit: RequestLimits.commandBytes))

@@ -472,6 +472,9 @@ package nonisolated struct Spine_V1_Version: Sendable {
     set {version = .deletion(newValue)}
   }
 
+  /// Who wrote the version; empty if no authenticated user did.
+  package var actor: String = String()
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum OneOf_Version: Equatable, Sendable {
@@ -498,6 +501,9 @@ package nonisolated struct Spine_V1_Deletion: Sendable {
   package var hasDeletedAt: Bool {self._deletedAt != nil}
   /// Clears the value of `deletedAt`. Subsequent reads from it will return its default value.
   package mutating func clearDeletedAt() {self._deletedAt = nil}
+
+  /// The record's earlier versions were erased. Erase your copies of them too.
+  package var expunged: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -574,6 +580,9 @@ package nonisolated struct Spine_V1_Change: Sendable {
     }
     set {change = .deletion(newValue)}
   }
+
+  /// As in Version.
+  package var actor: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1940,7 +1949,7 @@ nonisolated extension Spine_V1_HistoryResponse: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Spine_V1_Version: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Version"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}record\0\u{1}deletion\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}record\0\u{1}deletion\0\u{1}actor\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1974,6 +1983,7 @@ nonisolated extension Spine_V1_Version: SwiftProtobuf.Message, SwiftProtobuf._Me
           self.version = .deletion(v)
         }
       }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.actor) }()
       default: break
       }
     }
@@ -1995,11 +2005,15 @@ nonisolated extension Spine_V1_Version: SwiftProtobuf.Message, SwiftProtobuf._Me
     }()
     case nil: break
     }
+    if !self.actor.isEmpty {
+      try visitor.visitSingularStringField(value: self.actor, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_Version, rhs: Spine_V1_Version) -> Bool {
     if lhs.version != rhs.version {return false}
+    if lhs.actor != rhs.actor {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2007,7 +2021,7 @@ nonisolated extension Spine_V1_Version: SwiftProtobuf.Message, SwiftProtobuf._Me
 
 nonisolated extension Spine_V1_Deletion: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Deletion"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}mod_revision\0\u{3}deleted_at\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}mod_revision\0\u{3}deleted_at\0\u{1}expunged\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2017,6 +2031,7 @@ nonisolated extension Spine_V1_Deletion: SwiftProtobuf.Message, SwiftProtobuf._M
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularInt64Field(value: &self.modRevision) }()
       case 2: try { try decoder.decodeSingularMessageField(value: &self._deletedAt) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.expunged) }()
       default: break
       }
     }
@@ -2033,12 +2048,16 @@ nonisolated extension Spine_V1_Deletion: SwiftProtobuf.Message, SwiftProtobuf._M
     try { if let v = self._deletedAt {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
     } }()
+    if self.expunged != false {
+      try visitor.visitSingularBoolField(value: self.expunged, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_Deletion, rhs: Spine_V1_Deletion) -> Bool {
     if lhs.modRevision != rhs.modRevision {return false}
     if lhs._deletedAt != rhs._deletedAt {return false}
+    if lhs.expunged != rhs.expunged {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2131,7 +2150,7 @@ nonisolated extension Spine_V1_FeedResponse: SwiftProtobuf.Message, SwiftProtobu
 
 nonisolated extension Spine_V1_Change: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Change"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}key\0\u{1}record\0\u{1}deletion\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}key\0\u{1}record\0\u{1}deletion\0\u{1}actor\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2166,6 +2185,7 @@ nonisolated extension Spine_V1_Change: SwiftProtobuf.Message, SwiftProtobuf._Mes
           self.change = .deletion(v)
         }
       }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.actor) }()
       default: break
       }
     }
@@ -2190,12 +2210,16 @@ nonisolated extension Spine_V1_Change: SwiftProtobuf.Message, SwiftProtobuf._Mes
     }()
     case nil: break
     }
+    if !self.actor.isEmpty {
+      try visitor.visitSingularStringField(value: self.actor, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_Change, rhs: Spine_V1_Change) -> Bool {
     if lhs.key != rhs.key {return false}
     if lhs.change != rhs.change {return false}
+    if lhs.actor != rhs.actor {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
