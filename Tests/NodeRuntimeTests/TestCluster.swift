@@ -36,6 +36,7 @@ final class TestCluster {
     var leaseDriftPPM = 0
     var scanNanoseconds = NodeLimits.scanNanoseconds
     var requestPatience: Duration = .seconds(5)
+    var levelMax = ClusterLevel.latest
 
     init(nodes: Int) throws {
         names = (1...nodes).map { "n\($0)" }
@@ -79,6 +80,7 @@ final class TestCluster {
         configuration.leaseDriftPPM = leaseDriftPPM
         configuration.scanNanoseconds = scanNanoseconds
         configuration.requestPatience = requestPatience
+        configuration.levelMax = levelMax
         configuration.diskReserveBytes = 8 << 20
         return configuration
     }

@@ -81,10 +81,12 @@ final class Shard {
     }
 
     @discardableResult
-    func run(_ body: Command.Body) throws -> Result<CommandResult, CommandRefusal>? {
+    func run(_ body: Command.Body, by actor: String? = nil) throws -> Result<
+        CommandResult, CommandRefusal
+    >? {
         now = now.adding(seconds: 1)
         let command = Command(
-            id: ProposalID(node: NodeID(1), incarnation: 1, sequence: 1), body: body)
+            id: ProposalID(node: NodeID(1), incarnation: 1, sequence: 1), body: body, actor: actor)
         let entry = LogEntry(
             term: Term(1), index: store.appliedIndex.next,
             timestamp: HybridTimestamp(microseconds: now.microseconds),
@@ -92,8 +94,8 @@ final class Shard {
         return try store.apply([entry]).first?.outcome?.result
     }
 
-    func change(_ operations: [RecordModel.Operation]) throws {
-        try run(.operation(.txn(TxnRequest(success: operations))))
+    func change(_ operations: [RecordModel.Operation], by actor: String? = nil) throws {
+        try run(.operation(.txn(TxnRequest(success: operations))), by: actor)
     }
 
     /// A transaction on a few of 30 keys, some of which are prefixes of others.

@@ -87,15 +87,22 @@ struct ArchiveSource: Sendable {
 
     /// The changes after `positions`, one for each keyspace.
     ///
-    /// - Returns: also whether changes were left for the next segment.
+    /// - Returns: also whether changes were left for the next segment. nil if an expunge since the cut has
+    ///   kept the replicas from confirming the changes: they must be read again.
     func segment(_ cut: Cut, after positions: [Revision]) async throws -> (
         ChainManifest, hasMore: Bool
-    ) {
+    )? {
         var builder = builder(.segment)
         defer { builder.abandon() }
         var (covered, hasMore) = (cut.covered, false)
         for (reader, after) in zip(cut.readers, positions) {
-            let changes = try await work(on: reader) { try self.changes(of: reader, after: after) }
+            let changes: Changes
+            do {
+                changes = try await work(on: reader) { try self.changes(of: reader, after: after) }
+            } catch let error as UnconfirmedRows {
+                if await hasExpunge(since: reader) { return nil }
+                throw error
+            }
             var point = reader.restorePoint
             point.revision = changes.export.through
             point.skippedRevisions = .none
@@ -116,6 +123,12 @@ struct ArchiveSource: Sendable {
         return (
             try builder.finish(cluster: store.cluster, covered: covered, now: store.now), hasMore
         )
+    }
+
+    private func hasExpunge(since old: RecordReader) async -> Bool {
+        let found = await store.value(.linearizable, context.with(old.keyspace)) { $0 }
+        guard case .success(let reader) = found else { return false }
+        return (try? await work(on: reader) { try reader.hasExpunge(after: old.revision) }) == true
     }
 
     private struct Changes: Sendable {

@@ -204,7 +204,7 @@ struct Archiver {
         guard cut.readers.map(\.skippedRevisions.end.rawValue).max() == settings.restoreMark else {
             return
         }
-        let (draft, hasMore) = try await source.segment(cut, after: positions)
+        guard let (draft, hasMore) = try await source.segment(cut, after: positions) else { return }
         let reached = try await append(draft).keyspaces.map { Revision($0.revision) }
         self.positions = reached
         nextSegment = hasMore ? .now : started + interval

@@ -10,6 +10,7 @@ struct DigestPoll: Sendable {
     static let resendInterval: UInt64 = 3_000_000_000
     /// After a replica has responded that it is behind.
     static let retryInterval: UInt64 = 50_000_000
+    static let expungeCheckInterval: UInt64 = 1_000_000_000
 
     var group: GroupID
     var subject: DigestSubject
@@ -20,6 +21,7 @@ struct DigestPoll: Sendable {
     /// When to ask each voter, in nanoseconds of CLOCK_MONOTONIC.
     var due: [NodeID: UInt64] = [:]
     var deadline = monotonicNanoseconds() + timeout
+    var nextExpungeCheck: UInt64 = 0
 }
 
 extension DigestExchange {
@@ -39,6 +41,11 @@ extension DigestExchange {
 
     func polled(_ id: UInt64, _ digest: LogicalDigest?, by node: NodeID) {
         guard var poll = polls[id], poll.due[node] != nil else { return }
+        if digest == nil, let next = pollAfterExpunge(&poll) {
+            // Under a new ID, so that late responses about the old piece are ignored.
+            polls[id] = nil
+            return begin(next)
+        }
         let soon = monotonicNanoseconds() + DigestPoll.retryInterval
         poll.responses[node] = digest
         poll.due[node] = digest == nil ? soon : nil
@@ -48,6 +55,24 @@ extension DigestExchange {
             if case .piece(let piece) = poll.subject { differs(piece, poll.group) }
         }
         polls[id] = poll
+    }
+
+    /// No replica can compute a piece's digest once it has expunged one of the keys. The voters then confirm
+    /// this replica's current rows of the same keys instead, so that an expunge does not fail a long backup.
+    private func pollAfterExpunge(_ poll: inout DigestPoll) -> DigestPoll? {
+        let now = monotonicNanoseconds()
+        guard case .piece(let piece) = poll.subject, poll.nextExpungeCheck <= now else {
+            return nil
+        }
+        poll.nextExpungeCheck = now + DigestPoll.expungeCheckInterval
+        let hasExpunge = reading(poll.group) { reader throws(RecordStoreError) in
+            try reader.hasExpunge(in: piece)
+        }
+        guard hasExpunge == true, let own = renewed(piece, poll.group) else { return nil }
+        var next = poll
+        (next.subject, next.digest) = (.piece(own.piece), own.digest)
+        (next.responses, next.due) = ([:], [:])
+        return next
     }
 
     /// Sends the requests that are due, and completes the polls that are decided.

@@ -31,7 +31,7 @@ extension DigestExchange {
     }
 
     /// The same keys as they stand now.
-    private func renewed(
+    func renewed(
         _ piece: KeyPiece, _ group: GroupID
     ) -> (piece: KeyPiece, digest: LogicalDigest)? {
         reading(group) { reader throws(RecordStoreError) in

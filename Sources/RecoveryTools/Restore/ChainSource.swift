@@ -7,7 +7,7 @@ import Threading
 /// A recovery point merged with the archived changes up to a target.
 ///
 /// The changes are read, checked against their digests and sorted by key when the source is made. The point's packs
-/// are read while the rows are consumed.
+/// are read while the rows are consumed. Versions that were expunged before the target are left out.
 package final class ChainSource: RestoreSource {
     /// For a lease that was granted and ended between two segments, whose own time is not known.
     private static let unknownLeaseSeconds: Int64 = 60
@@ -28,6 +28,7 @@ package final class ChainSource: RestoreSource {
         let changes: ExternalSorter
         /// Keys that have been put with a lease since the last complete list of leases.
         var leased: [Bytes: Lease] = [:]
+        var expunged = ExpungedKeys()
     }
 
     private let chain: Chain
@@ -35,6 +36,7 @@ package final class ChainSource: RestoreSource {
     private let manifest: ChainManifest
     private let details: SealedDetails
     private var changes: [ExternalSorter] = []
+    private var expunged: [ExpungedKeys] = []
     package private(set) var id: String
     package let cluster: ClusterID?
     package private(set) var keyspaces: [RestoredKeyspace] = []
@@ -72,7 +74,9 @@ package final class ChainSource: RestoreSource {
             done += 1
             workspace.progress("reading the archive's segments", done, of: wanted.count)
         }
-        for var state in states {
+        for index in states.indices {
+            var state = states[index]
+            try await subtractExpunged(index, from: &state)
             let known = Set(state.keyspace.metadata.leases.map(\.id))
             let added = Dictionary(state.leased.values.map { ($0.id, $0) }) {
                 $0.seconds > $1.seconds ? $0 : $1
@@ -83,6 +87,7 @@ package final class ChainSource: RestoreSource {
                 leases: metadata.leases + added.values.filter { !known.contains($0.id) })
             keyspaces.append(state.keyspace)
             changes.append(state.changes)
+            expunged.append(state.expunged)
         }
         guard !plan.segments.isEmpty else { return }
         let contents = keyspaces.map {
@@ -132,6 +137,7 @@ package final class ChainSource: RestoreSource {
                             .endIndex]
                 try state.changes.add(key: row.key, value: row.encoded)
                 state.keyspace.point.revision = row.modRevision
+                state.expunged.note(row)
                 if row.lease != .none {
                     state.leased[Bytes(row.key)] =
                         leases[row.lease]
@@ -168,6 +174,21 @@ package final class ChainSource: RestoreSource {
         state.keyspace.point = point
     }
 
+    /// The count and digest must be known before the rows are consumed, so this reads the packs that may hold
+    /// expunged keys one more time.
+    private func subtractExpunged(_ index: Int, from state: inout Progress) async throws {
+        let expunged = state.expunged
+        guard !expunged.isEmpty else { return }
+        for pack in expunged.select(
+            from: manifest.keyspaces[index].packs, lastKeys: details.keyspaces[index].lastKeys)
+        {
+            let rows = try await pack.rows(from: chain, with: identities)
+            try expunged.subtract(rows[...], from: &state.keyspace)
+        }
+        let cursor = try state.changes.cursor()
+        while let (_, row) = try cursor.next() { try expunged.subtract(row, from: &state.keyspace) }
+    }
+
     package func rows(of keyspace: KeyspaceID, skippingThrough key: Bytes?) throws -> any RowStream
     {
         guard let index = keyspaces.firstIndex(where: { $0.id == keyspace }) else {
@@ -182,7 +203,8 @@ package final class ChainSource: RestoreSource {
         ) {
             [chain, identities] in try await $0.rows(from: chain, with: identities)
         }
-        return try MergedRows(packs: packs, changes: try changes[index].cursor())
+        return try MergedRows(
+            packs: packs, changes: try changes[index].cursor(), without: expunged[index])
     }
 }
 
@@ -210,10 +232,15 @@ final class MergedRows: RowStream {
 
     private var packs: Prefetcher<Pack, Bytes>?
     private let changes: ExternalSorter.Cursor
+    private let expunged: ExpungedKeys
     private var change: ExternalSorter.Entry?
     private var rest: ArraySlice<UInt8> = []
 
-    init(packs: Prefetcher<Pack, Bytes>?, changes: ExternalSorter.Cursor) throws {
+    init(
+        packs: Prefetcher<Pack, Bytes>?, changes: ExternalSorter.Cursor,
+        without expunged: ExpungedKeys = ExpungedKeys()
+    ) throws {
+        self.expunged = expunged
         self.packs = packs
         self.changes = changes
         change = try changes.next()
@@ -230,10 +257,13 @@ final class MergedRows: RowStream {
             var remainder = rest
             let row = remainder.isEmpty ? nil : try RowView(taking: &remainder)
             if let (key, value) = change, row.map({ compareBytes(key, $0.key) < 0 }) ?? true {
-                piece += value
+                var encoded = value
+                if try expunged.isEmpty || !expunged.erases(RowView(taking: &encoded)) {
+                    piece += value
+                }
                 change = try changes.next()
             } else if let row {
-                piece += row.encoded
+                if !expunged.erases(row) { piece += row.encoded }
                 rest = remainder
             } else {
                 break

@@ -100,9 +100,13 @@ package final class EtcdSource: RestoreSource {
             digest: LogicalDigest())
         let cursor = try all.cursor()
         var next = try cursor.next()
+        var liveKey: ArraySlice<UInt8>?
         while var value = next?.value {
             let row = try RowView(taking: &value)
             next = try cursor.next()
+            // An export has such a tombstone for an expunged key.
+            if row.isDeletion, liveKey != row.key { continue }
+            liveKey = row.isDeletion ? nil : row.key
             if row.modRevision <= floor {
                 if row.isDeletion { continue }
                 if var later = next?.value, next?.key == row.key,

@@ -188,7 +188,9 @@ package struct RestorePlan: Sendable {
             }
         }
         throw BackupProblem(
-            .unreachable, "keyspace \(keyspace.name) never had revision \(revision)")
+            .unreachable,
+            "keyspace \(keyspace.name) never had revision \(revision), or its changes were expunged before they were archived"
+        )
     }
 }
 

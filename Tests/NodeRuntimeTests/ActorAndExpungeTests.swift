@@ -1,0 +1,123 @@
+import BackupRepository
+import Cryptography
+import Primitives
+import RecordModel
+import RecordStore
+import SpineClient
+import StoreAPI
+import Testing
+
+@testable import AdminAPI
+@testable import NodeRuntime
+
+/// Actors and expunges from `Store` through the log to a client.
+@Suite(.serialized, .timeLimit(.minutes(2))) struct ActorAndExpungeTests {
+    private let key = Bytes("a".utf8)
+
+    private func context(_ actor: String?) -> RequestContext {
+        var context = RequestContext(
+            HTTPRequestOrigin(peer: nil, requestID: nil), keyspace: .default)
+        context.actor = actor
+        return context
+    }
+
+    private func put(_ value: UInt8) -> Command.Body {
+        .operation(.put(PutRequest(key: key, value: [value])))
+    }
+
+    private func storeAtLevelTwo(_ cluster: TestCluster) async throws -> NodeStore {
+        _ = try await cluster.leader()
+        let store = NodeStore(try #require(cluster.running["n1"]?.node))
+        try #require(await store.awaitLevel(.two, context(nil)))
+        return store
+    }
+
+    @Test func historyFeedsAndWatchesShowThem() async throws {
+        try await TestCluster.with(nodes: 1) { cluster in
+            let (store, client) = (try await storeAtLevelTwo(cluster), try cluster.client())
+            _ = try await store.submit(put(1), context("Zoë")).get()
+            _ = try await store.submit(put(2), context(nil)).get()
+            await withCheckedContinuation { (done: CheckedContinuation<Void, Never>) in
+                let completion: ProposalCompletion = { _ in done.resume() }
+                store.submit(together: [(put(3), completion)], context("bob"))
+            }
+            let long = await store.submit(put(4), context(String(repeating: "é", count: 128)))
+            guard case .failure(.refused(.malformed)) = long else {
+                throw ConfigurationError("a name of 256 bytes gave \(long)")
+            }
+            #expect(try await client.history(of: key).changes.map(\.actor) == ["bob", nil, "Zoë"])
+            var feed = client.changes(from: 2).makeAsyncIterator()
+            var changes: [SpineChange] = []
+            while changes.count < 3, let next = try await feed.next() { changes += next.changes }
+            #expect(changes.map(\.actor) == ["Zoë", nil, "bob"])
+
+            var watch = client.watch(.key(key), from: 4, returningPrevious: true)
+                .makeAsyncIterator()
+            while try await watch.next()?.events.isEmpty == true {}
+            _ = try await store.submit(put(5), context(nil)).get()
+            while try await watch.next()?.events.isEmpty == true {}
+            let outcome = try await store.submit(.expunge(key: key), context("ann")).get()
+            #expect(outcome.result == .success(.expunged(versions: 4)))
+
+            let history = try await client.history(of: key)
+            #expect(history.versions == [.deletion(modRevision: 6)])
+            #expect(history.changes.map(\.actor) == ["ann"])
+            while changes.last?.isExpunge == false, let next = try await feed.next() {
+                changes += next.changes
+            }
+            #expect(changes.last == history.changes.first && changes.last?.isExpunge == true)
+            var late = client.watch(.key(key), from: 5, returningPrevious: true).makeAsyncIterator()
+            var seen = (live: try await watch.next()?.events, late: try await late.next()?.events)
+            while seen.live?.isEmpty == true { seen.live = try await watch.next()?.events }
+            while seen.late?.isEmpty == true { seen.late = try await late.next()?.events }
+            #expect(seen.late?.count == 1 && seen.late == seen.live)
+            await client.close()
+        }
+    }
+
+    @Test func neitherIsProposedBelowLevelTwo() async throws {
+        let cluster = try TestCluster(nodes: 1)
+        cluster.levelMax = .one
+        do {
+            try await cluster.start("n1")
+            _ = try await cluster.leader()
+            let store = NodeStore(try #require(cluster.running["n1"]?.node))
+            _ = try await store.submit(put(1), context("ann")).get()
+            guard
+                case .failure(.refused(.malformed)) = await store.submit(
+                    .expunge(key: key), context("ann"))
+            else { throw ConfigurationError("an expunge was proposed at level 1") }
+            let reader = try await store.value(.linearizable, context(nil)) { $0 }.get()
+            #expect(try reader.history(of: key, limit: 9).map(\.actor) == [nil])
+        } catch {
+            Issue.record(error)
+        }
+        await cluster.remove()
+    }
+
+    @Test func aBackupThatWasCutBeforeAnExpungeDoesNotFail() async throws {
+        try await TestCluster.with(nodes: 3) { cluster in
+            let (store, context) = (try await storeAtLevelTwo(cluster), context(nil))
+            _ = try await store.submit(put(1), context).get()
+            let recipient = try AgeIdentity(secret: Bytes(repeating: 7, count: 32)).recipient
+            let source = ArchiveSource(
+                store: store, context: context,
+                repository: try RepositoryLocation.directory(cluster.path).open(),
+                policy: SealingPolicy(recipients: [recipient], keepSeconds: 60, lockMode: nil))
+            let cut = try await ArchiveSource.Cut(store, context, isHeld: true)
+            _ = try await store.submit(.expunge(key: key), context).get()
+            for running in cluster.running.values {
+                _ = try await NodeStore(running.node).value(.linearizable, context) { $0 }.get()
+            }
+
+            #expect(try await source.point(cut).keyspaces.first?.agreeing == 2)
+            #expect(try await source.segment(cut, after: [.initial, .initial]) == nil)
+            let again = try await ArchiveSource.Cut(store, context, isHeld: false)
+            let segment = try await source.segment(again, after: [.initial, .initial])
+            #expect(segment?.0.keyspaces.first?.rowCount == 1)
+            for running in cluster.running.values {
+                #expect(NodeStore(running.node).isTrusted(.default))
+            }
+        }
+    }
+}
