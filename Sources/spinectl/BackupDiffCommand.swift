@@ -19,6 +19,7 @@ struct BackupDiffCommand: AsyncParsableCommand {
     @OptionGroup var repository: RepositoryOptions
     @OptionGroup var trust: TrustOptions
     @OptionGroup var selection: SelectionOptions
+    @OptionGroup var actors: ActorOptions
     @OptionGroup var output: OutputOptions
 
     @Flag(help: "List the keys that differ.")
@@ -48,6 +49,7 @@ struct BackupDiffCommand: AsyncParsableCommand {
         var change: StateDiff.Change
         var before: Version?
         var after: Version?
+        var actors: [String]
     }
 
     private struct Result: Encodable {
@@ -113,16 +115,17 @@ struct BackupDiffCommand: AsyncParsableCommand {
                 time: UTCTime(microseconds: record.timestamp.microseconds),
                 value: values ? display(record.value) : nil)
         }
-        let diff = try await StateDiff(
-            a, b, selection: try selection.selection(repository.connection),
-            workspace: trust.workspace
-        ) {
-            keyspace, change, before, after in
+        var scope = try selection.selection(repository.connection)
+        scope.actors = actors.filter
+        let diff = try await StateDiff(a, b, selection: scope, workspace: trust.workspace) {
+            found in
             guard lists, listed.count < limit else { return }
             listed.append(
                 Difference(
-                    keyspace: keyspace.name, key: display((before ?? after)?.key ?? []),
-                    change: change, before: before.map(version), after: after.map(version)))
+                    keyspace: found.keyspace.name,
+                    key: display((found.before ?? found.after)?.key ?? []), change: found.change,
+                    before: found.before.map(version), after: found.after.map(version),
+                    actors: found.actors))
         }
         let totals = [\StateDiff.Counts.added, \.changed, \.removed].map { field in
             diff.counts.reduce(0) { $0 + $1[keyPath: field] }
@@ -136,7 +139,8 @@ struct BackupDiffCommand: AsyncParsableCommand {
         }
         rows.append(["\(totals[0]) added, \(totals[1]) changed, \(totals[2]) removed"])
         for record in listed {
-            rows.append(["\(record.change.rawValue) \(record.keyspace) \(record.key)"])
+            let authors = record.actors.isEmpty ? "" : " by \(display(actors: record.actors))"
+            rows.append(["\(record.change.rawValue) \(record.keyspace) \(record.key)\(authors)"])
             if let value = record.before?.value { rows.append(["  - \(value)"]) }
             if let value = record.after?.value { rows.append(["  + \(value)"]) }
         }

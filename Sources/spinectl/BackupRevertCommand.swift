@@ -9,11 +9,14 @@ struct BackupRevertCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "revert",
         abstract: "Undoes the writes of a period in a live cluster, as new versions.",
-        discussion: "Records that were changed again after the period are kept and listed.")
+        discussion:
+            "Records that were changed again after the period, or by a user other than --actor, are kept and listed."
+    )
 
     @OptionGroup var repository: RepositoryOptions
     @OptionGroup var trust: TrustOptions
     @OptionGroup var selection: SelectionOptions
+    @OptionGroup var actors: ActorOptions
     @OptionGroup var output: OutputOptions
 
     @Option(
@@ -68,7 +71,9 @@ struct BackupRevertCommand: AsyncParsableCommand {
 
     func run() async throws {
         try await reportingFailures {
-            let selected = try selection.selection(repository.connection)
+            var scope = try selection.selection(repository.connection)
+            scope.actors = actors.filter
+            let selected = scope
             let identities = try trust.identities()
             let chain = try await trust.chain(at: try await repository.location())
             let source = try await ChainSource(
@@ -107,7 +112,8 @@ struct BackupRevertCommand: AsyncParsableCommand {
         }
         if plan.counts.isEmpty {
             trust.workspace.warn(
-                "no selected record was written in this period; check --from, --to and --prefix")
+                "no selected record was written in this period; check --from, --to, --prefix and --actor"
+            )
         }
         var listed: [RevertPlan.Action: [Listed]] = [:]
         var hasSubscriptions = false
@@ -134,7 +140,7 @@ struct BackupRevertCommand: AsyncParsableCommand {
         }
         let result = Result(
             dryRun: dryRun, plan: plan.hash, restored: count(.restore), deleted: count(.delete),
-            kept: count(.keepChangedLater, .keepLeased),
+            kept: count(.keepChangedLater, .keepLeased, .keepExpunged),
             unchanged: count(.none),
             records: RevertPlan.Action.allCases.flatMap { listed[$0] ?? [] })
         let omitted =
@@ -158,6 +164,7 @@ extension RevertPlan.Action {
         case .delete: "delete"
         case .keepChangedLater: "keep: changed later"
         case .keepLeased: "keep: leased"
+        case .keepExpunged: "keep: expunged"
         case .none: "none"
         }
     }

@@ -11,6 +11,7 @@ struct BackupTimelineCommand: AsyncParsableCommand {
 
     @OptionGroup var repository: RepositoryOptions
     @OptionGroup var trust: TrustOptions
+    @OptionGroup var actors: ActorOptions
     @OptionGroup var output: OutputOptions
 
     @Option(
@@ -35,6 +36,7 @@ struct BackupTimelineCommand: AsyncParsableCommand {
         var deletes: Int
         var turnedOpaque: Int
         var compression: Double?
+        var actors: [ActorTally.Share]
         var outliers: [Outlier.Kind]
     }
 
@@ -45,6 +47,7 @@ struct BackupTimelineCommand: AsyncParsableCommand {
         var start: UTCTime
         var count: Int
         var onset: UTCTime
+        var actors: [String]
     }
 
     private struct Result: Encodable {
@@ -88,8 +91,14 @@ struct BackupTimelineCommand: AsyncParsableCommand {
             try print(
                 try await Timeline(
                     of: source, from: from ?? start, to: to ?? plan.time,
-                    intervalSeconds: interval?.seconds, workspace: trust.workspace))
+                    intervalSeconds: interval?.seconds, actors: actors.filter,
+                    workspace: trust.workspace))
         }
+    }
+
+    private static func cell(_ shares: [ActorTally.Share]) -> String {
+        shares.isEmpty
+            ? "-" : display(actors: shares.map { "\($0.name) (\($0.writes + $0.deletes))" })
     }
 
     private func print(_ timeline: Timeline) throws {
@@ -108,7 +117,7 @@ struct BackupTimelineCommand: AsyncParsableCommand {
                         start: timeline.start(ofInterval: number), keyspace: series.keyspace.name,
                         group: series.group, writes: cell.writes,
                         deletes: cell.deletes, turnedOpaque: cell.turnedOpaque,
-                        compression: cell.compression, outliers: kinds))
+                        compression: cell.compression, actors: cell.actors.shares, outliers: kinds))
             }
         }
         rows.sort { ($0.start, $0.keyspace, $0.group) < ($1.start, $1.keyspace, $1.group) }
@@ -116,23 +125,29 @@ struct BackupTimelineCommand: AsyncParsableCommand {
             .map {
                 Flagged(
                     keyspace: $0.keyspace.name, group: $0.group, kind: $0.kind,
-                    start: timeline.start(ofInterval: $0.interval), count: $0.count, onset: $0.onset
+                    start: timeline.start(ofInterval: $0.interval), count: $0.count,
+                    onset: $0.onset, actors: $0.actors
                 )
             }
+        if rows.isEmpty, !actors.names.isEmpty {
+            trust.workspace.warn("no change in this period is by a given --actor; check the names")
+        }
         let lastClean = outliers.first?.onset.adding(microseconds: -1) ?? timeline.to
         let summary = outliers.first.map {
             "\(outliers.count.counting("outlier")); the first is \($0.kind.rawValue) in \($0.keyspace) \($0.group) from \($0.onset)"
+                + ($0.actors.isEmpty ? "" : " by \(display(actors: $0.actors))")
         }
         try output.print(
             columns: [
                 "INTERVAL", "KEYSPACE", "GROUP", "WRITES", "DELETES", "TO CIPHERTEXT", "COMPRESSED",
-                "OUTLIER",
+                "ACTORS", "OUTLIER",
             ],
             rows: rows.map {
                 [
                     $0.start.wholeSeconds, $0.keyspace, $0.group, "\($0.writes)", "\($0.deletes)",
                     "\($0.turnedOpaque)",
                     $0.compression.map { "\(Int(($0 * 100).rounded()))%" } ?? "-",
+                    Self.cell($0.actors),
                     $0.outliers.map(\.rawValue).joined(separator: ", "),
                 ]
             } + [

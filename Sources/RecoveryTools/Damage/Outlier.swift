@@ -26,6 +26,8 @@ package struct Outlier: Hashable, Sendable {
     package var count: Int
     /// The first write of this kind in the interval, or in the unusual intervals just before it.
     package var onset: UTCTime
+    /// The authors of the interval's changes of this kind, the one with the most first.
+    package var actors: [String]
 
     static func find(in series: Timeline.Series) -> [Outlier] {
         var outliers: [Outlier] = []
@@ -40,11 +42,12 @@ package struct Outlier: Hashable, Sendable {
             while let earlier = series.cells[first - 1], Double(measure(earlier).count) > 2 * usual
             { first -= 1 }
             guard let cell = series.cells[number], let start = series.cells[first] else { return }
+            let actors = cell.actors.shares { kind == .massDeletion ? $0.deletes : $0.turnedOpaque }
             outliers.append(
                 Outlier(
                     keyspace: series.keyspace, group: series.group, kind: kind, interval: number,
                     count: measure(cell).count,
-                    onset: UTCTime(microseconds: measure(start).first)))
+                    onset: UTCTime(microseconds: measure(start).first), actors: actors.map(\.name)))
         }
         for (number, cell) in series.cells.sorted(by: { $0.key < $1.key }) {
             records += cell.creates

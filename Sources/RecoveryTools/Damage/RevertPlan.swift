@@ -1,7 +1,6 @@
 import BackupRepository
 import Cryptography
 import FHIRCore
-import Foundation
 import Primitives
 import RecordModel
 import SpineClient
@@ -16,12 +15,14 @@ package final class RevertPlan {
         case restore
         /// The record was created in the period.
         case delete
-        /// It was changed again after the period.
+        /// It was changed again after the period, or by an actor who is not selected.
         case keepChangedLater
         /// It belonged to a lease, whose owner decides about it.
         case keepLeased
         /// It already has the earlier contents, as after an interrupted revert.
         case none
+        /// It was expunged, which a revert never undoes.
+        case keepExpunged
     }
 
     package struct Step: Sendable {
@@ -32,6 +33,8 @@ package final class RevertPlan {
         var expected: Int64
         /// nil if it did not exist before the period.
         var earlier: Record?
+        /// The revision of the deletion to undo, if it is one. Only known while the plan is made.
+        var deletion: Int64?
     }
 
     private static let concurrency = 32
@@ -67,33 +70,9 @@ package final class RevertPlan {
             workspace.progress("comparing records with the cluster", steps.count, of: 0)
         }
         for keyspace in source.keyspaces.map(\.id) where selection.includes(keyspace) {
-            let cursor = try RowCursor(source, keyspace)
-            while true {
-                var (before, within): (RowView?, RowView?)
-                let newest = try await cursor.nextKey { row in
-                    if row.microseconds < period.lowerBound.microseconds { before = row }
-                    if period.contains(UTCTime(microseconds: row.microseconds)) { within = row }
-                }
-                guard let newest else { break }
-                // Keys that start with `$` are the FHIR layer's own: delivery positions and export jobs.
-                guard let within, within.key.starts(with: selection.prefix),
-                    keyspace != .fhir || within.key.first != UInt8(ascii: "$")
-                else { continue }
-                let earlier = try before?.record().map {
-                    keyspace == .fhir ? Self.asNewFHIRVersion($0) : $0
-                }
-                var action: Action = earlier == nil ? .delete : .restore
-                if newest.modRevision != within.modRevision { action = .keepChangedLater }
-                if (earlier == nil ? within.lease : before?.lease) != LeaseID.none {
-                    action = .keepLeased
-                }
-                // Created and deleted within the period, and not seen since.
-                if earlier == nil, within.isDeletion, action == .delete { continue }
-                batch.append(
-                    Step(
-                        keyspace: keyspace, key: Bytes(within.key), action: action,
-                        expected: within.isDeletion ? 0 : within.modRevision.rawValue,
-                        earlier: earlier))
+            let scan = try RevertScan(source, keyspace, undoing: period, selection)
+            while let step = try await scan.next() {
+                batch.append(step)
                 if batch.count == Self.concurrency { try await flush() }
             }
         }
@@ -101,34 +80,10 @@ package final class RevertPlan {
         hash = Hex.encode(try hasher.finish())
     }
 
-    /// A reference to a version from the same transaction is stored relative to the record's own revision
-    /// (docs/formats/fhir-records.md).
-    private static func asNewFHIRVersion(_ record: Record) -> Record {
-        guard let resource = ResourceKey(record.key) else { return record }
-        var record = record
-        record.terms.removeAll { $0.name == fhirMethodTerm }
-        // Release 0.1.0 let the key-value APIs put a resource.
-        record.contentType = []
-        if record.terms.isEmpty {
-            record.terms = [
-                IndexTerm(name: Bytes("\(resource.type)._id".utf8), value: Bytes(resource.id.utf8))
-            ]
-        }
-        if let text = String(validating: record.value, as: UTF8.self),
-            text.contains("/_history/this-revision\"")
-        {
-            record.value = Bytes(
-                text.replacingOccurrences(
-                    of: "/_history/this-revision\"", with: "/_history/\(record.modRevision)\""
-                ).utf8)
-        }
-        return record
-    }
-
     /// The archive is a few seconds behind the cluster.
     @Sendable private static func checked(_ step: Step, _ client: SpineClient) async throws -> Step
     {
-        guard step.action != .keepLeased else { return step }
+        guard step.action != .keepLeased, step.action != .keepExpunged else { return step }
         var step = step
         let live = try await client.record(step.key).map { found in
             Record(
@@ -142,6 +97,13 @@ package final class RevertPlan {
             step.action = .none
         } else if live?.modRevision.rawValue ?? 0 != step.expected {
             step.action = .keepChangedLater
+        } else if step.action == .restore, let deletion = step.deletion,
+            let newest = try await client.history(of: step.key, parts: .keys, limit: 1).changes
+                .first,
+            case .deletion(let revision) = newest.version, revision > deletion
+        {
+            // A missing record has no revision that the write could be conditional on.
+            step.action = newest.isExpunge ? .keepExpunged : .keepChangedLater
         }
         return step
     }

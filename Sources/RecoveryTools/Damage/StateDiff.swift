@@ -16,34 +16,71 @@ package struct StateDiff: Sendable {
         package var unchanged = 0
     }
 
+    package struct Difference: Sendable {
+        package var keyspace: KeyspaceID
+        package var change: Change
+        /// The record in the first and in the second state.
+        package var before: Record?
+        package var after: Record?
+        /// The authors of the versions that only the second state has, the latest first.
+        package var actors: [String]
+    }
+
+    /// Who has written one key in the second state.
+    private struct Authors {
+        /// Each author's last revision.
+        private var revisions: [ArraySlice<UInt8>: Revision] = [:]
+        /// The last revision by an author that the filter selects.
+        private(set) var selected = Revision.none
+
+        mutating func note(_ row: RowView, _ filter: ActorFilter) {
+            if filter.includes(row) { selected = row.modRevision }
+            if let actor = row.actor { revisions[Bytes(actor)[...]] = row.modRevision }
+        }
+
+        func names(after revision: Revision) -> [String] {
+            revisions.filter { $0.value > revision }.sorted { $0.value > $1.value }
+                .map { String(decoding: $0.key, as: UTF8.self) }
+        }
+    }
+
     package private(set) var counts: [Counts] = []
 
-    /// A record that was written again with the same contents is unchanged.
+    /// A record that was written again with the same contents is unchanged. With actors in the selection, only
+    /// records that one of them has written since the first state are counted.
     ///
-    /// - Parameter each: receives every difference, with the record in the first and the second state.
+    /// - Parameter each: receives every difference.
     package init(
         _ first: any RestoreSource, _ second: any RestoreSource, selection: RecordScope,
         workspace: Workspace,
-        each: (KeyspaceID, Change, Record?, Record?) -> Void
+        each: (Difference) -> Void
     ) async throws {
         for keyspace in Set((first.keyspaces + second.keyspaces).map(\.id)).sorted()
         where selection.includes(keyspace) {
             var groups: [String: Counts] = [:]
             let cursors = (try RowCursor(first, keyspace), try RowCursor(second, keyspace))
-            var (a, b, done) = (try await cursors.0.nextKey(), try await cursors.1.nextKey(), 0)
+            var nextAuthors = Authors()
+            var (a, done) = (try await cursors.0.nextKey(), 0)
+            var b = try await cursors.1.nextKey { nextAuthors.note($0, selection.actors) }
             while let any = a ?? b {
                 let order =
                     a.flatMap { a in b.map { compareBytes(a.key, $0.key) } } ?? (a == nil ? 1 : -1)
                 let (left, right) = (order <= 0 ? a : nil, order >= 0 ? b : nil)
                 let key = (left ?? right ?? any).key
                 if order <= 0 { a = try await cursors.0.nextKey() }
-                if order >= 0 { b = try await cursors.1.nextKey() }
+                var authors = Authors()
+                if order >= 0 {
+                    swap(&authors, &nextAuthors)
+                    b = try await cursors.1.nextKey { nextAuthors.note($0, selection.actors) }
+                }
+                let since = left?.modRevision ?? .none
                 done += 1
                 if done % 4_096 == 0 {
                     workspace.progress("comparing the keys of \(keyspace)", done, of: 0)
                 }
                 guard key.starts(with: selection.prefix),
-                    left?.isDeletion == false || right?.isDeletion == false
+                    left?.isDeletion == false || right?.isDeletion == false,
+                    selection.actors.selectsAll || authors.selected > since
                 else { continue }
                 var name = Timeline.name(ofGroup: Timeline.group(of: key))
                 if groups[name] == nil, groups.count >= Self.groupsMax { name = "(other)" }
@@ -62,18 +99,22 @@ package struct StateDiff: Sendable {
                 case .removed: group.removed += 1
                 case .changed: group.changed += 1
                 }
-                each(keyspace, change, before, after)
+                each(
+                    Difference(
+                        keyspace: keyspace, change: change, before: before, after: after,
+                        actors: authors.names(after: since)))
             }
             counts += groups.values.sorted { $0.group < $1.group }
         }
     }
 }
 
-/// The keys that a command looks at.
+/// The keys and authors that a command looks at.
 package struct RecordScope: Sendable {
     /// nil for all keyspaces.
     package var keyspace: KeyspaceID?
     package var prefix: Bytes
+    package var actors = ActorFilter()
 
     package init(keyspace: KeyspaceID?, prefix: Bytes) {
         self.keyspace = keyspace

@@ -18,6 +18,8 @@ package struct Timeline: Sendable {
         package var deletes = 0
         /// Overwrites that replaced an ordinary value with one that looks like ciphertext.
         package var turnedOpaque = 0
+        /// Changes without an author are not in it.
+        package var actors = ActorTally()
         var opaqueCreates = 0
         var firstDelete = UInt64.max
         var firstTurned = UInt64.max
@@ -33,6 +35,7 @@ package struct Timeline: Sendable {
             creates += other.creates
             deletes += other.deletes
             turnedOpaque += other.turnedOpaque
+            actors.add(other.actors)
             opaqueCreates += other.opaqueCreates
             firstDelete = min(firstDelete, other.firstDelete)
             firstTurned = min(firstTurned, other.firstTurned)
@@ -75,9 +78,10 @@ package struct Timeline: Sendable {
     /// Reads every row of the source, so that each change is compared with the version before it.
     ///
     /// - Parameter intervalSeconds: nil for a width that gives at most 240 intervals.
+    /// - Parameter actors: selects the changes that are counted and checked for outliers.
     package init(
         of source: any RestoreSource, from: UTCTime, to: UTCTime, intervalSeconds: Int64?,
-        workspace: Workspace
+        actors: ActorFilter = ActorFilter(), workspace: Workspace
     ) async throws {
         (self.from, self.to) = (min(from, to), to)
         let seconds = to.seconds(since: from)
@@ -92,7 +96,7 @@ package struct Timeline: Sendable {
             )
         }
         for keyspace in source.keyspaces {
-            let groups = try await count(keyspace, source, workspace)
+            let groups = try await count(keyspace, source, actors, workspace)
             var total = Series(keyspace: keyspace.id, group: Series.allKeys)
             for group in groups {
                 total.records += group.records
@@ -123,7 +127,8 @@ package struct Timeline: Sendable {
     }
 
     private func count(
-        _ keyspace: RestoredKeyspace, _ source: any RestoreSource, _ workspace: Workspace
+        _ keyspace: RestoredKeyspace, _ source: any RestoreSource, _ actors: ActorFilter,
+        _ workspace: Workspace
     ) async throws -> [Series] {
         var finished: [String: Series] = [:]
         var current = Series(keyspace: keyspace.id, group: "")
@@ -163,7 +168,7 @@ package struct Timeline: Sendable {
                 current.records += (row.isDeletion ? 0 : 1) - (replaced == nil ? 0 : 1)
                 continue
             }
-            guard row.microseconds <= to.microseconds else { continue }
+            guard row.microseconds <= to.microseconds, actors.includes(row) else { continue }
             let number = Int(row.microseconds / width - from.microseconds / width)
             let value = try Self.note(
                 row, replacing: replaced, in: &current.cells[number, default: Cell()])
@@ -180,6 +185,19 @@ package struct Timeline: Sendable {
 
     /// - Returns: the value that was written.
     private static func note(_ row: RowView, replacing replaced: RowView?, in cell: inout Cell)
+        throws -> Bytes
+    {
+        let old = (writes: cell.writes, deletes: cell.deletes, turned: cell.turnedOpaque)
+        let value = try count(row, replacing: replaced, in: &cell)
+        if let actor = row.actor {
+            let (writes, deletes) = (cell.writes - old.writes, cell.deletes - old.deletes)
+            let turned = cell.turnedOpaque - old.turned
+            cell.actors.add(actor, writes: writes, deletes: deletes, turnedOpaque: turned)
+        }
+        return value
+    }
+
+    private static func count(_ row: RowView, replacing replaced: RowView?, in cell: inout Cell)
         throws -> Bytes
     {
         guard let value = try row.record()?.value else {

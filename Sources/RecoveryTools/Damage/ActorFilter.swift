@@ -1,0 +1,14 @@
+import Primitives
+import RecordModel
+
+/// Selects versions by their author. Names are compared byte by byte.
+package struct ActorFilter: Sendable {
+    private let names: Set<ArraySlice<UInt8>>
+
+    /// - Parameter names: none selects every version. An empty name selects those without an author.
+    package init(_ names: [String] = []) { self.names = Set(names.map { Bytes($0.utf8)[...] }) }
+
+    package var selectsAll: Bool { names.isEmpty }
+
+    func includes(_ row: RowView) -> Bool { names.isEmpty || names.contains(row.actor ?? []) }
+}

@@ -1,0 +1,93 @@
+import FHIRCore
+import Foundation
+import Primitives
+import RecordModel
+
+/// Finds the steps of a revert in one keyspace of a backup, in key order. `RevertPlan` then checks them against
+/// the cluster.
+///
+/// A revert undoes a key's last unbroken run of selected versions. It therefore returns to another author's version
+/// that precedes the run, and keeps one that follows it.
+struct RevertScan {
+    private let cursor: RowCursor
+    private let keyspace: KeyspaceID
+    private let period: ClosedRange<UTCTime>
+    private let selection: RecordScope
+
+    init(
+        _ source: any RestoreSource, _ keyspace: KeyspaceID, undoing period: ClosedRange<UTCTime>,
+        _ selection: RecordScope
+    ) throws {
+        cursor = try RowCursor(source, keyspace)
+        self.keyspace = keyspace
+        self.period = period
+        self.selection = selection
+    }
+
+    /// nil after the last step.
+    func next() async throws -> RevertPlan.Step? {
+        while true {
+            var (previous, before, last): (RowView?, RowView?, RowView?)
+            var isInRun = false
+            let newest = try await cursor.nextKey { row in
+                let isSelected =
+                    period.contains(UTCTime(microseconds: row.microseconds))
+                    && selection.actors.includes(row)
+                if isSelected, !isInRun { before = previous }
+                if isSelected { last = row }
+                (previous, isInRun) = (row, isSelected)
+            }
+            guard let newest else { return nil }
+            // Keys that start with `$` are the FHIR layer's own: delivery positions and export jobs.
+            guard let last, last.key.starts(with: selection.prefix),
+                keyspace != .fhir || last.key.first != UInt8(ascii: "$")
+            else { continue }
+            if let step = try step(from: last, to: before, newest: newest) { return step }
+        }
+    }
+
+    /// - Parameters:
+    ///   - last: the run's last version.
+    ///   - before: the version before the run.
+    private func step(from last: RowView, to before: RowView?, newest: RowView) throws -> RevertPlan
+        .Step?
+    {
+        let earlier = try before?.record().map {
+            keyspace == .fhir ? Self.asNewFHIRVersion($0) : $0
+        }
+        var action: RevertPlan.Action = earlier == nil ? .delete : .restore
+        if newest.modRevision != last.modRevision { action = .keepChangedLater }
+        if (earlier == nil ? last.lease : before?.lease) != LeaseID.none { action = .keepLeased }
+        if last.isExpunge { action = .keepExpunged }
+        // Created and deleted within the run, and not seen since.
+        if last.isDeletion, action == .delete { return nil }
+        return RevertPlan.Step(
+            keyspace: keyspace, key: Bytes(last.key), action: action,
+            expected: last.isDeletion ? 0 : last.modRevision.rawValue, earlier: earlier,
+            deletion: last.isDeletion ? last.modRevision.rawValue : nil)
+    }
+
+    /// A reference to a version from the same transaction is stored relative to the record's own revision
+    /// (docs/formats/fhir-records.md).
+    private static func asNewFHIRVersion(_ record: Record) -> Record {
+        guard let resource = ResourceKey(record.key) else { return record }
+        var record = record
+        record.terms.removeAll { $0.name == fhirMethodTerm }
+        // Release 0.1.0 let the key-value APIs put a resource.
+        record.contentType = []
+        if record.terms.isEmpty {
+            record.terms = [
+                IndexTerm(name: Bytes("\(resource.type)._id".utf8), value: Bytes(resource.id.utf8))
+            ]
+        }
+        if let text = String(validating: record.value, as: UTF8.self),
+            text.contains("/_history/this-revision\"")
+        {
+            record.value = Bytes(
+                text.replacingOccurrences(
+                    of: "/_history/this-revision\"", with: "/_history/\(record.modRevision)\""
+                ).utf8)
+        }
+        return record
+    }
+}
