@@ -1,4 +1,6 @@
 import BackupRepository
+import BoltFile
+import Foundation
 import Primitives
 import RecordModel
 import RecordStore
@@ -46,6 +48,35 @@ import Testing
             try await archive.chain(), identities: [archive.identity], workspace: quiet)
         _ = try await verifier.verifyAll()
         #expect(verifier.problems.isEmpty)
+    }
+
+    /// In an export to etcd, a marker is a tombstone without a put before it.
+    @Test func anEtcdSnapshotWithAMarkerCanBeImported() async throws {
+        func write(_ file: inout BoltWriter) {
+            var key = ByteWriter()
+            key.writeBigEndian(Int64(5))
+            key.write(UInt8(ascii: "_"))
+            key.writeBigEndian(Int64(0))
+            key.write(UInt8(ascii: "t"))
+            file.begin(Bytes("key".utf8))
+            // mvccpb.KeyValue with the key "a".
+            file.add(key.bytes, [0x0A, 1, 0x61])
+            file.end()
+            file.finish()
+        }
+        var measure = BoltWriter()
+        write(&measure)
+        var file = BoltWriter(pageCount: measure.pageCount)
+        write(&file)
+        let pages = file.takePages()
+        try await withDirectory { directory in
+            try Data(pages).write(to: URL(fileURLWithPath: "\(directory)/etcd.db"))
+            let source = try EtcdSource(
+                path: "\(directory)/etcd.db", keyspace: .default, workspace: quiet)
+            let restored = try await load(source)
+            #expect(try versions(restored).isEmpty)
+            #expect(restored.store.skippedRevisions.gaps.last?.point == Revision(5))
+        }
     }
 
     @Test func aRestoreToBeforeItHasTheArchivedRecord() async throws {
