@@ -18,11 +18,13 @@ package struct CertificateFiles: Hashable, Sendable {
     func load() throws(TransportSecurityError) -> LoadedCertificate {
         let stamps = [FileStamp(of: certificate), FileStamp(of: key)]
         let chain = try Self.certificates(in: certificate)
+        let keyText = PEMFile.normalized(try PEMFile.read(key))
         let privateKey: NIOSSLPrivateKey
         do {
-            privateKey = try NIOSSLPrivateKey(file: key, format: .pem)
+            privateKey = try NIOSSLPrivateKey(bytes: keyText, format: .pem)
         } catch {
-            throw TransportSecurityError("\(key) holds no private key in PEM: \(describe(error))")
+            throw TransportSecurityError(
+                "\(key) holds no private key in PEM: \(ErrorText.describe(error))")
         }
         let loaded = LoadedCertificate(chain: chain, key: privateKey, stamps: stamps)
         // Handshakes would fail one by one otherwise, and say nothing of the reason.
@@ -32,7 +34,8 @@ package struct CertificateFiles: Hashable, Sendable {
                     certificateChain: loaded.chainSources, privateKey: loaded.keySource))
         } catch {
             throw TransportSecurityError(
-                "\(key) is not the key of the certificate in \(certificate): \(describe(error))")
+                "\(key) is not the key of the certificate in \(certificate): \(ErrorText.describe(error))"
+            )
         }
         return loaded
     }
@@ -44,25 +47,18 @@ package struct CertificateFiles: Hashable, Sendable {
 
     static func certificates(in file: String) throws(TransportSecurityError) -> [NIOSSLCertificate]
     {
+        let text = PEMFile.normalized(try PEMFile.read(file))
         let found: [NIOSSLCertificate]
         do {
-            found = try NIOSSLCertificate.fromPEMFile(file)
+            found = try NIOSSLCertificate.fromPEMBytes(text)
         } catch {
-            throw TransportSecurityError("\(file) holds no certificates in PEM: \(describe(error))")
+            throw TransportSecurityError(
+                "\(file) holds no certificates in PEM: \(ErrorText.describe(error))")
         }
         guard !found.isEmpty else {
             throw TransportSecurityError("\(file) holds no certificate in PEM")
         }
         return found
-    }
-
-    private func describe(_ error: any Error) -> String { Self.describe(error) }
-
-    private static func describe(_ error: any Error) -> String {
-        switch error {
-        case let error as NIOSSLError where error == .noSuchFilesystemObject: "no such file"
-        default: ErrorText.describe(error)
-        }
     }
 }
 

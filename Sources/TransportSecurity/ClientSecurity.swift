@@ -5,6 +5,10 @@ import NIOSSL
 /// TLS of connections that this process opens. The server's certificate must name the host that was
 /// dialled.
 package final class ClientSecurity: Sendable {
+    /// Returns the reason to refuse a server with these names, or nil to accept it.
+    package typealias Expectation = @Sendable (CertificateNames) -> String?
+
+    private let checker: CertificateChecker
     private let contexts: TLSContextCache
 
     /// Blocks: reads the files.
@@ -16,10 +20,10 @@ package final class ClientSecurity: Sendable {
     ///   - protocols: asked for by ALPN (RFC 7301), the preferred first.
     package init(
         authorities: String?, certificate files: CertificateFiles?, protocols: [String],
-        logger: Logger
+        policy: TLSPolicy = TLSPolicy(), logger: Logger
     ) throws(TransportSecurityError) {
         var configuration = TLSConfiguration.makeClientConfiguration()
-        configuration.minimumTLSVersion = .tlsv12
+        policy.protocols.apply(to: &configuration)
         configuration.applicationProtocols = protocols
         configuration.shutdownTimeout = closeTimeout
         if let files {
@@ -28,16 +32,25 @@ package final class ClientSecurity: Sendable {
             configuration.privateKey = store.current.keySource
             configuration.sslContextCallback = { _, promise in store.provide(promise) }
         }
-        contexts = try TLSContextCache(configuration, authorities: authorities)
+        checker = try CertificateChecker(authorities: authorities, policy: policy, logger: logger)
+        contexts = try TLSContextCache(configuration, trusting: checker.trust)
     }
 
     /// The first handler of a connection to this host.
-    package func makeHandler(host: String) throws -> any ChannelHandler {
+    package func makeHandler(host: String, expecting expectation: Expectation? = nil) throws
+        -> any ChannelHandler
+    {
         // SNI names no addresses (RFC 6066 §3). Without a name the certificate is held against the
         // address that was reached.
         let isAddress = (try? SocketAddress(ipAddress: host, port: 0)) != nil
-        return try NIOSSLClientHandler(
-            context: contexts.current(), serverHostname: isAddress ? nil : host)
+        let (context, name) = (contexts.current(), isAddress ? nil : host)
+        guard checker.isNeeded || expectation != nil else {
+            return try NIOSSLClientHandler(context: context, serverHostname: name)
+        }
+        return try NIOSSLClientHandler._makeSSLClientHandler(context: context, serverHostname: name)
+        {
+            [checker] in checker.check($0, on: $1, expectation: expectation)
+        }
     }
 }
 

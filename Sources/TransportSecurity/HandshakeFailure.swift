@@ -18,6 +18,7 @@ package enum HandshakeFailure {
     package static func describe(_ error: any Error) -> String? {
         switch error {
         case NIOSSLError.uncleanShutdown, NIOSSLError.writeDuringTLSShutdown: return nil
+        case let refusal as TransportSecurityError: return refusal.description
         case is NIOSSLExtraError:
             return "the server's certificate does not name this host: \(ErrorText.describe(error))"
         case is NIOSSLError, is BoringSSLError:

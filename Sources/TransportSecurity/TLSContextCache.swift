@@ -2,13 +2,15 @@ import Glibc
 import NIOSSL
 import Synchronization
 
-/// The TLS context for new connections. It is rebuilt when a trusted intermediate CA becomes valid
-/// or expires (`TrustedAuthorities`).
+/// The TLS context for new connections. It is rebuilt when the CA file is reloaded, and when a
+/// trusted intermediate CA becomes valid or expires (`TrustedAuthorities`). A new context resumes
+/// no earlier session, so a removed CA's clients cannot come back with a ticket.
 final class TLSContextCache: Sendable {
     private struct Built {
         var context: NIOSSLContext
         /// Seconds since the Unix epoch.
         var period: Range<Int>
+        var generation: Int?
     }
 
     /// BoringSSL's defaults plus P-521 and Ed25519, which it implements but does not offer.
@@ -24,31 +26,30 @@ final class TLSContextCache: Sendable {
     ]
 
     private let configuration: TLSConfiguration
-    private let authorities: TrustedAuthorities?
+    private let store: TrustStore?
     private let built: Mutex<Built>
 
-    /// Blocks: reads the CA file.
-    ///
-    /// - Parameter file: replaces the system's trust store; nil keeps it.
-    init(_ base: TLSConfiguration, authorities file: String?) throws(TransportSecurityError) {
+    /// - Parameter store: replaces the system's trust store; nil keeps it.
+    init(_ base: TLSConfiguration, trusting store: TrustStore?) throws(TransportSecurityError) {
         var configuration = base
         configuration.verifySignatureAlgorithms = Self.signatureAlgorithms
         configuration.curves = Self.curves
-        var authorities: TrustedAuthorities?
-        if let file { authorities = try TrustedAuthorities(file: file) }
         self.configuration = configuration
-        self.authorities = authorities
-        built = Mutex(try Self.build(configuration, authorities, now: time(nil)))
+        self.store = store
+        built = Mutex(try Self.build(configuration, store?.current, now: time(nil)))
     }
 
     func current() -> NIOSSLContext {
         let now = time(nil)
         return built.withLock { built in
-            if built.period.contains(now) { return built.context }
+            let trust = store?.current
+            if built.period.contains(now), built.generation == trust?.generation {
+                return built.context
+            }
             do {
-                built = try Self.build(configuration, authorities, now: now)
+                built = try Self.build(configuration, trust, now: now)
             } catch {
-                // The same keys and certificates, all in memory, were accepted at the start.
+                // The same keys and certificates, all in memory, were accepted when loaded.
                 preconditionFailure("cannot rebuild the TLS context: \(ErrorText.describe(error))")
             }
             return built.context
@@ -56,15 +57,15 @@ final class TLSContextCache: Sendable {
     }
 
     private static func build(
-        _ base: TLSConfiguration, _ authorities: TrustedAuthorities?, now: Int
+        _ base: TLSConfiguration, _ trust: TrustStore.Trust?, now: Int
     ) throws(TransportSecurityError) -> Built {
         var configuration = base
-        let trust = authorities?.trustRoots(at: now)
-        if let trust { configuration.trustRoots = trust.roots }
+        let anchors = trust?.authorities.trustRoots(at: now)
+        if let anchors { configuration.trustRoots = anchors.roots }
         do {
             return Built(
                 context: try NIOSSLContext(configuration: configuration),
-                period: trust?.period ?? Int.min..<Int.max)
+                period: anchors?.period ?? Int.min..<Int.max, generation: trust?.generation)
         } catch {
             throw TransportSecurityError("TLS cannot be set up: \(ErrorText.describe(error))")
         }

@@ -21,14 +21,21 @@ struct TrustedAuthorities: Sendable {
         0x06, 0x08, 0x2B, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x02,
     ]
 
+    let file: String
+    private(set) var certificates: [CertificateFields] = []
     private var entries: [Entry] = []
 
     /// Blocks: reads the file.
     init(file: String) throws(TransportSecurityError) {
+        self.file = file
         for certificate in try CertificateFiles.certificates(in: file) {
             do {
-                entries.append(
-                    Entry(certificate: certificate, anchor: try Self.anchor(certificate)))
+                var entry = Entry(certificate: certificate)
+                if let fields = CertificateFields(der: try certificate.toDERBytes()) {
+                    certificates.append(fields)
+                    if fields.isIntermediateCA { entry.anchor = try Self.anchor(fields.der) }
+                }
+                entries.append(entry)
             } catch {
                 throw TransportSecurityError(
                     "cannot use a CA certificate in \(file): \(ErrorText.describe(error))")
@@ -51,9 +58,7 @@ struct TrustedAuthorities: Sendable {
         return (.certificates(certificates), start..<end)
     }
 
-    private static func anchor(_ certificate: NIOSSLCertificate) throws -> NIOSSLCertificate? {
-        let der = try certificate.toDERBytes()
-        guard DERElement.isIntermediateCA(der) else { return nil }
+    private static func anchor(_ der: [UInt8]) throws -> NIOSSLCertificate? {
         let body = Data(der + trustSettings).base64EncodedString(
             options: [.lineLength64Characters, .endLineWithLineFeed])
         let pem =

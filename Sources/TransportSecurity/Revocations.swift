@@ -1,0 +1,109 @@
+/// A file of certificate revocation lists, and the means to check their signatures. NIOSSL has no
+/// API for that, and this target must not link libcrypto, because `SpineClient` depends on it.
+package struct RevocationListFile: Sendable {
+    /// Whether the key of the `issuer` certificate signed `object`. Both are in DER.
+    package typealias SignatureCheck = @Sendable (_ object: [UInt8], _ issuer: [UInt8]) -> Bool
+
+    let path: String
+    let isListSigned: SignatureCheck
+    let isCertificateSigned: SignatureCheck
+
+    package init(
+        path: String, isListSigned: @escaping SignatureCheck,
+        isCertificateSigned: @escaping SignatureCheck
+    ) {
+        self.path = path
+        self.isListSigned = isListSigned
+        self.isCertificateSigned = isCertificateSigned
+    }
+}
+
+/// The serial numbers that each CA of a CA file has revoked.
+struct Revocations: Sendable {
+    private struct Authority {
+        var certificate: CertificateFields
+        var revoked: Set<SerialNumber> = []
+        /// This CA or one above it is revoked.
+        var isRevoked = false
+    }
+
+    private let file: RevocationListFile
+    private let authorityFile: String
+    private var authorities: [Authority]
+    /// The earliest of the lists, in seconds since the Unix epoch.
+    let nextUpdate: Int?
+
+    /// Blocks: reads the file.
+    init(_ file: RevocationListFile, authorities trusted: TrustedAuthorities)
+        throws(TransportSecurityError)
+    {
+        let bytes = try PEMFile.read(file.path)
+        let lists: [RevocationList]
+        do throws(TransportSecurityError) {
+            lists = try RevocationList.parse(file: bytes)
+        } catch {
+            throw TransportSecurityError("cannot use the CRL in \(file.path): \(error)")
+        }
+        self.file = file
+        authorityFile = trusted.file
+        authorities = trusted.certificates.map { Authority(certificate: $0) }
+        nextUpdate = lists.compactMap(\.nextUpdate).min()
+        for list in lists {
+            let signers = authorities.indices.filter {
+                file.isListSigned(list.der, authorities[$0].certificate.der)
+            }
+            guard !signers.isEmpty else {
+                throw TransportSecurityError(
+                    "cannot use the CRL in \(file.path): it is not signed by a CA in \(trusted.file)"
+                )
+            }
+            for index in signers { authorities[index].revoked.formUnion(list.revoked) }
+        }
+        markRevokedAuthorities()
+    }
+
+    /// NIOSSL exposes only the first certificate of a verified chain. An intermediate that is
+    /// missing from the CA file could therefore be revoked unnoticed, so its certificates are refused.
+    func check(_ certificate: CertificateFields) throws(TransportSecurityError) {
+        let issuers = issuers(of: certificate)
+        guard !issuers.isEmpty else {
+            throw TransportSecurityError(
+                "cannot check \(certificate.label) for revocation: its issuer is not in "
+                    + authorityFile)
+        }
+        for issuer in issuers.map({ authorities[$0] }) {
+            if issuer.revoked.contains(certificate.serialNumber) {
+                throw TransportSecurityError("\(certificate.label) is revoked by \(file.path)")
+            }
+            if issuer.isRevoked {
+                throw TransportSecurityError(
+                    "the CA of \(certificate.label) is revoked by \(file.path)")
+            }
+        }
+    }
+
+    private mutating func markRevokedAuthorities() {
+        let parents: [[Int]] = authorities.map {
+            $0.certificate.isIntermediateCA ? issuers(of: $0.certificate) : []
+        }
+        // Each pass reaches one level further down.
+        for _ in authorities.indices {
+            for index in authorities.indices {
+                let serialNumber = authorities[index].certificate.serialNumber
+                let isRevoked = parents[index].contains {
+                    authorities[$0].isRevoked || authorities[$0].revoked.contains(serialNumber)
+                }
+                authorities[index].isRevoked = isRevoked
+            }
+        }
+    }
+
+    /// The signature decides. Names only narrow the search, because one name has several encodings.
+    private func issuers(of certificate: CertificateFields) -> [Int] {
+        let all = Array(authorities.indices)
+        let named = all.filter { authorities[$0].certificate.subject == certificate.issuer }
+        return (named.isEmpty ? all : named).filter {
+            file.isCertificateSigned(certificate.der, authorities[$0].certificate.der)
+        }
+    }
+}
