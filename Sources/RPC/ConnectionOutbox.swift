@@ -31,6 +31,7 @@ final class ConnectionOutbox: @unchecked Sendable {
 
     var eventLoop: any EventLoop { queue.eventLoop }
     let peer: SocketAddress?
+    let certificateName: String?
     let isInProcess: Bool
     /// Set by the connection while more than its high mark waits to be written.
     let isBlocked = Atomic(false)
@@ -48,9 +49,13 @@ final class ConnectionOutbox: @unchecked Sendable {
     /// Actions in the queue: what comes later must not overtake them.
     private let queued = Atomic(0)
 
-    init(queue: EventLoopQueue, peer: SocketAddress?, isInProcess: Bool = false) {
+    init(
+        queue: EventLoopQueue, peer: SocketAddress?, certificateName: String? = nil,
+        isInProcess: Bool = false
+    ) {
         self.queue = queue
         self.peer = peer
+        self.certificateName = certificateName
         self.isInProcess = isInProcess
     }
 

@@ -13,6 +13,8 @@ package struct HTTP1Request: Sendable {
     package var body: ByteBuffer
     /// The client's address.
     package var peer: SocketAddress?
+    /// The common name of the client's verified certificate; nil without one, or without a CA file.
+    package var certificateName: String?
     /// Told when the client goes before its answer.
     package let disconnection = HTTP1Disconnection()
 

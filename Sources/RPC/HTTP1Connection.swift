@@ -29,6 +29,7 @@ final class HTTP1Connection: ChannelInboundHandler {
     private let processing: MemoryReservation
     private let sending: MemoryReservation
     private let handler: HTTP1Handler?
+    private let certificateName: String?
     private var state = State.idle
     private var isDraining = false
     /// Of the request that is being answered.
@@ -36,7 +37,11 @@ final class HTTP1Connection: ChannelInboundHandler {
     /// What waited for the client when the connection was last found idle.
     private var unreadBytes = 0
 
-    init(settings: RPCServerSettings, channel: any Channel, handler: HTTP1Handler?) {
+    init(
+        settings: RPCServerSettings, channel: any Channel, certificateName: String?,
+        handler: HTTP1Handler?
+    ) {
+        self.certificateName = certificateName
         self.settings = settings
         self.handler = handler
         let evict: @Sendable () -> Void = { [weak channel] in
@@ -213,6 +218,7 @@ final class HTTP1Connection: ChannelInboundHandler {
             method: head.method.rawValue, path: path, query: query,
             headers: head.headers.map { (name: $0.name, value: $0.value) }, body: body)
         request.peer = context.remoteAddress
+        request.certificateName = certificateName
         disconnection = request.disconnection
         let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
         let eventLoop = context.eventLoop

@@ -55,6 +55,9 @@ package struct HostLookup: Sendable {
         addresses.futureResult.whenComplete { _ in timer.cancel() }
     }
 
+    /// The host's addresses, for a caller that does not connect.
+    package var result: EventLoopFuture<[SocketAddress]> { addresses.futureResult }
+
     /// Fails the lookup unless it has ended.
     package func cancel() {
         addresses.fail(HostLookupError(host: query.host, reason: "the lookup was cancelled"))

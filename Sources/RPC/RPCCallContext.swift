@@ -16,6 +16,8 @@ package final class RPCCallContext: @unchecked Sendable {
     package var eventLoop: any EventLoop { outbox.eventLoop }
     /// Where the client is, for logs.
     package var peer: SocketAddress? { outbox.peer }
+    /// The common name of the client's verified certificate; nil without one, or without a CA file.
+    package var certificateName: String? { outbox.certificateName }
     /// `RPCServerSettings.isInProcess`.
     package var isInProcess: Bool { outbox.isInProcess }
     /// The client cancelled, its deadline passed or its connection broke: nobody waits for the

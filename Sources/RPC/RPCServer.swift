@@ -216,9 +216,10 @@ package final class RPCServer: Sendable {
         }
         let detector = ProtocolDetector(
             configure: { channel, detected in
+                let name = security?.certificateName(on: channel)
                 switch detected {
-                case .http2: try self.configureHTTP2(channel)
-                case .http1: try self.configureHTTP1(channel)
+                case .http2: try self.configureHTTP2(channel, certificateName: name)
+                case .http1: try self.configureHTTP1(channel, certificateName: name)
                 }
             },
             failed: { [logger, remote = channel.remoteAddress] error in
@@ -235,10 +236,10 @@ package final class RPCServer: Sendable {
         try channel.pipeline.syncOperations.addHandler(detector)
     }
 
-    private func configureHTTP2(_ channel: any Channel) throws {
+    private func configureHTTP2(_ channel: any Channel, certificateName: String?) throws {
         let outbox = ConnectionOutbox(
             queue: queue(of: channel.eventLoop), peer: channel.remoteAddress,
-            isInProcess: settings.isInProcess)
+            certificateName: certificateName, isInProcess: settings.isInProcess)
         let connection = ServerConnection(
             settings: settings, methods: methods, outbox: outbox, unreadAnswers: unreadAnswers,
             logger: logger)
@@ -260,14 +261,16 @@ package final class RPCServer: Sendable {
         }
     }
 
-    private func configureHTTP1(_ channel: any Channel) throws {
+    private func configureHTTP1(_ channel: any Channel, certificateName: String?) throws {
         let pipeline = channel.pipeline.syncOperations
         try pipeline.configureHTTPServerPipeline(
             withPipeliningAssistance: true, withErrorHandling: true)
         try pipeline.addHandler(
             IdleStateHandler(allTimeout: settings.http1IdleTimeout.timeAmount))
         try pipeline.addHandler(
-            HTTP1Connection(settings: settings, channel: channel, handler: http1))
+            HTTP1Connection(
+                settings: settings, channel: channel, certificateName: certificateName,
+                handler: http1))
         if state.withLock({ $0.isStopping }) {
             channel.pipeline.fireUserInboundEventTriggered(HTTP1Connection.DrainEvent())
         }
