@@ -186,7 +186,7 @@ extension MembershipManager {
                 + configuration.initialCluster.flatMap(\.peerURLs)
             let rosters = await RosterQuery.ask(
                 addresses.filter { !configuration.listenPeerURLs.contains($0) },
-                security: configuration.peerSecurity?.client, on: eventLoops)
+                security: configuration.peerSecurity?.client, on: eventLoops, logger: logger)
             for found in rosters where found.cluster == origin.cluster {
                 learn(found.membership, at: found.revision)
             }

@@ -1,3 +1,4 @@
+import Logging
 import NIOCore
 import NIOPosix
 import PeerProtocol
@@ -21,11 +22,14 @@ enum RosterQuery {
     /// - Parameter security: for addresses that ask for TLS; without it they are skipped.
     /// - Returns: the responses, in the order of the addresses.
     static func ask(
-        _ addresses: [HostPort], security: ClientSecurity?, on group: any EventLoopGroup
+        _ addresses: [HostPort], security: ClientSecurity?, on group: any EventLoopGroup,
+        logger: Logger
     ) async -> [ClusterRoster] {
         await withTaskGroup(of: (index: Int, roster: ClusterRoster?)?.self) { tasks in
             for (index, address) in addresses.enumerated() {
-                tasks.addTask { (index, await ask(at: address, security: security, on: group)) }
+                tasks.addTask {
+                    (index, await ask(at: address, security: security, on: group, logger: logger))
+                }
             }
             var rosters = [ClusterRoster?](repeating: nil, count: addresses.count)
             for _ in addresses {
@@ -45,7 +49,8 @@ enum RosterQuery {
 
     /// - Returns: nil when no member responds there.
     private static func ask(
-        at address: HostPort, security: ClientSecurity?, on group: any EventLoopGroup
+        at address: HostPort, security: ClientSecurity?, on group: any EventLoopGroup,
+        logger: Logger
     ) async -> ClusterRoster? {
         if address.isSecure && security == nil { return nil }
         let loop = group.next()
@@ -59,10 +64,14 @@ enum RosterQuery {
                     channel.eventLoop.makeCompletedFuture {
                         if address.isSecure, let security {
                             try channel.pipeline.syncOperations.addHandler(
-                                security.makeHandler(host: address.host))
+                                security.makeHandler(
+                                    host: address.host,
+                                    expecting: MemberBinding.expectation(for: [address])))
                         }
                         try channel.pipeline.syncOperations.addHandler(
-                            RosterQueryHandler(answer: answer, bodyBytesMax: bodyBytesMax))
+                            RosterQueryHandler(
+                                answer: answer, bodyBytesMax: bodyBytesMax, address: address,
+                                logger: logger))
                     }
                 }
         }
@@ -87,8 +96,15 @@ private final class RosterQueryHandler: ChannelInboundHandler {
     typealias InboundIn = ByteBuffer
     private var reader: PeerFrameReader
     private let answer: EventLoopPromise<ClusterRoster?>
+    private let address: HostPort
+    private let logger: Logger
 
-    init(answer: EventLoopPromise<ClusterRoster?>, bodyBytesMax: Int) {
+    init(
+        answer: EventLoopPromise<ClusterRoster?>, bodyBytesMax: Int, address: HostPort,
+        logger: Logger
+    ) {
+        self.address = address
+        self.logger = logger
         self.answer = answer
         reader = PeerFrameReader(bodyBytesMax: bodyBytesMax)
     }
@@ -105,6 +121,9 @@ private final class RosterQueryHandler: ChannelInboundHandler {
     func channelInactive(context: ChannelHandlerContext) { answer.succeed(nil) }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        if let reason = HandshakeFailure.describe(error) {
+            logger.warning("peer not reached: \(reason)", metadata: ["address": "\(address)"])
+        }
         context.close(promise: nil)
     }
 }

@@ -16,6 +16,7 @@ final class PeerInboundHandler: ChannelInboundHandler {
 
     private let cluster: ClusterID
     private let own: PeerTransport.Own
+    private let security: ServerSecurity?
     private let logger: Logger
     private let metrics: NodeMetrics
     private let receive: @Sendable (NodeMessages, NodeID) -> Void
@@ -28,13 +29,14 @@ final class PeerInboundHandler: ChannelInboundHandler {
     private var supported: ClusterLevel?
     /// The peer's votes keep this member's leader leases.
     private var keepsLeases = false
-    /// Frames wait in `buffer` meanwhile.
-    private var isRemembering = false
-    /// It has been told why; what it goes on saying is thrown away.
+    /// A hello waits for DNS or the disk. Later frames wait in `buffer`.
+    private var isWaiting = false
+    /// Further bytes from the peer are discarded.
     private var isRefused = false
 
     init(
-        cluster: ClusterID, own: PeerTransport.Own, logger: Logger, metrics: NodeMetrics,
+        cluster: ClusterID, own: PeerTransport.Own, security: ServerSecurity?, logger: Logger,
+        metrics: NodeMetrics,
         receive: @escaping @Sendable (NodeMessages, NodeID) -> Void,
         receiveLeases: @escaping @Sendable (LeaseTraffic, NodeID) -> Void,
         receiveSnapshots: @escaping @Sendable (SnapshotMessage, NodeID) -> Void,
@@ -42,6 +44,7 @@ final class PeerInboundHandler: ChannelInboundHandler {
     ) {
         self.cluster = cluster
         self.own = own
+        self.security = security
         self.logger = logger
         self.metrics = metrics
         self.receive = receive
@@ -59,11 +62,15 @@ final class PeerInboundHandler: ChannelInboundHandler {
         } else {
             buffer.writeBuffer(&incoming)
         }
+        // An unauthenticated peer must not fill the memory while its hello waits.
+        if isWaiting, buffer.readableBytes > PeerFrame.headerBytes + PeerFrame.bodyBytesMax {
+            return refuse(context, "too many bytes before its hello was accepted")
+        }
         takeFrames(context)
     }
 
     private func takeFrames(_ context: ChannelHandlerContext) {
-        while !isRemembering, !isRefused, let (kind, body) = nextFrame(context) {
+        while !isWaiting, !isRefused, let (kind, body) = nextFrame(context) {
             do throws(DecodingFailure) {
                 try handle(PeerFrame(kind: kind, body: body[...]), context)
             } catch {
@@ -179,6 +186,41 @@ final class PeerInboundHandler: ChannelInboundHandler {
                     + "this is member \(own.id) of cluster \(cluster)")
             return
         }
+        authenticate(hello, context)
+    }
+
+    /// Checks that the certificate belongs to the member that the hello names, before the hello has
+    /// any effect. A sender that is not in the roster has no URLs to check, and `admit` refuses it.
+    private func authenticate(_ hello: PeerHello, _ context: ChannelHandlerContext) {
+        guard let security, security.verifiesClients,
+            let member = own.roster.current.membership.member(hello.from)
+        else { return admit(hello, context, isAuthentic: security?.verifiesClients != true) }
+        let urls = PeerTransport.Peer(member)?.addresses ?? []
+        let names = security.clientNames(on: context.channel) ?? CertificateNames()
+        func conclude(isValid: Bool) {
+            if isValid { return admit(hello, context, isAuthentic: true) }
+            // The member may have moved to another URL while this node was down.
+            own.stranger(hello.from)
+            refuse(
+                context, "a hello from member \(hello.from): \(MemberBinding.refusal(names, urls))")
+        }
+        switch MemberBinding.verdict(on: names, for: urls) {
+        case .valid: conclude(isValid: true)
+        case .invalid: conclude(isValid: false)
+        case .dependsOnAddresses(let hosts):
+            isWaiting = true
+            MemberBinding.resolve(hosts, toAddressIn: names, on: context.eventLoop)
+                .assumeIsolated().whenSuccess { [self] isValid in
+                    isWaiting = false
+                    guard context.channel.isActive else { return }
+                    conclude(isValid: isValid)
+                    takeFrames(context)
+                }
+        }
+    }
+
+    /// - Parameter isAuthentic: the certificate belongs to the sender, or none is required.
+    private func admit(_ hello: PeerHello, _ context: ChannelHandlerContext, isAuthentic: Bool) {
         // First: a member that lost its disk may know none of those that are members now.
         guard hello.toDirectory == 0 || hello.toDirectory == own.directory else {
             refuse(context, "member \(hello.from) knows this member by another directory")
@@ -186,12 +228,13 @@ final class PeerInboundHandler: ChannelInboundHandler {
             return
         }
         switch own.roster.standing(of: hello.from) {
-        case .member: break
+        case .member where isAuthentic: break
         case .removed:
             return refuse(
                 context, "member \(hello.from) has been removed from the cluster", telling: .removed
             )
-        case .unknown:
+        // `.member`: the roster gained it after `authenticate` looked. It dials again.
+        case .unknown, .member:
             own.stranger(hello.from)
             return refuse(
                 context, "member \(hello.from) is not known here yet", telling: .unknown)
@@ -213,10 +256,10 @@ final class PeerInboundHandler: ChannelInboundHandler {
     /// The first time that a member is heard, its directory is made durable before anything else that
     /// it says is taken: on a thread that may wait for the disk.
     private func remember(_ hello: PeerHello, _ context: ChannelHandlerContext) {
-        isRemembering = true
+        isWaiting = true
         let promise = context.eventLoop.makePromise(of: Bool.self)
         promise.futureResult.assumeIsolated().whenComplete { [self] result in
-            isRemembering = false
+            isWaiting = false
             switch result {
             case .success(true):
                 peer = hello.from
@@ -248,6 +291,7 @@ final class PeerInboundHandler: ChannelInboundHandler {
 
     private func refuse(_ context: ChannelHandlerContext, _ what: String) {
         warn(context, what)
+        isRefused = true
         buffer.clear()
         context.close(promise: nil)
     }

@@ -97,7 +97,9 @@ final class PeerLink: Sendable {
                     if address.isSecure {
                         guard let security else { throw PeerLinkError.needsSecurity }
                         try channel.pipeline.syncOperations.addHandler(
-                            security.makeHandler(host: address.host))
+                            security.makeHandler(
+                                host: address.host,
+                                expecting: MemberBinding.expectation(for: peer.addresses)))
                     }
                     try channel.pipeline.syncOperations.addHandler(
                         PeerOutboundHandler(peer: peer.id, told: told, logger: logger))

@@ -173,7 +173,8 @@ final class PeerTransport: Sendable {
                         }
                         try channel.pipeline.syncOperations.addHandler(
                             PeerInboundHandler(
-                                cluster: cluster, own: own, logger: logger,
+                                cluster: cluster, own: own,
+                                security: address.isSecure ? security?.server : nil, logger: logger,
                                 metrics: metrics, receive: take,
                                 receiveLeases: receiveLeases,
                                 receiveSnapshots: receiveSnapshots,
