@@ -11,11 +11,31 @@ struct ClientSecurityOptions: ParsableArguments {
     var trustedCaFile = ""
     @Flag(help: "Refuse clients without a trusted certificate.")
     var clientCertAuth = false
+    @Option(help: "DER or PEM file of revocation lists for client certificates.")
+    var clientCrlFile = ""
+    @Option(help: "Comma-separated hosts; a client certificate must be valid for one of them.")
+    var clientCertAllowedHostname = ""
+    @Option(help: "Comma-separated TLS 1.2 cipher suites for clients and peers, by Go's names.")
+    var cipherSuites = ""
+    @Option(help: "The lowest TLS version for clients and peers: TLS1.2 or TLS1.3.")
+    var tlsMinVersion = "TLS1.2"
+    @Option(help: "The highest TLS version for clients and peers: TLS1.2 or TLS1.3.")
+    var tlsMaxVersion = "TLS1.3"
 
     var flags: SecurityFlags {
-        SecurityFlags(
+        var flags = SecurityFlags(
             prefix: "--", certificateFile: certFile, keyFile: keyFile,
             trustedAuthorityFile: trustedCaFile, demandsClientCertificate: clientCertAuth)
+        flags.revocationListFile = clientCrlFile
+        flags.allowedHostnames = clientCertAllowedHostname
+        applyProtocols(to: &flags)
+        return flags
+    }
+
+    fileprivate func applyProtocols(to flags: inout SecurityFlags) {
+        flags.cipherSuites = cipherSuites
+        flags.minimumVersion = tlsMinVersion
+        flags.maximumVersion = tlsMaxVersion
     }
 }
 
@@ -29,10 +49,22 @@ struct PeerSecurityOptions: ParsableArguments {
     var peerTrustedCaFile = ""
     @Flag(help: "Refuse members without a trusted certificate.")
     var peerClientCertAuth = false
+    @Option(help: "DER or PEM file of revocation lists for peer certificates.")
+    var peerCrlFile = ""
+    @Option(help: "Comma-separated common names; a peer certificate must have one of them.")
+    var peerCertAllowedCn = ""
+    @Option(help: "Comma-separated hosts; a peer certificate must be valid for one of them.")
+    var peerCertAllowedHostname = ""
 
-    var flags: SecurityFlags {
-        SecurityFlags(
+    /// - Parameter client: has the TLS versions and cipher suites, which apply to peers too.
+    func flags(sharing client: ClientSecurityOptions) -> SecurityFlags {
+        var flags = SecurityFlags(
             prefix: "--peer-", certificateFile: peerCertFile, keyFile: peerKeyFile,
             trustedAuthorityFile: peerTrustedCaFile, demandsClientCertificate: peerClientCertAuth)
+        flags.revocationListFile = peerCrlFile
+        flags.allowedCommonNames = peerCertAllowedCn
+        flags.allowedHostnames = peerCertAllowedHostname
+        client.applyProtocols(to: &flags)
+        return flags
     }
 }

@@ -107,7 +107,7 @@ import Testing
         for flag in ["--auto-tls", "--unsafe-no-fsync", "--strict-reconfig-check=false"] {
             refused(flag, saying: flag.split(separator: "=").first.map(String.init) ?? flag)
         }
-        refused("--peer-crl-file", "revoked.pem", saying: "--peer-crl-file", "revocation")
+        refused("--wal-dir", "log", saying: "--wal-dir", "--data-dir")
     }
 
     /// docs/reference/flags.md has every flag, where it belongs.

@@ -1,3 +1,4 @@
+import Cryptography
 import Logging
 import TransportSecurity
 
@@ -7,13 +8,20 @@ package struct PeerSecurity: Sendable {
     package var client: ClientSecurity
 }
 
-/// etcd's four flags for one kind of listener: `--cert-file`, `--key-file`, `--trusted-ca-file` and
+/// etcd's TLS flags for one kind of listener: `--cert-file`, `--key-file`, `--trusted-ca-file` and
 /// `--client-cert-auth`, or the same with `--peer-`.
 package struct SecurityFlags: Sendable {
     package var certificateFile: String
     package var keyFile: String
     package var trustedAuthorityFile: String
     package var demandsClientCertificate: Bool
+    package var revocationListFile = ""
+    /// Comma-separated, like `allowedHostnames` and `cipherSuites`.
+    package var allowedCommonNames = ""
+    package var allowedHostnames = ""
+    package var cipherSuites = ""
+    package var minimumVersion = ""
+    package var maximumVersion = ""
     /// `--` or `--peer-`: what the flags begin with, for errors.
     private let prefix: String
 
@@ -68,16 +76,70 @@ package struct SecurityFlags: Sendable {
             : .anybody
     }
 
+    /// - Throws: if a restriction could not be enforced, even when no listener uses TLS.
+    func policy() throws(ConfigurationError) -> TLSPolicy {
+        let side = prefix == "--" ? "--client-" : prefix
+        var policy = TLSPolicy(allowedNames: try allowedNames(side))
+        if !revocationListFile.isEmpty {
+            guard !trustedAuthorityFile.isEmpty else {
+                throw ConfigurationError("\(side)crl-file needs \(prefix)trusted-ca-file")
+            }
+            policy.revocationList = RevocationListFile(
+                path: revocationListFile,
+                isListSigned: { X509Signature.isValid(revocationList: $0, issuer: $1) },
+                isCertificateSigned: { X509Signature.isValid(certificate: $0, issuer: $1) })
+        }
+        let suites = try Self.list(cipherSuites, flag: "--cipher-suites")
+        policy.protocols = try Self.checked { () throws(TransportSecurityError) in
+            try TLSProtocols(
+                minimumVersion: minimumVersion, maximumVersion: maximumVersion, cipherSuites: suites
+            )
+        }
+        return policy
+    }
+
+    /// - Parameter side: `--client-` or `--peer-`.
+    private func allowedNames(_ side: String) throws(ConfigurationError) -> TLSPolicy.AllowedNames {
+        let (nameFlag, hostFlag) = ("\(side)cert-allowed-cn", "\(side)cert-allowed-hostname")
+        let names = try Self.list(allowedCommonNames, flag: nameFlag)
+        let hosts = try Self.list(allowedHostnames, flag: hostFlag)
+        if names.isEmpty, hosts.isEmpty { return .all }
+        guard names.isEmpty || hosts.isEmpty else {
+            throw ConfigurationError("\(nameFlag) and \(hostFlag) are mutually exclusive")
+        }
+        guard clients != .anybody else {
+            throw ConfigurationError(
+                "\(names.isEmpty ? hostFlag : nameFlag) needs \(prefix)trusted-ca-file")
+        }
+        return names.isEmpty ? .hosts(hosts) : .commonNames(names)
+    }
+
+    /// The items of a comma-separated list, without surrounding white space.
+    private static func list(_ text: String, flag: String) throws(ConfigurationError) -> [String] {
+        guard !text.isEmpty else { return [] }
+        let items: [String] = text.split(separator: ",", omittingEmptySubsequences: false).map {
+            var item = $0.drop(while: \.isWhitespace)
+            while item.last?.isWhitespace == true { item.removeLast() }
+            return String(item)
+        }
+        guard !items.contains("") else {
+            throw ConfigurationError("\(flag): \"\(text)\" has an empty item")
+        }
+        return items
+    }
+
     /// - Parameter protocols: by ALPN.
     /// - Returns: nil when every URL is clear text.
     package func server(
         for urls: [HostPort], flag: String, protocols: [String], logger: Logger
     ) throws(ConfigurationError) -> ServerSecurity? {
+        let policy = try policy()
         guard let files = try certificate(for: urls, flag: flag) else { return nil }
         return try Self.checked {
             () throws(TransportSecurityError) in
             try ServerSecurity(
-                certificate: files, clients: clients, protocols: protocols, logger: logger)
+                certificate: files, clients: clients, protocols: protocols, policy: policy,
+                logger: logger)
         }
     }
 
@@ -85,6 +147,7 @@ package struct SecurityFlags: Sendable {
     package func peers(
         for urls: [HostPort], flag: String, logger: Logger
     ) throws(ConfigurationError) -> PeerSecurity? {
+        let policy = try policy()
         guard let files = try certificate(for: urls, flag: flag) else { return nil }
         if clients == .anybody {
             logger.warning(
@@ -95,10 +158,11 @@ package struct SecurityFlags: Sendable {
             () throws(TransportSecurityError) in
             PeerSecurity(
                 server: try ServerSecurity(
-                    certificate: files, clients: clients, protocols: [], logger: logger),
+                    certificate: files, clients: clients, protocols: [], policy: policy,
+                    logger: logger),
                 client: try ClientSecurity(
                     authorities: trustedAuthorityFile.isEmpty ? nil : trustedAuthorityFile,
-                    certificate: files, protocols: [], logger: logger))
+                    certificate: files, protocols: [], policy: policy, logger: logger))
         }
     }
 

@@ -19,6 +19,9 @@ extension StartFlag {
             "initial-cluster-state", "initial-cluster-token", "advertise-client-urls",
             "auto-compaction-retention", "auto-compaction-mode", "cert-file", "key-file",
             "trusted-ca-file", "peer-cert-file", "peer-key-file", "peer-trusted-ca-file",
+            "client-crl-file", "peer-crl-file", "client-cert-allowed-hostname",
+            "peer-cert-allowed-hostname", "peer-cert-allowed-cn", "cipher-suites",
+            "tls-min-version", "tls-max-version",
             "experimental-watch-progress-notify-interval", "watch-progress-notify-interval",
             "experimental-corrupt-check-time", "corrupt-check-time",
         ].map { StartFlag($0, .served) }
@@ -60,26 +63,14 @@ extension StartFlag {
     private static let initialCluster = "name the members with --initial-cluster"
 
     private static let security: [StartFlag] = [
-        StartFlag("client-crl-file", .refused(as: [""], revocation)),
-        StartFlag("peer-crl-file", .refused(as: [""], revocation)),
-        StartFlag("client-cert-allowed-hostname", .refused(as: [""], authority)),
-        StartFlag("peer-cert-allowed-hostname", .refused(as: [""], authority)),
-        StartFlag("peer-cert-allowed-cn", .refused(as: [""], authority)),
         StartFlag(
             "experimental-peer-skip-client-san-verification", isBoolean: true,
-            .refused(as: ["true"], authority)),
+            .refused(as: ["true"], "a peer's certificate is checked against its peer URLs instead")),
         StartFlag("auto-tls", isBoolean: true, .refused(as: ["false"], certificates)),
         StartFlag("peer-auto-tls", isBoolean: true, .refused(as: ["false"], certificates)),
-        StartFlag("cipher-suites", .refused(as: [""], "they cannot be chosen")),
-        StartFlag("tls-min-version", .refused(as: ["", "TLS1.2"], "TLS 1.2 and 1.3 are spoken")),
-        StartFlag("tls-max-version", .refused(as: ["", "TLS1.3"], "TLS 1.2 and 1.3 are spoken")),
         StartFlag("host-whitelist", .refused(as: ["", "*"], "a request's host is not looked at")),
         StartFlag("cors", .idle("pages of other origins are not let in, whatever it says")),
     ]
-    private static let revocation =
-        "revocation lists are not read: give the certificates that are left another authority"
-    private static let authority =
-        "whoever has a certificate of the trusted authorities is let in: give them one of their own"
     private static let certificates = "give certificates with --cert-file and --peer-cert-file"
 
     /// Without users there is nothing that these could make weaker.
