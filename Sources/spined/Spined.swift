@@ -171,7 +171,7 @@ struct Spined: AsyncParsableCommand {
         // A shorter one is taken as the shortest, as in etcd.
         configuration.watchProgressInterval = max(
             interval, NodeConfiguration.watchProgressIntervalMin)
-        configuration.peerSecurity = try peerSecurity.flags.peers(
+        configuration.peerSecurity = try peerSecurity.flags(sharing: clientSecurity).peers(
             for: configuration.listenPeerURLs, flag: "--listen-peer-urls", logger: logger)
         let range = NodeConfiguration.logBytesKeptRange
         guard range.contains(logBytesKept) else {
