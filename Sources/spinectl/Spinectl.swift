@@ -17,7 +17,7 @@ struct Spinectl: AsyncParsableCommand {
             QueryCommand.self, HistoryCommand.self, StatusCommand.self, MembersCommand.self,
             MemberCommand.self, ZonesCommand.self, AlarmCommand.self, RetentionCommand.self,
             HoldCommand.self, SnapshotCommand.self, BackupCommand.self, DrillCommand.self,
-            UpgradeCommand.self, FHIRCommand.self,
+            UpgradeCommand.self, FHIRCommand.self, CertCommand.self,
         ])
 
     static func main() async {
