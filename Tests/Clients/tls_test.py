@@ -16,6 +16,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
 import tls_certificate_checks  # noqa: E402
+import tls_policy_checks  # noqa: E402
 from lib import processes  # noqa: E402
 from lib.certificates import Authority  # noqa: E402
 from lib.checks import Checks  # noqa: E402
@@ -213,6 +214,7 @@ def main():
         check_foreign_member(checks, cluster, folder)
         cluster.stop()
         tls_certificate_checks.check(checks, binaries, folder, run)
+        tls_policy_checks.check(checks, binaries, folder, run)
         theirs = LocalCluster(folder / "etcd", "/usr/bin/etcd", nodes=1, secure=True)
         theirs.start()
         theirs.wait_serving()
