@@ -26,11 +26,15 @@ struct BatchEncoder: Sendable {
         changes.removeAll(keepingCapacity: true)
     }
 
-    mutating func add(_ entry: LogEntry, isRepair: Bool = false, group: GroupID) {
+    /// - Parameter isEncrypted: the entry's command has been sealed.
+    mutating func add(
+        _ entry: LogEntry, isRepair: Bool = false, isEncrypted: Bool = false, group: GroupID
+    ) {
         let header = RecordHeader(
             length: RecordHeader.size + entry.payloadBytes, kind: isRepair ? .repaired : .entry,
             semantics: entry.semantics, group: group, term: entry.term, index: entry.index,
-            timestamp: entry.timestamp, detail: PayloadKind.of(entry.payload))
+            timestamp: entry.timestamp,
+            detail: isEncrypted ? PayloadKind.encryptedCommand : PayloadKind.of(entry.payload))
         let place = EntryPlace(
             index: entry.index, term: entry.term,
             isConfiguration: header.detail == PayloadKind.configuration,

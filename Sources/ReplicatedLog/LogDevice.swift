@@ -19,7 +19,7 @@ package struct SegmentNumber: Hashable, Comparable, Sendable, CustomStringConver
 /// - Writes that no `sync` has followed may be lost, in part and in any order, when the node stops.
 /// - `sync` returns only when everything written to the segment before it is durable. After an
 ///   error nothing may be assumed: the log never tries again (`LogError.poisoned`).
-/// - Reads may come from any thread at any time; everything else comes from one thread.
+/// - Reads may come from any thread at any time; the other calls come one at a time.
 package protocol LogDevice: Sendable {
     /// The segments that exist, in ascending order, with their sizes in bytes.
     func listSegments() throws(LogDeviceError) -> [LogDeviceSegment]

@@ -107,6 +107,8 @@ enum PayloadKind {
     static let empty: UInt8 = 0
     static let command: UInt8 = 1
     static let configuration: UInt8 = 2
+    /// A command as a `CommandCipher` has sealed it.
+    static let encryptedCommand: UInt8 = 3
 
     static func of(_ payload: LogEntry.Payload) -> UInt8 {
         switch payload {
@@ -128,13 +130,22 @@ enum PayloadKind {
 }
 
 extension LogEntry {
-    /// The entry of a record whose header has been read; `nil` when the record is not an entry.
-    init?(_ header: RecordHeader, record raw: UnsafeRawBufferPointer) {
-        guard header.kind.isEntry,
-            let payload = PayloadKind.payload(
-                header.detail,
-                UnsafeRawBufferPointer(rebasing: raw[RecordHeader.size..<header.length]))
-        else { return nil }
+    /// The entry of a record whose header has been read; `nil` when the record is not an entry, or
+    /// cannot be decrypted.
+    init?(
+        _ header: RecordHeader, record raw: UnsafeRawBufferPointer,
+        cipher: (any CommandCipher)? = nil
+    ) {
+        guard header.kind.isEntry else { return nil }
+        let stored = UnsafeRawBufferPointer(rebasing: raw[RecordHeader.size..<header.length])
+        let payload: LogEntry.Payload?
+        if header.detail == PayloadKind.encryptedCommand {
+            let entry = EntryName(group: header.group, term: header.term, index: header.index)
+            payload = cipher?.open(Bytes(stored), of: entry).map { .command($0) }
+        } else {
+            payload = PayloadKind.payload(header.detail, stored)
+        }
+        guard let payload else { return nil }
         self.init(
             term: header.term, index: header.index, timestamp: header.timestamp,
             semantics: header.semantics, payload: payload)

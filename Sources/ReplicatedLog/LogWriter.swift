@@ -135,7 +135,7 @@ struct LogWriter: Sendable {
     /// Goes on in a new segment. The order makes each half-done state readable: all of the old
     /// segment is durable before the new one exists, and the new one exists before the old one says
     /// so. Without the latter the new one holds nothing and is removed when the log is opened.
-    private mutating func roll(
+    mutating func roll(
         toFit batch: BatchEncoder, checkpoint: consuming BatchEncoder
     ) throws(LogDeviceError) {
         try sync()

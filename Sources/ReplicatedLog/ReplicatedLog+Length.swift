@@ -15,13 +15,33 @@ extension ReplicatedLog {
     /// its size. Once no group needs these entries, their segments go.
     package func lastEntries(beforeNewest bytes: Int) -> [GroupID: LogIndex] {
         guard let segment = writer.withLock({ $0.oldest(ofNewest: bytes) }) else { return [:] }
-        return index.withLock { table in
+        return lastEntries(below: segment)
+    }
+
+    /// Of each group that has entries in earlier segments, the last of these entries.
+    package func lastEntries(below segment: SegmentNumber) -> [GroupID: LogIndex] {
+        index.withLock { table in
             table.groups.compactMapValues { $0.last(below: UInt32(segment.rawValue)) }
         }
     }
 
+    package var oldestSegment: SegmentNumber { writer.withLock { $0.segments[0] } }
+
+    /// Continues in a new segment, so that the present one can be removed before it is full. Durable when it
+    /// returns.
+    package func beginSegment() throws(LogError) -> SegmentNumber {
+        var begun = SegmentNumber(0)
+        try withWriter { writer throws(LogDeviceError) in
+            try writer.roll(toFit: BatchEncoder(), checkpoint: self.checkpoint())
+            try writer.sync()
+            self.written.store(writer.writtenBytes, ordering: .relaxed)
+            begun = writer.segment
+        }
+        return begun
+    }
+
     /// Removes the segments that no group needs any more. An append that frees some does so by itself; a
-    /// crash may have come before it did. To be called by the log thread, or before there is one.
+    /// crash may have come before it did.
     package func removeFreeSegments() throws(LogError) {
         try withWriter { writer throws(LogDeviceError) in
             writer.removableBelow = self.index.withLock { $0.oldestSegment } ?? writer.segment

@@ -9,10 +9,12 @@ extension ReplicatedLog {
     ///
     /// Next let what is still to begin begin, and call `declareComplete(seats:)`.
     ///
+    /// - Parameter cipher: encrypts the commands that are appended. Earlier ones may be in clear text.
     /// - Returns: the log, what it holds of each group that it has ever heard of, and what was
     ///   found.
     package static func open(
-        device: any LogDevice, identity: LogIdentity, settings: LogSettings
+        device: any LogDevice, identity: LogIdentity, settings: LogSettings,
+        cipher: (any CommandCipher)? = nil
     ) throws(LogError) -> (
         log: ReplicatedLog, groups: [GroupID: RecoveredGroup], report: RecoveryReport
     ) {
@@ -21,14 +23,16 @@ extension ReplicatedLog {
             try recovery.read()
         } catch {
             guard settings.salvagesDamage, error.isDamage else { throw error }
-            return try salvage(device: device, identity: identity, settings: settings)
+            return try salvage(
+                device: device, identity: identity, settings: settings, cipher: cipher)
         }
         if recovery.headers.isEmpty, settings.requireExisting { throw .missing }
         if !settings.salvagesDamage, let pending = recovery.pendingRepair {
             throw .corruption(pending)
         }
         let log = ReplicatedLog(
-            try writer(after: &recovery), groups: recovery.groups, cleared: recovery.cleared)
+            try writer(after: &recovery), groups: recovery.groups, cleared: recovery.cleared,
+            cipher: cipher)
         let groups = try log.recovered(recovery.groups)
         try log.beginEpoch(lacksCheckpoint: recovery.lacksCheckpoint)
         var report = recovery.report
@@ -62,7 +66,8 @@ extension ReplicatedLog {
     /// and distrust included, opens a new segment, with which the log begins anew. Until that
     /// checkpoint is durable a crash leaves the log as it was found.
     private static func salvage(
-        device: any LogDevice, identity: LogIdentity, settings: LogSettings
+        device: any LogDevice, identity: LogIdentity, settings: LogSettings,
+        cipher: (any CommandCipher)?
     ) throws(LogError) -> (
         log: ReplicatedLog, groups: [GroupID: RecoveredGroup], report: RecoveryReport
     ) {
@@ -83,7 +88,7 @@ extension ReplicatedLog {
         } catch {
             throw .device(error)
         }
-        let log = ReplicatedLog(writer, groups: groups)
+        let log = ReplicatedLog(writer, groups: groups, cipher: cipher)
         try log.beginEpoch(lacksCheckpoint: false)
         report.epoch = salvage.epochMax + 1
         return (log, try log.recovered(groups), report)

@@ -18,9 +18,9 @@ package final class ReplicatedLog: Sendable {
 
     init(
         _ writer: consuming sending LogWriter, groups: [GroupID: GroupIndex],
-        cleared: Set<GroupID> = []
+        cleared: Set<GroupID> = [], cipher: (any CommandCipher)? = nil
     ) {
-        reader = SegmentReader(device: writer.device, identity: writer.identity)
+        reader = SegmentReader(device: writer.device, identity: writer.identity, cipher: cipher)
         index = Mutex(
             GroupTable(groups, mayLackGroups: writer.mayLackGroups, cleared: cleared))
         written = Atomic(writer.writtenBytes)
@@ -53,11 +53,11 @@ package final class ReplicatedLog: Sendable {
                 }
                 for entry in part.entries {
                     try self.makeRoom(for: entry.payloadBytes, &writer)
-                    writer.encoder.add(entry, group: part.group)
+                    try self.add(entry, isRepair: false, of: part.group, to: &writer)
                 }
                 for entry in part.repaired {
                     try self.makeRoom(for: entry.payloadBytes, &writer)
-                    writer.encoder.add(entry, isRepair: true, group: part.group)
+                    try self.add(entry, isRepair: true, of: part.group, to: &writer)
                 }
                 for peer in part.peers { writer.encoder.add(peer, group: part.group) }
                 if part.isTrustedAgain { writer.encoder.addTrust(in: part.group) }
@@ -201,8 +201,21 @@ package final class ReplicatedLog: Sendable {
         try sync()
     }
 
-    private func checkpoint() -> BatchEncoder {
+    func checkpoint() -> BatchEncoder {
         LogWriter.checkpoint(of: index.withLock { $0.groups })
+    }
+
+    /// Encrypts under the writer's lock, so that a segment holds no key older than its `beginSegment`.
+    private func add(
+        _ entry: LogEntry, isRepair: Bool, of group: GroupID, to writer: inout LogWriter
+    ) throws(LogDeviceError) {
+        guard let cipher = reader.cipher, case .command(let command) = entry.payload else {
+            return writer.encoder.add(entry, isRepair: isRepair, group: group)
+        }
+        var sealed = entry
+        let name = EntryName(group: group, term: entry.term, index: entry.index)
+        sealed.payload = .command(try cipher.seal(command, of: name))
+        writer.encoder.add(sealed, isRepair: isRepair, isEncrypted: true, group: group)
     }
 
     /// Writes what has been collected when an entry of this size would make too much of it.

@@ -4,6 +4,7 @@ import Primitives
 struct SegmentReader: Sendable {
     let device: any LogDevice
     let identity: LogIdentity
+    var cipher: (any CommandCipher)?
 
     /// The content of consecutive sectors of one segment.
     func content(
@@ -74,7 +75,7 @@ struct SegmentReader: Sendable {
                     guard let header = RecordHeader(record), header.group == group,
                         header.index == index, header.term == terms[i]
                     else { return nil }
-                    return LogEntry(header, record: record)
+                    return LogEntry(header, record: record, cipher: cipher)
                 }
                 guard let entry else {
                     throw .corruption(
