@@ -29,6 +29,8 @@ package final class RocksDBEngine: StorageEngine {
     private let replacementFileBytes: Int
     /// RocksDB's threads call it until the handle is released.
     private let room: Room
+    /// Likewise.
+    let keys: ShimKeys
 
     /// Called on any thread when the disk is full, and may block.
     ///
@@ -55,7 +57,7 @@ package final class RocksDBEngine: StorageEngine {
     }
 
     /// Where replacements are gathered: on the same file system, so that files can be moved.
-    private var gatheringDirectory: String { Self.gatheringDirectory(of: directory) }
+    var gatheringDirectory: String { Self.gatheringDirectory(of: directory) }
     private static func gatheringDirectory(of directory: String) -> String {
         var path = directory[...]
         while path.count > 1, path.last == "/" { path.removeLast() }
@@ -66,13 +68,14 @@ package final class RocksDBEngine: StorageEngine {
     ///
     /// - Parameters:
     ///   - directory: the last component is created if needed, its parent is not.
+    ///   - keys: encrypts new files. Existing files may be in clear text.
     ///   - makeRoom: asked before a full disk is a failure; not for the files of a replacement.
     /// - Throws: `.locked` when another process or engine has it open; `.corruption` when files are
     ///   missing or do not match their checksums; `.incompatible` when it holds something else or
     ///   the settings ask for what the library was built without; `.noSpace`; `.inputOutput`.
     package static func open(
         directory: String, settings: RocksDBSettings = RocksDBSettings(),
-        makeRoom: MakeRoom? = nil
+        keys: (any FileKeys)? = nil, makeRoom: MakeRoom? = nil
     ) throws(StorageError) -> RocksDBEngine {
         for compression in [settings.compression, settings.deepCompression] {
             if !rocksdb_shim_supports_compression(compression.number) {
@@ -84,24 +87,28 @@ package final class RocksDBEngine: StorageEngine {
         var shimSettings = settings.shim
         let room = Room(makeRoom)
         var shimRoom = room.shim
-        let status = withExtendedLifetime(room) {
-            rocksdb_shim_open(directory, &shimSettings, &shimRoom, &found, &handle)
+        let keys = ShimKeys(keys)
+        var shimKeys = keys.shim
+        let status = withExtendedLifetime((room, keys)) {
+            rocksdb_shim_open(directory, &shimSettings, &shimRoom, &shimKeys, &found, &handle)
         }
         if let failure = failure(status) { throw failure.whileOpening(directory, found) }
         guard let handle else { preconditionFailure("open succeeded without a handle") }
         let engine = RocksDBEngine(
-            directory: directory, handle: handle, settings: settings, room: room)
+            directory: directory, handle: handle, settings: settings, room: room, keys: keys)
         // What a crash has left of replacements.
         try check(rocksdb_shim_remove_directory(engine.gatheringDirectory), directory)
         return engine
     }
 
     private init(
-        directory: String, handle: OpaquePointer, settings: RocksDBSettings, room: Room
+        directory: String, handle: OpaquePointer, settings: RocksDBSettings, room: Room,
+        keys: ShimKeys
     ) {
         self.directory = directory
         self.handle = handle
         self.room = room
+        self.keys = keys
         replacementFileBytes = settings.replacementFileBytes
     }
 
@@ -204,7 +211,7 @@ package final class RocksDBEngine: StorageEngine {
     /// - Throws: `.corruption` with the file and the offset.
     package func verify(_ table: TableFile) throws(StorageError) {
         requireOpen()
-        guard let failure = failure(rocksdb_shim_verify_table(table.path)) else { return }
+        guard let failure = failure(rocksdb_shim_verify_table(handle, table.path)) else { return }
         if tables.contains(where: { $0.path == table.path }) { throw failure.inUse(directory) }
     }
 

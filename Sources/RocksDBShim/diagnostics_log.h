@@ -36,3 +36,10 @@ class DiagnosticsLog final : public rocksdb::Logger {
     int descriptor_ = -1;
     int64_t bytes_ = 0;
 };
+
+/// Takes its place in an encrypted database, because RocksDB's messages quote keys.
+class SilentLog final : public rocksdb::Logger {
+   public:
+    using rocksdb::Logger::Logv;
+    void Logv(const char *, va_list) override {}
+};

@@ -1,5 +1,7 @@
 #include "file_checks.h"
 
+#include "file_cipher.h"
+
 #include <algorithm>
 #include <cstdint>
 #include <cstring>
@@ -81,6 +83,9 @@ Status check_files(rocksdb::Env *env, const std::string &path) {
     if (!rocksdb::ReadFileToString(env, path + "/CURRENT", &current).ok()) return Status::OK();
     current.erase(std::min(current.find('\n'), current.size()));
     if (!rocksdb::ReadFileToString(env, path + "/" + current, &manifest).ok()) return Status::OK();
+    if (FileCipher::is_header(manifest)) {
+        return Status::InvalidArgument(current + " is encrypted, and no key was given");
+    }
     return has_hidden_damage(manifest) ? Status::Corruption(current + " is damaged")
                                        : Status::OK();
 }

@@ -35,7 +35,7 @@ class GuardedFile final : public rocksdb::FSRandomAccessFileOwnerWrapper {
 
 class GuardedFileSystem final : public rocksdb::FileSystemWrapper {
    public:
-    GuardedFileSystem() : FileSystemWrapper(rocksdb::FileSystem::Default()) {}
+    using FileSystemWrapper::FileSystemWrapper;
 
     const char *Name() const override { return "GuardedFileSystem"; }
 
@@ -63,6 +63,7 @@ class GuardedFileSystem final : public rocksdb::FileSystemWrapper {
 
 }  // namespace
 
-std::shared_ptr<rocksdb::FileSystem> make_guarded_file_system() {
-    return std::make_shared<GuardedFileSystem>();
+std::shared_ptr<rocksdb::FileSystem> make_guarded_file_system(
+    const std::shared_ptr<rocksdb::FileSystem> &files) {
+    return std::make_shared<GuardedFileSystem>(files);
 }

@@ -5,5 +5,6 @@
 
 #include <memory>
 
-/// The default file system. Reports opens and reads of tables to the calling thread's `ScanGuard`.
-std::shared_ptr<rocksdb::FileSystem> make_guarded_file_system();
+/// Wraps `files`. Reports opens and reads of tables to the calling thread's `ScanGuard`.
+std::shared_ptr<rocksdb::FileSystem> make_guarded_file_system(
+    const std::shared_ptr<rocksdb::FileSystem> &files);

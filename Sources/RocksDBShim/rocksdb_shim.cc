@@ -3,6 +3,7 @@
 #include "dense_deletions.h"
 #include "diagnostics_log.h"
 #include "file_checks.h"
+#include "file_encryption.h"
 #include "file_room.h"
 #include "guarded_cache.h"
 #include "guarded_files.h"
@@ -212,8 +213,9 @@ Status make_directory(rocksdb::Env *env, const std::string &path) {
 }
 
 /// Reads every block of a table file and compares its checksum.
-Status verify_table(const std::string &path, bool direct_reads) {
+Status verify_table(rocksdb::Env *env, const std::string &path, bool direct_reads) {
     rocksdb::Options options;
+    options.env = env;
     options.use_direct_reads = direct_reads;
     rocksdb::SstFileReader reader(options);
     Status status = reader.Open(path);
@@ -223,6 +225,10 @@ Status verify_table(const std::string &path, bool direct_reads) {
 }  // namespace
 
 struct rocksdb_shim_db {
+    /// Null without encryption. Declared first, so that it outlives every file.
+    std::unique_ptr<FileEncryption> encryption;
+    /// For files outside the database's own work: it encrypts, but neither guards scans nor asks for room.
+    std::unique_ptr<rocksdb::Env> side_env;
     /// Null when nobody is asked for room. The database uses the environment to its end.
     std::shared_ptr<FileRoom> room;
     std::unique_ptr<rocksdb::Env> env;
@@ -302,9 +308,17 @@ bool rocksdb_shim_supports_compression(int32_t compression) {
 
 rocksdb_shim_status rocksdb_shim_open(
     const char *path, const rocksdb_shim_settings *settings, const rocksdb_shim_room *room,
-    rocksdb_shim_found *found, rocksdb_shim_db **db) {
-    rocksdb::Env *env = rocksdb::Env::Default();
+    const rocksdb_shim_keys *keys, rocksdb_shim_found *found, rocksdb_shim_db **db) {
+    std::unique_ptr<FileEncryption> encryption;
+    if (keys->make) encryption = std::make_unique<FileEncryption>(*keys, path);
+    std::shared_ptr<rocksdb::FileSystem> files = rocksdb::FileSystem::Default();
+    std::unique_ptr<rocksdb::Env> side_env =
+        rocksdb::NewCompositeEnv(encryption ? encryption->wrap(files) : files);
+    rocksdb::Env *env = side_env.get();
     *found = look(env, path);
+    if (encryption && !FileCipher::is_available()) {
+        return make_status(Status::NotSupported("libcrypto does not provide AES-256-CTR"));
+    }
     if (*found == rocksdb_shim_found_remains) {
         return make_status(Status::Corruption("CURRENT is missing beside other files"));
     }
@@ -321,14 +335,20 @@ rocksdb_shim_status rocksdb_shim_open(
     }
     auto errors = std::make_shared<BackgroundErrors>();
     rocksdb::Options options = make_options(*settings, errors);
-    options.info_log = std::make_shared<DiagnosticsLog>(path);
+    if (encryption) {
+        options.info_log = std::make_shared<SilentLog>();
+    } else {
+        options.info_log = std::make_shared<DiagnosticsLog>(path);
+    }
     std::shared_ptr<FileRoom> file_room;
-    std::shared_ptr<rocksdb::FileSystem> files = make_guarded_file_system();
     if (room->make) {
         file_room = std::make_shared<FileRoom>(*room);
         files = make_roomy_file_system(files, file_room);
     }
-    std::unique_ptr<rocksdb::Env> own_env = rocksdb::NewCompositeEnv(files);
+    // Above the retries of a full disk, which therefore repeat the same ciphertext.
+    if (encryption) files = encryption->wrap(files);
+    std::unique_ptr<rocksdb::Env> own_env =
+        rocksdb::NewCompositeEnv(make_guarded_file_system(files));
     options.env = own_env.get();
     rocksdb::DB *opened = nullptr;
     Status status = rocksdb::DB::Open(options, path, &opened);
@@ -339,7 +359,14 @@ rocksdb_shim_status rocksdb_shim_open(
     handle->env = std::move(own_env);
     handle->db.reset(opened);
     handle->errors = errors;
-    *db = handle;
+    handle->encryption = std::move(encryption);
+    handle->side_env = std::move(side_env);
+    if (handle->encryption) status = handle->encryption->remove_leftovers();
+    if (status.ok()) {
+        *db = handle;
+    } else {
+        rocksdb_shim_db_free(handle);
+    }
     return make_status(status);
 }
 
@@ -418,7 +445,7 @@ rocksdb_shim_status rocksdb_shim_table_new(
     options.compression_per_level.clear();
     options.listeners.clear();
     // There must be room for it beside all that keeps the database going: it fails without.
-    options.env = rocksdb::Env::Default();
+    options.env = db->side_env.get();
     auto writer = std::make_unique<rocksdb::SstFileWriter>(rocksdb::EnvOptions(options), options);
     Status status = writer->Open(path);
     if (status.ok()) *table = new rocksdb_shim_table{std::move(writer)};
@@ -449,7 +476,7 @@ rocksdb_shim_status rocksdb_shim_ingest(
     // Verified here and not by RocksDB, so that writes do not wait for it.
     const std::vector<std::string> files(paths, paths + path_count);
     for (const std::string &file : files) {
-        Status verified = verify_table(file, false);
+        Status verified = verify_table(db->side_env.get(), file, false);
         if (!verified.ok()) return make_status(verified);
     }
     // Most of the memtable goes now, while others write on.
@@ -522,14 +549,27 @@ void rocksdb_shim_tables(rocksdb_shim_db *db, rocksdb_shim_file_sink sink, void 
     }
 }
 
-rocksdb_shim_status rocksdb_shim_verify_table(const char *path) {
+rocksdb_shim_status rocksdb_shim_verify_table(rocksdb_shim_db *db, const char *path) {
     Status status;
     // Not every file system reads past the kernel's cache.
     for (const bool direct : {true, false}) {
-        status = verify_table(path, direct);
+        status = verify_table(db->side_env.get(), path, direct);
         if (!status.IsIOError() && !status.IsInvalidArgument()) break;
     }
     return make_status(status);
+}
+
+rocksdb_shim_status rocksdb_shim_stale_files(
+    rocksdb_shim_db *db, const char *directory, rocksdb_shim_file_sink sink, void *context) {
+    return make_status(db->encryption->list_stale(
+        directory, [&](const std::string &path, uint64_t bytes) { sink(context, path.c_str(), bytes); }));
+}
+
+rocksdb_shim_status rocksdb_shim_reencrypt(
+    rocksdb_shim_db *db, const char *name, bool (*proceed)(void *context, size_t bytes),
+    void *context) {
+    return make_status(
+        db->encryption->reencrypt(name, [&](size_t bytes) { return proceed(context, bytes); }));
 }
 
 uint64_t rocksdb_shim_int_property(rocksdb_shim_db *db, const char *name) {

@@ -114,13 +114,30 @@ typedef struct rocksdb_shim_room {
     void *context;
 } rocksdb_shim_room;
 
+enum {
+    rocksdb_shim_label_bytes = 28,
+    rocksdb_shim_key_bytes = 32,
+};
+
+/// The source of file keys. A label is stored in a file's header, and identifies its key without revealing it.
+/// Any thread calls these, until the database has been released.
+typedef struct rocksdb_shim_keys {
+    /// Fills in a key that was never used, and its label. Null: the database is not encrypted.
+    bool (*make)(void *context, uint8_t *label, uint8_t *key);
+    /// Fills in the key of a label; false if there is none.
+    bool (*find)(void *context, const uint8_t *label, uint8_t *key);
+    /// Whether the label's key derives from the current data key.
+    bool (*is_current)(void *context, const uint8_t *label);
+    void *context;
+} rocksdb_shim_keys;
+
 /// Opens the database in a directory. The parent of the directory must exist; a new directory's
 /// entry in it is made durable.
 /// - found: always set.
 /// - db: set on success only, to be released with `rocksdb_shim_db_free`.
 rocksdb_shim_status rocksdb_shim_open(
     const char *path, const rocksdb_shim_settings *settings, const rocksdb_shim_room *room,
-    rocksdb_shim_found *found, rocksdb_shim_db **db);
+    const rocksdb_shim_keys *keys, rocksdb_shim_found *found, rocksdb_shim_db **db);
 
 /// Releases every snapshot and iterator, joins the threads and releases the directory's lock. Does
 /// not flush. The handles stay valid for their `..._free` calls only.
@@ -206,7 +223,20 @@ void rocksdb_shim_tables(rocksdb_shim_db *db, rocksdb_shim_file_sink sink, void 
 /// Reads every block of one table file from the device, past the database's cache and, where the file
 /// system can, the kernel's, and compares its checksum. A file that has gone is an I/O error with the
 /// subcode for it.
-rocksdb_shim_status rocksdb_shim_verify_table(const char *path);
+rocksdb_shim_status rocksdb_shim_verify_table(rocksdb_shim_db *db, const char *path);
+
+/// Names the tables and MANIFESTs of a directory that are in clear text or under an earlier data key. The
+/// database must be encrypted.
+rocksdb_shim_status rocksdb_shim_stale_files(
+    rocksdb_shim_db *db, const char *directory, rocksdb_shim_file_sink sink, void *context);
+
+/// Replaces a table of the current version, or the MANIFEST, with a copy under the current data key. The
+/// database must be encrypted. One call at a time.
+/// - name: in the database's directory.
+/// - proceed: called after each piece of a table, and may block; false abandons the copy.
+rocksdb_shim_status rocksdb_shim_reencrypt(
+    rocksdb_shim_db *db, const char *name, bool (*proceed)(void *context, size_t bytes),
+    void *context);
 
 /// A number of RocksDB's, such as `rocksdb.total-sst-files-size`; zero when it has none of that
 /// name.
