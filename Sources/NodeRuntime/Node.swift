@@ -28,6 +28,8 @@ package final class Node: Sendable {
     private let snapshots: SnapshotManager
     private let integrity: IntegrityChecker
     private let activator: RestoreActivator
+    /// nil without encryption at rest.
+    private let rotation: KeyRotation?
 
     /// The threads, grouped in the order in which they stop.
     private let threads = (repair: ThreadGroup(), consensus: ThreadGroup(), apply: ThreadGroup())
@@ -88,6 +90,7 @@ package final class Node: Sendable {
         snapshots = SnapshotManager(context, storage: storage, stateGuard: stateGuard)
         integrity = IntegrityChecker(
             context, storage: storage, stateGuard: stateGuard, trimmer: snapshots.trimmer)
+        rotation = KeyRotation(context, storage: storage, trimmer: snapshots.trimmer)
         watching = WatchService(
             stores: storage.stores,
             environment: WatchService.Environment(
@@ -134,6 +137,7 @@ package final class Node: Sendable {
             context, storage: storage, proposer: proposer, reads: reads, replicator: replicator,
             watching: watching, alarms: alarms, zones: zones, prober: prober)
         later.node = self
+        addMetrics { [rotation] in KeyRotation.metricsText(of: rotation) }
     }
 
     /// Set once, before the transport listens or dials.
@@ -176,6 +180,7 @@ package final class Node: Sendable {
             membershipChanged: { [keeper = membership.keeper] in keeper.wake() },
             in: threads.consensus)
         await replicator.replayed()
+        rotation?.start(in: threads.repair)
         startTasks()
     }
 
@@ -216,6 +221,10 @@ package final class Node: Sendable {
         membership.keeper.hurry()
     }
 
+    /// Reads the master key again, and rotates to it if it has changed. Logs the outcome. Blocks while a key command
+    /// runs.
+    package func reloadEncryptionKey() { rotation?.reload() }
+
     /// - Parameter text: returns metrics in Prometheus's text format, without blocking.
     package func addMetrics(_ text: @escaping @Sendable () -> String) {
         exporter.additions.withLock { $0.append(text) }
@@ -255,6 +264,7 @@ package final class Node: Sendable {
         // First, because a snapshot that is being installed needs the other threads until it is done.
         snapshots.close()
         integrity.close()
+        rotation?.close()
         await threads.repair.join()
         replicator.closeConsensus()
         leases.close()

@@ -92,6 +92,7 @@ struct Spined: AsyncParsableCommand {
     )
     var listenFhirUrls: String?
     @OptionGroup var limits: LimitOptions
+    @OptionGroup var encryption: EncryptionOptions
     @OptionGroup var fhirOptions: FHIROptions
     @OptionGroup var clientSecurity: ClientSecurityOptions
     @OptionGroup var peerSecurity: PeerSecurityOptions
@@ -181,6 +182,7 @@ struct Spined: AsyncParsableCommand {
         }
         configuration.logBytesKept = logBytesKept
         try limits.apply(to: &configuration)
+        let keyReloads = try await encryption.apply(to: &configuration)
         let isSecure = !clientSecurity.certFile.isEmpty
         let listenFhirUrls =
             listenFhirUrls ?? "\(isSecure ? "https" : "http")://localhost:8080"
@@ -235,6 +237,7 @@ struct Spined: AsyncParsableCommand {
             _exit(1)
         }
         try await node.start()
+        keyReloads?.deliver(to: node)
         let stop = signals.first { node.stopWaiting() }
         let store = NodeStore(node)
         let status = try await StatusListeners.start(

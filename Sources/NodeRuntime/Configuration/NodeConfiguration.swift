@@ -89,6 +89,8 @@ package struct NodeConfiguration: Sendable {
     package var zone: String
     /// TLS between the members; nil when their URLs are clear text.
     package var peerSecurity: PeerSecurity?
+    /// Encryption at rest; nil: the data directory is in clear text.
+    package var encryption: EncryptionSettings?
     package var heartbeatInterval: Duration
     package var electionTimeout: Duration
     /// By how many parts per million clocks may run faster or slower than true time, for leader leases; 0: there

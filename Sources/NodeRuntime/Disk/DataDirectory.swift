@@ -8,6 +8,7 @@ import Synchronization
 ///     DATA-DIR/identity    who the node is, and how often it was started
 ///     DATA-DIR/origin      how the node came into its cluster (`ClusterOrigin`)
 ///     DATA-DIR/restored    the offline restore that filled the directory (`RestoredDirectory`)
+///     DATA-DIR/keys        the data keys, sealed with the master key (`Keyring`)
 ///     DATA-DIR/removed     why the node must not start any more
 ///     DATA-DIR/peers       which data directory each other member has
 ///     DATA-DIR/starts      what tells the last starts apart from those of a copy
@@ -38,10 +39,16 @@ final class DataDirectory: Sendable {
         var isInitialized: Bool
         /// The format version of the directory: a release that does not support the level refuses it.
         var level = ClusterLevel.one
+        var isEncrypted = false
     }
+
+    /// Added to the format version of an encrypted directory, so that releases without encryption refuse it.
+    private static let encryptedVersionOffset = 1000
 
     let path: String
     let identity: Identity
+    /// nil if the directory is not encrypted.
+    let keys: DataKeys?
     /// What this start and those before it have drawn, this one first (`StartNumbers`).
     let starts: [UInt64]
     private let lock: Int32
@@ -106,11 +113,13 @@ final class DataDirectory: Sendable {
     }
 
     private init(
-        path: String, stateParent: String, identity: Identity, starts: [UInt64], lock: Int32
+        path: String, stateParent: String, identity: Identity, keys: DataKeys?, starts: [UInt64],
+        lock: Int32
     ) {
         self.path = path
         self.stateParent = stateParent
         self.identity = identity
+        self.keys = keys
         self.starts = starts
         self.lock = lock
         let logPath = "\(path)/log"
@@ -131,6 +140,7 @@ final class DataDirectory: Sendable {
     /// written to it any more.
     func release() {
         isReleased.withLock { $0 = true }
+        keys?.close()
         log.withLock { log in
             log?.release()
             log = nil
@@ -143,7 +153,8 @@ final class DataDirectory: Sendable {
 
     /// Opens the directory, or makes it when it is not there; counts the start.
     static func open(
-        path: String, cluster: ClusterID, node: NodeID, isRestored: Bool = false
+        path: String, cluster: ClusterID, node: NodeID, isRestored: Bool = false,
+        encryption: EncryptionSettings? = nil
     ) throws(ConfigurationError) -> DataDirectory {
         try makeDirectory(path)
         let lock = try takeLock(path)
@@ -174,6 +185,11 @@ final class DataDirectory: Sendable {
                     cluster: cluster, node: node, directory: .random(in: 1 ... .max),
                     incarnation: 1, isInitialized: false, level: isRestored ? .two : .one)
             }
+            // Before the first write: a wrong key changes nothing.
+            let keys = try DataKeys.prepare(
+                in: path, encryption, isEncrypted: identity.isEncrypted,
+                hasData: identity.incarnation > 1 || isRestored)
+            identity.isEncrypted = keys != nil
             let numbers = try StartNumbers.count(identity.incarnation, path: path)
             try writeIdentity(identity, path: path)
             try makeDirectory("\(path)/log")
@@ -181,7 +197,7 @@ final class DataDirectory: Sendable {
             try makeDirectory("\(stateParent)/state")
             try syncDirectory(path)
             return DataDirectory(
-                path: path, stateParent: stateParent, identity: identity,
+                path: path, stateParent: stateParent, identity: identity, keys: keys,
                 starts: numbers.latest(identity.incarnation), lock: lock)
         } catch {
             Glibc.close(lock)
@@ -235,7 +251,9 @@ final class DataDirectory: Sendable {
             fields[parts[0]] = parts[1]
         }
         guard let version = fields["version"].flatMap({ Int($0) }) else { throw damaged(path) }
-        guard (1...Int(ClusterLevel.latest.rawValue)).contains(version) else {
+        let isEncrypted = version > encryptedVersionOffset
+        let level = isEncrypted ? version - encryptedVersionOffset : version
+        guard (1...Int(ClusterLevel.latest.rawValue)).contains(level) else {
             throw ConfigurationError(
                 "--data-dir \(path) has format version \(version); this program reads versions "
                     + "1 to \(ClusterLevel.latest); start the version of spined that wrote it")
@@ -250,7 +268,8 @@ final class DataDirectory: Sendable {
         let identity = Identity(
             cluster: ClusterID(cluster), node: NodeID(node), directory: directory,
             incarnation: incarnation,
-            isInitialized: initialized == 1, level: ClusterLevel(UInt16(version)))
+            isInitialized: initialized == 1, level: ClusterLevel(UInt16(level)),
+            isEncrypted: isEncrypted)
         guard CRC32C.checksum(Array(body(identity).utf8)) == checksum else { throw damaged(path) }
         return identity
     }
@@ -263,7 +282,7 @@ final class DataDirectory: Sendable {
 
     private static func body(_ identity: Identity) -> String {
         """
-        version \(identity.level)
+        version \(Int(identity.level.rawValue) + (identity.isEncrypted ? encryptedVersionOffset : 0))
         cluster \(identity.cluster)
         member \(identity.node)
         directory \(String(identity.directory, radix: 16))
@@ -364,7 +383,7 @@ final class DataDirectory: Sendable {
         return file
     }
 
-    /// nil when the file is not there. Files of a data directory's own are below 64 KiB.
+    /// nil when the file is not there. Files of a data directory's own are below 128 KiB.
     static func readFile(_ path: String) throws(ConfigurationError) -> String? {
         let file = Glibc.open(path, O_RDONLY | O_CLOEXEC)
         if file < 0 {
@@ -373,7 +392,7 @@ final class DataDirectory: Sendable {
             throw failure("open", path)
         }
         defer { Glibc.close(file) }
-        var bytes = Bytes(repeating: 0, count: 1 << 16)
+        var bytes = Bytes(repeating: 0, count: 1 << 17)
         let count = read(file, &bytes, bytes.count)
         guard count >= 0 else { throw failure("read", path) }
         return String(decoding: bytes[..<count], as: UTF8.self)

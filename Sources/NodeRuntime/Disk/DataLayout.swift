@@ -15,7 +15,8 @@ enum DataLayout {
     static func isUnused(_ path: String) throws(ConfigurationError) -> Bool {
         for name in try names(in: path) {
             switch name {
-            case "lock", "starts", "starts.new", "identity.new", "restored.new", lostAndFound:
+            case "lock", "starts", "starts.new", "identity.new", "restored.new", "keys", "keys.new",
+                lostAndFound:
                 continue
             case "log", "state":
                 let inner = try names(in: "\(path)/\(name)")

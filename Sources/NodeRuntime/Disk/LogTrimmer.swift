@@ -27,6 +27,8 @@ final class LogTrimmer: Sendable {
     private let logger: Logger
     /// Nothing is kept but the segment that is written, until the others have gone.
     private let hasDamage = Atomic(false)
+    /// Segments with lower numbers are to go, however short the log is.
+    private let firstKept = Atomic<UInt64>(0)
     private let stateGuard: StateGuard
     private let fatal: @Sendable (String) -> Void
     /// Nothing is ever posted: it ends the thread.
@@ -61,6 +63,12 @@ final class LogTrimmer: Sendable {
         hasDamage.store(true, ordering: .relaxed)
     }
 
+    /// Truncates the entries of earlier segments, once neither the state nor a live follower needs them. From any
+    /// thread.
+    func releaseSegments(below segment: SegmentNumber) {
+        firstKept.store(segment.rawValue, ordering: .relaxed)
+    }
+
     /// The thread's body.
     func run() {
         var lastFlush: UInt64 = 0
@@ -78,12 +86,15 @@ final class LogTrimmer: Sendable {
     private func trim(_ lastFlush: inout UInt64) throws(RecordStoreError) {
         metrics.logBytes.set(log.deviceBytes)
         let hasDamage = hasDamage.load(ordering: .relaxed)
-        let spare = log.lastEntries(beforeNewest: hasDamage ? 0 : bytesKept)
-        guard !spare.isEmpty else {
-            if hasDamage { self.hasDamage.store(false, ordering: .relaxed) }
-            return
+        var spare = log.lastEntries(beforeNewest: hasDamage ? 0 : bytesKept)
+        if !spare.isEmpty {
+            stateGuard.logIsTooLong(for: spare.keys.sorted())
+        } else if hasDamage {
+            self.hasDamage.store(false, ordering: .relaxed)
         }
-        stateGuard.logIsTooLong(for: spare.keys.sorted())
+        let released = log.lastEntries(below: SegmentNumber(firstKept.load(ordering: .relaxed)))
+        spare.merge(released) { max($0, $1) }
+        guard !spare.isEmpty else { return }
         let surplus =
             hasDamage ? spare : log.lastEntries(beforeNewest: bytesKept * Self.followersFactor)
         var persisted = try persistedIndexes(spare)

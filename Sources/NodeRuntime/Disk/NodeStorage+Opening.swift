@@ -36,7 +36,8 @@ extension NodeStorage {
         var groups: [GroupID: RecoveredGroup]
         do throws(LogError) {
             let report: RecoveryReport
-            (log, groups, report) = try recoverLog(device, identity, settings)
+            (log, groups, report) = try recoverLog(
+                device, identity, settings, cipher: directory.keys.map(LogCipher.init))
             tell(report, logger)
             var beginning: [GroupID] = []
             if !directory.identity.isInitialized {
@@ -80,12 +81,14 @@ extension NodeStorage {
     }
 
     private static func recoverLog(
-        _ device: FileLogDevice, _ identity: LogIdentity, _ settings: LogSettings
+        _ device: FileLogDevice, _ identity: LogIdentity, _ settings: LogSettings,
+        cipher: LogCipher?
     ) throws(LogError) -> (
         log: ReplicatedLog, groups: [GroupID: RecoveredGroup], report: RecoveryReport
     ) {
         do throws(LogError) {
-            return try ReplicatedLog.open(device: device, identity: identity, settings: settings)
+            return try ReplicatedLog.open(
+                device: device, identity: identity, settings: settings, cipher: cipher)
         } catch {
             // An earlier salvage may have left records of peers to be desired. They have gone since, and no
             // entry is lost.
@@ -94,7 +97,8 @@ extension NodeStorage {
             else { throw error }
             var settings = settings
             settings.salvagesDamage = true
-            return try ReplicatedLog.open(device: device, identity: identity, settings: settings)
+            return try ReplicatedLog.open(
+                device: device, identity: identity, settings: settings, cipher: cipher)
         }
     }
 
@@ -176,7 +180,7 @@ extension NodeStorage {
         try mark.write(in: directory.path)
         try directory.setStateAside()
         // Table files are counted from the first again.
-        try ScrubPlace.write(nil, in: directory.path)
+        try ScrubPlace.write(nil, in: directory.path, keys: directory.keys)
         mark = RebuildMark(isEverything: false, groups: Set(GroupSetup.groupIDs))
         try mark.write(in: directory.path)
     }
@@ -191,7 +195,7 @@ extension NodeStorage {
         let reserve = directory.reserve
         do throws(StorageError) {
             engine = try RocksDBEngine.open(
-                directory: directory.statePath, settings: settings,
+                directory: directory.statePath, settings: settings, keys: directory.keys,
                 makeRoom: { bytes, isUrgent in
                     reserve.release(bytes, keeping: isUrgent ? 0 : mergingLeaves)
                 })

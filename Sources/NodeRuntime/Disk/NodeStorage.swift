@@ -42,7 +42,7 @@ struct NodeStorage: Sendable {
         try origin.check(configuration)
         let directory = try DataDirectory.open(
             path: configuration.dataDirectory, cluster: origin.cluster, node: origin.node,
-            isRestored: restoreID != nil)
+            isRestored: restoreID != nil, encryption: configuration.encryption)
         if known == nil { try origin.write(in: directory.path) }
         // Who is a member now stands in what is to be opened.
         let members = try ClusterOrigin.addresses(in: directory.path) ?? origin.members
@@ -52,7 +52,7 @@ struct NodeStorage: Sendable {
             firstTerm: restoreID == nil ? .zero : ShardLoader.term, logger: logger)
         directory.removeDiscardedState()
         var mark = try RebuildMark.read(in: directory.path)
-        let disputes = try Dispute.read(in: directory.path)
+        let disputes = try Dispute.read(in: directory.path, keys: directory.keys)
         let (engine, stores) = try openState(
             directory, &mark, settings: configuration.engineSettings,
             mergingLeaves: configuration.diskReserveBytes / 2, hasPeers: hasPeers, logger: logger)

@@ -6,15 +6,19 @@ import RecordStore
 /// `DATA-DIR/disputes`, so that a member that is started again does not show what it has before that is
 /// decided (docs/operations/integrity.md).
 struct Dispute: Hashable, Sendable {
-    private static let fileName = "disputes"
+    static let fileName = "disputes"
 
     /// Voters that have had something else.
     var opponents: Set<NodeID> = []
     /// What they differ in, where the digests of what was applied do not tell.
     var piece: KeyPiece?
 
-    static func read(in path: String) throws(ConfigurationError) -> [GroupID: Dispute] {
-        guard let text = try DataDirectory.readFile("\(path)/\(fileName)") else { return [:] }
+    static func read(in path: String, keys: DataKeys? = nil) throws(ConfigurationError) -> [GroupID:
+        Dispute]
+    {
+        guard let text = try SensitiveFile(fileName, in: path, keys: keys).read() else {
+            return [:]
+        }
         var disputes: [GroupID: Dispute] = [:]
         for line in text.split(whereSeparator: \.isNewline) {
             let words = line.split(separator: " ")
@@ -39,9 +43,10 @@ struct Dispute: Hashable, Sendable {
 
     /// Durable when it returns. There is no file without disputes.
     static func write(
-        _ disputes: [GroupID: Dispute], in path: String
+        _ disputes: [GroupID: Dispute], in path: String, keys: DataKeys? = nil
     ) throws(ConfigurationError) {
-        guard !disputes.isEmpty else { return try DataDirectory.remove(fileName, in: path) }
+        let file = SensitiveFile(fileName, in: path, keys: keys)
+        guard !disputes.isEmpty else { return try file.write(nil) }
         var body = "version 1\n"
         for (group, dispute) in disputes.sorted(by: { $0.key < $1.key }) {
             for node in dispute.opponents.sorted() {
@@ -52,7 +57,7 @@ struct Dispute: Hashable, Sendable {
                 body += "piece \(group.rawValue) \(bytes.base64EncodedString())\n"
             }
         }
-        try DataDirectory.replace(fileName, in: path, with: body)
+        try file.write(body)
     }
 
     private static func unreadable(_ path: String) -> ConfigurationError {

@@ -17,6 +17,7 @@ final class IntegrityChecker: NodeComponent {
             stores: storage.stores, engine: storage.engine, log: storage.log, board: context.board,
             exchange: context.mailboxes.digests, stateGuard: stateGuard, trimmer: trimmer,
             metrics: context.metrics, logger: context.logger, path: storage.directory.path,
+            keys: storage.directory.keys,
             bytesPerSecond: configuration.scrubBytesPerSecond,
             interval: configuration.scrubInterval)
         scrubber = configuration.scrubBytesPerSecond == 0 ? nil : Scrubber(environment: environment)

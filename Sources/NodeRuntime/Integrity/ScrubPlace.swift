@@ -14,7 +14,7 @@ enum ScrubPlace: Hashable, Sendable {
 
     static let beginning = ScrubPlace.tables(after: 0)
 
-    private static let fileName = "scrub"
+    static let fileName = "scrub"
     /// A longer key is cut: what lies between is read once more.
     private static let keyBytesMax = 4 << 10
 
@@ -33,8 +33,10 @@ enum ScrubPlace: Hashable, Sendable {
 
     /// - Returns: nil where there is no file, or one that says nothing: whatever is wrong with it costs a pass that
     ///   begins anew.
-    static func read(in path: String) -> ScrubPlace? {
-        guard let text = try? DataDirectory.readFile("\(path)/\(fileName)") else { return nil }
+    static func read(in path: String, keys: DataKeys? = nil) -> ScrubPlace? {
+        guard let text = try? SensitiveFile(fileName, in: path, keys: keys).read() else {
+            return nil
+        }
         let place = ScrubPlace(text.split(whereSeparator: \.isWhitespace))
         return place.flatMap { text == DataDirectory.sealed($0.body) ? $0 : nil }
     }
@@ -42,9 +44,10 @@ enum ScrubPlace: Hashable, Sendable {
     /// Durable when it returns.
     ///
     /// - Parameter place: nil: no pass is under way.
-    static func write(_ place: ScrubPlace?, in path: String) throws(ConfigurationError) {
-        guard let place else { return try DataDirectory.remove(fileName, in: path) }
-        try DataDirectory.replace(fileName, in: path, with: place.body, takesReserve: false)
+    static func write(_ place: ScrubPlace?, in path: String, keys: DataKeys? = nil)
+        throws(ConfigurationError)
+    {
+        try SensitiveFile(fileName, in: path, keys: keys).write(place?.body, takesReserve: false)
     }
 
     private var body: String {

@@ -57,6 +57,8 @@ final class Scrubber: Sendable {
         var logger: Logger
         /// The node's data directory.
         var path: String
+        /// nil if that is not encrypted.
+        var keys: DataKeys?
         /// `NodeConfiguration.scrubBytesPerSecond`, above 0.
         var bytesPerSecond: Int
         /// From the beginning of a pass to that of the next one, if it does not take longer.
@@ -96,7 +98,7 @@ final class Scrubber: Sendable {
         pace.store(bytesPerSecond(), ordering: .relaxed)
         notedAt.store(monotonicNanoseconds(), ordering: .relaxed)
         let groups = environment.stores.keys
-        var place = ScrubPlace.read(in: environment.path) ?? .beginning
+        var place = ScrubPlace.read(in: environment.path, keys: environment.keys) ?? .beginning
         while true {
             switch place {
             case .tables(let number): try scrubTables(after: number)
@@ -116,7 +118,7 @@ final class Scrubber: Sendable {
     /// has to find that again, and it may stand before the place.
     private func note(_ place: ScrubPlace?) {
         let isDamaged = environment.stores.keys.contains(where: environment.stateGuard.isDamaged)
-        try? ScrubPlace.write(isDamaged ? nil : place, in: environment.path)
+        try? ScrubPlace.write(isDamaged ? nil : place, in: environment.path, keys: environment.keys)
         notedAt.store(monotonicNanoseconds(), ordering: .relaxed)
     }
 

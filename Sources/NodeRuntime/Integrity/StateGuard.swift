@@ -343,7 +343,7 @@ final class StateGuard: Sendable {
             change(&disputes)
             guard disputes != before else { return }
             do throws(ConfigurationError) {
-                try Dispute.write(disputes, in: directory.path)
+                try Dispute.write(disputes, in: directory.path, keys: directory.keys)
             } catch {
                 // A start that does not know finds it out again.
                 logger.error("\(error)")

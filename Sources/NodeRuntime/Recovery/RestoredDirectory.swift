@@ -32,9 +32,12 @@ package final class RestoredDirectory {
     package let path: String
     private let lock: Int32
     private var record: Record
+    private let keys: DataKeys?
 
     /// Creates the directory, or takes one that is empty or holds an earlier attempt at the same restore.
-    package init(path: String, restoreID: String) throws(ConfigurationError) {
+    package init(path: String, restoreID: String, encryption: EncryptionSettings? = nil)
+        throws(ConfigurationError)
+    {
         try DataDirectory.makeDirectory(path)
         let found = try Record.read(in: path)
         guard try DataDirectory.readFile("\(path)/identity") == nil,
@@ -51,7 +54,19 @@ package final class RestoredDirectory {
         }
         self.path = path
         record = found ?? Record(restoreID: restoreID)
-        lock = try DataDirectory.takeLock(path)
+        let lock = try DataDirectory.takeLock(path)
+        do throws(ConfigurationError) {
+            guard found == nil || encryption == nil || Keyring.exists(in: path) else {
+                throw ConfigurationError(
+                    "--data-dir \(path) holds a restore in clear text; delete it to restore with a key"
+                )
+            }
+            keys = try DataKeys.prepare(in: path, encryption, isEncrypted: false, hasData: false)
+        } catch {
+            close(lock)
+            throw error
+        }
+        self.lock = lock
         if found == nil { try DataDirectory.replace(Self.fileName, in: path, with: record.body) }
     }
 
@@ -70,19 +85,28 @@ package final class RestoredDirectory {
         var settings = RocksDBSettings()
         settings.cacheBytes = 32 << 20
         settings.memtableBytes = 4 << 20
-        return try RocksDBEngine.open(directory: try statePath(), settings: settings)
+        return try RocksDBEngine.open(directory: try statePath(), settings: settings, keys: keys)
+    }
+
+    /// Takes over the data keys of a directory of the same restore, whose state is to be copied here.
+    package func copyKeys(from other: RestoredDirectory) throws(ConfigurationError) {
+        try other.keys?.copy(to: path)
+    }
+
+    private func checkpointFile(of keyspace: KeyspaceID) -> SensitiveFile {
+        SensitiveFile("restoring-\(keyspace)", in: path, keys: keys)
     }
 
     /// The key through which a keyspace has been loaded. A missing or damaged record only repeats work.
     package func checkpoint(of keyspace: KeyspaceID) -> Bytes? {
-        guard let text = try? DataDirectory.readFile("\(path)/restoring-\(keyspace)"),
+        guard let text = try? checkpointFile(of: keyspace).read(),
             let line = text.split(separator: "\n").first, DataDirectory.sealed("\(line)\n") == text
         else { return nil }
         return Hex.decode(String(line))
     }
 
     package func setCheckpoint(_ key: Bytes, of keyspace: KeyspaceID) throws(ConfigurationError) {
-        try DataDirectory.replace("restoring-\(keyspace)", in: path, with: Hex.encode(key) + "\n")
+        try checkpointFile(of: keyspace).write(Hex.encode(key) + "\n")
     }
 
     /// From now on a node may start here. The state must be durable.
@@ -90,7 +114,7 @@ package final class RestoredDirectory {
         record.isComplete = true
         try DataDirectory.replace(Self.fileName, in: path, with: record.body)
         for keyspace in KeyspaceID.all {
-            try DataDirectory.remove("restoring-\(keyspace)", in: path)
+            try checkpointFile(of: keyspace).write(nil)
         }
     }
 

@@ -15,12 +15,19 @@ package final class StoppedNode {
 
     private let path: String
     private let scratch: String
+    private let keys: DataKeys?
     private let lock: Int32
     private var engine: RocksDBEngine?
 
-    /// - Parameter scratch: an empty directory, which the caller deletes.
-    package init(path: String, scratch: String) throws(ConfigurationError) {
-        cluster = try DataDirectory.readIdentity(in: path).cluster
+    /// - Parameters:
+    ///   - scratch: an empty directory, which the caller deletes.
+    ///   - encryption: needed if the directory is encrypted. The scratch copy is then encrypted too.
+    package init(
+        path: String, scratch: String, encryption: EncryptionSettings? = nil
+    ) throws(ConfigurationError) {
+        let identity = try DataDirectory.readIdentity(in: path)
+        cluster = identity.cluster
+        keys = try DataKeys.unlock(in: path, encryption, isEncrypted: identity.isEncrypted)
         self.path = URL(fileURLWithPath: path).path
         self.scratch = scratch
         lock = open("\(path)/lock", O_RDONLY | O_CLOEXEC)
@@ -41,7 +48,7 @@ package final class StoppedNode {
                 "--data-dir \(path): the node had given up its copy of keyspace \(lost) as damaged; "
                     + "use another member's directory")
         }
-        if try !Dispute.read(in: path).isEmpty {
+        if try !Dispute.read(in: path, keys: keys).isEmpty {
             warnings.append("the other members disputed this node's records")
         }
         try mirror("\(try DataLayout.stateParent(in: path))/state", as: "state")
@@ -49,7 +56,8 @@ package final class StoppedNode {
         settings.createIfMissing = false
         settings.cacheBytes = 128 << 20
         settings.memtableBytes = 16 << 20
-        let engine = try RocksDBEngine.open(directory: "\(scratch)/state", settings: settings)
+        let engine = try RocksDBEngine.open(
+            directory: "\(scratch)/state", settings: settings, keys: keys)
         self.engine = engine
         let stores = try keyspaces.map {
             try RecordStore(engine: engine, group: $0.group, keyspace: $0)
@@ -92,7 +100,8 @@ package final class StoppedNode {
             device: device,
             identity: LogIdentity(
                 cluster: cluster, node: try DataDirectory.readIdentity(in: path).node),
-            settings: LogSettings(requireExisting: true, salvagesDamage: true))
+            settings: LogSettings(requireExisting: true, salvagesDamage: true),
+            cipher: keys.map(LogCipher.init))
         for store in stores {
             guard let known = groups[store.group], !known.isUntrusted else {
                 warnings.append(
