@@ -35,6 +35,8 @@ struct SnapshotCreateCommand: AsyncParsableCommand {
             "After the loss of a quorum: copy a stopped node's data directory.", valueName: "dir"))
     var dataDir: String?
 
+    @OptionGroup var encryption: EncryptionKeyOptions
+
     @Argument(help: ArgumentHelp("Where the recovery point goes.", valueName: "dest"))
     var directory: String
 
@@ -64,6 +66,7 @@ struct SnapshotCreateCommand: AsyncParsableCommand {
     private var workspace: Workspace { Workspace(say: complain) }
 
     func validate() throws {
+        try encryption.check(hasDataDirectory: dataDir != nil)
         guard !(stale && dataDir != nil) else {
             throw ValidationError("give only one of --stale and --data-dir")
         }
@@ -100,9 +103,10 @@ struct SnapshotCreateCommand: AsyncParsableCommand {
                     try await finish(sink, creator, missing: stale ? Self.missing(creator) : nil)
                 }
             }
+            let keys = try await encryption.settings()
             let sink = try makeSink(.dataDirectory, signedBy: nil)
             var creator = PointCreator(sink: sink, workspace: workspace)
-            let unconfirmed = try await creator.copy(fromStoppedNode: dataDir)
+            let unconfirmed = try await creator.copy(fromStoppedNode: dataDir, encryption: keys)
             let extra =
                 unconfirmed == 0
                 ? ""

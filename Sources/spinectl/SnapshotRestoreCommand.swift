@@ -30,6 +30,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             valueName: "dir"))
     var dataDir: [String] = []
 
+    @OptionGroup var encryption: EncryptionKeyOptions
     @OptionGroup var target: TargetOptions
     @OptionGroup var point: RecoveryPointOptions
 
@@ -52,6 +53,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
     }
 
     func validate() throws {
+        try encryption.check(hasDataDirectory: !dataDir.isEmpty)
         guard dataDir.isEmpty || !discardInterrupted else {
             throw ValidationError(
                 "--discard-interrupted is for a running cluster; delete the --data-dir instead")
@@ -65,6 +67,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
 
     func run() async throws {
         try await reportingFailures {
+            let keys = try await encryption.settings()
             let workspace = point.trust.workspace
             let (source, time) = try await source(workspace)
             var restored = source.keyspaces.map {
@@ -85,7 +88,8 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
                     }
                 }
             } else {
-                try await OfflineRestore(source, workspace: workspace).run(into: dataDir)
+                try await OfflineRestore(source, workspace: workspace).run(
+                    into: dataDir, encryption: keys)
             }
             let notes = [
                 time.map { "state as of \($0)" },

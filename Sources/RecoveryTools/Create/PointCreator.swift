@@ -94,10 +94,12 @@ package struct PointCreator {
     }
 
     /// - Returns: the number of log entries that are included although the node did not know them to be committed.
-    package mutating func copy(fromStoppedNode path: String) async throws -> Int {
+    package mutating func copy(fromStoppedNode path: String, encryption: EncryptionSettings? = nil)
+        async throws -> Int
+    {
         let workspace = workspace
         return try await workspace.withDirectory { scratch in
-            let node = try StoppedNode(path: path, scratch: scratch)
+            let node = try StoppedNode(path: path, scratch: scratch, encryption: encryption)
             defer { node.close() }
             try await copy(
                 try node.readers(of: KeyspaceID.all.filter { $0 != .system }), of: node.cluster)

@@ -23,10 +23,12 @@ package struct OfflineRestore {
 
     private var id: String { ShardLoader.restoreIDPrefix + source.id }
 
-    package func run(into paths: [String]) async throws {
+    package func run(into paths: [String], encryption: EncryptionSettings? = nil) async throws {
         // RocksDB creates its files with 0644.
         umask(0o077)
-        let directories = try paths.map { try RestoredDirectory(path: $0, restoreID: id) }
+        let directories = try paths.map {
+            try RestoredDirectory(path: $0, restoreID: id, encryption: encryption)
+        }
         guard let first = directories.first else { return }
         if !first.isComplete {
             let engine = try first.openEngine()
@@ -41,6 +43,7 @@ package struct OfflineRestore {
         }
         for directory in directories.dropFirst() where !directory.isComplete {
             workspace.note("copying to \(directory.path)")
+            try directory.copyKeys(from: first)
             try Self.copy(try first.statePath(), to: try directory.statePath())
             try directory.complete()
         }
