@@ -1,6 +1,6 @@
 """Damage to the data of a member: rows that are gone although every checksum is right, and bytes flipped in its
 tables, its MANIFEST and its log, there also while it runs. It is repaired from the others or refused, never
-served (docs/operations/integrity.md)."""
+served (docs/operations/integrity.md). With --encrypted the members encrypt their directories."""
 
 import argparse
 import os
@@ -24,7 +24,6 @@ CORRUPT = 2
 # election timeout is cut off where the state holds it: a busy machine must not take so long.
 SHORT_LOG = ["--log-bytes-kept", str(8 << 20), "--election-timeout", "3000"]
 VALUE_BYTES = 12_000
-MARK = re.compile(rb"<\d{6}>")
 LOG_IS_DAMAGED = "the log is damaged"
 
 
@@ -155,7 +154,9 @@ def check_manifest(checks, cluster):
     victim = follower(cluster)
     cluster.stop([victim])
     manifest = next((victim.data / "state").glob("MANIFEST-*"))
-    flip(manifest, lambda size: [size // 2])
+    # An encrypted file's header is mostly unused.
+    start = 4096 if manifest.read_bytes().startswith(b"SPINEENC") else 0
+    flip(manifest, lambda size: [(start + size) // 2])
     cluster.start([victim])
     with checks.check("a member whose MANIFEST rots takes the state from the others at once"):
         check_equal(cluster)
@@ -167,7 +168,6 @@ def mark(number):
 
 
 def write(node, numbers):
-    """Values that can be found in the log, wherever sectors cut them."""
     client = etcd.Client(node.endpoint)
     for number in numbers:
         client.put(key(number), mark(number) * (VALUE_BYTES // 8), timeout=20)
@@ -195,9 +195,16 @@ def segments(node):
     return sorted((node.data / "log").glob("segment-*.log"))
 
 
+def long_entries(segment):
+    """An offset inside each value, also an encrypted one: the middle of a run of sectors that continue a batch
+    (docs/formats/log-segment.md, "Sector")."""
+    roles = segment.read_bytes()[507::512]
+    return [(run.start() + 10) * 512 + 100 for run in re.finditer(rb"\xc4{20,}", roles)]
+
+
 def flip_values(segment):
     """A byte of some entries, from the first to the last."""
-    places = [found.start() for found in MARK.finditer(segment.read_bytes())]
+    places = long_entries(segment)
     assert places, f"{segment} holds no value"
     flip(segment, lambda size: places[::len(places) // 5 + 1])
 
@@ -207,8 +214,8 @@ def damaged_entries(node):
                for name in ("system", "default", "fhir"))
 
 
-def check_log(checks, folder, program):
-    cluster = LocalCluster(folder, program, flags=SHORT_LOG)
+def check_log(checks, folder, program, flags):
+    cluster = LocalCluster(folder, program, flags=SHORT_LOG + flags)
     cluster.start()
     cluster.wait_serving()
     write(cluster.nodes[0], range(KEYS))
@@ -239,10 +246,9 @@ def check_log(checks, folder, program):
     cluster.start([victim, other])
     cluster.wait_serving([victim, other])
     leader = processes.wait_until("a leader", lambda: etcd.leader_of([victim, other], 1), 30)
-    for segment in segments(leader):
-        place = segment.read_bytes().find(mark(KEYS + 15))
-        if place >= 0:
-            flip(segment, lambda size: [place])
+    # One of the entries that the third member lacks.
+    segment, place = [(path, place) for path in segments(leader) for place in long_entries(path)][-5]
+    flip(segment, lambda size: [place])
     cluster.start([third])
     with checks.check("a leader that meets rot as it reads for a member that is behind is repaired, too"):
         cluster.wait_serving()
@@ -253,8 +259,8 @@ def check_log(checks, folder, program):
     cluster.stop()
 
 
-def check_log_alone(checks, folder, program):
-    cluster = LocalCluster(folder, program, nodes=1, flags=SHORT_LOG)
+def check_log_alone(checks, folder, program, flags):
+    cluster = LocalCluster(folder, program, nodes=1, flags=SHORT_LOG + flags)
     node = cluster.nodes[0]
     cluster.start()
     cluster.wait_serving()
@@ -279,27 +285,34 @@ def check_log_alone(checks, folder, program):
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--bin", type=Path, required=True)
+    parser.add_argument("--encrypted", action="store_true")
     options = parser.parse_args()
     processes.exit_on_signals()
-    checks = Checks("integrity")
+    checks = Checks("integrity, encrypted" if options.encrypted else "integrity")
     with processes.scratch() as folder:
+        flags = []
+        if options.encrypted:
+            (Path(folder) / "key").write_bytes(os.urandom(32))
+            flags = ["--encryption-key-file", Path(folder) / "key"]
         cluster = LocalCluster(Path(folder) / "integrity", options.bin / "spined",
-                               flags=["--corrupt-check-time", "1s"])
+                               flags=["--corrupt-check-time", "1s", *flags])
         cluster.start()
         cluster.wait_serving()
         client = etcd.Client(cluster.nodes[0].endpoint)
         for number in range(KEYS):
             client.put(key(number), os.urandom(500))
         client.close()
-        if shutil.which("ldb"):
-            check_lost_row(checks, cluster)
-        else:
-            checks.skip("rows lost in silence", "rocksdb-tools is not installed", 2)
+        # ldb, which removes the row, cannot open an encrypted state.
+        if not options.encrypted:
+            if shutil.which("ldb"):
+                check_lost_row(checks, cluster)
+            else:
+                checks.skip("rows lost in silence", "rocksdb-tools is not installed", 2)
         check_tables(checks, cluster)
         check_manifest(checks, cluster)
         cluster.stop()
-        check_log(checks, Path(folder) / "log", options.bin / "spined")
-        check_log_alone(checks, Path(folder) / "alone", options.bin / "spined")
+        check_log(checks, Path(folder) / "log", options.bin / "spined", flags)
+        check_log_alone(checks, Path(folder) / "alone", options.bin / "spined", flags)
     checks.finish()
 
 

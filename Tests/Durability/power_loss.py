@@ -8,6 +8,7 @@ nothing from the start of the load on, as if sync were switched off. The power l
 write of that round, and the comparison has to report the loss through every node.
 
     power_loss.py --bin DIR [--seed N] [--rounds N]
+    power_loss.py --encrypted       with encryption at rest, and a key rotation shortly before each loss
     power_loss.py --etcd            the same on Debian's etcd, to try the test itself, on disks
                                     that sync names with files: etcd 3.4 leans on that
 """
@@ -16,8 +17,10 @@ import argparse
 import collections
 import contextlib
 import json
+import os
 import random
 import secrets
+import signal
 import sys
 import tempfile
 import threading
@@ -37,6 +40,7 @@ WRITERS = 8
 BULK_WRITERS = 1  # of them; its values fill memtables and log segments
 KEYS_PER_WRITER = 40
 LOAD_SECONDS = (1.5, 5.0)
+ROTATION_SECONDS = 1.5  # at most, from a key rotation to the loss of power
 WRITES_MIN = 20  # acknowledged before the power fails, however slow the machine
 WAIT_SECONDS = 120
 MARKER = b"marker"  # written once, with syncs switched off
@@ -203,13 +207,27 @@ class Records(threading.Thread):
 class Trial:
     """A cluster on three disks."""
 
-    def __init__(self, folder, server, seed):
+    def __init__(self, folder, server, seed, encrypted=False):
         self.chance = random.Random(seed)
-        self.cluster = LossyCluster(folder, server, self.chance)
+        self.key = folder / "key" if encrypted else None
+        self.previous_key = folder / "previous-key"
+        flags = []
+        if encrypted:
+            self.key.write_bytes(self.chance.randbytes(32))
+            flags = ["--encryption-key-file", self.key, "--encryption-previous-key-file", self.previous_key]
+        self.cluster = LossyCluster(folder, server, self.chance, flags=flags)
         self.expected = Expected()
         self.records = []
 
-    def load(self, round_number, seconds):
+    def rotate_key(self):
+        """Returns at a random moment of the rotation or of the re-encryption that follows it."""
+        self.key.replace(self.previous_key)
+        self.key.write_bytes(self.chance.randbytes(32))
+        for node in self.cluster.nodes:
+            os.kill(node.pid, signal.SIGHUP)
+        time.sleep(ROTATION_SECONDS * self.chance.random() ** 3)
+
+    def load(self, round_number, seconds, rotates=False):
         """Load for some seconds, ended by the loss of power."""
         stop = threading.Event()
         writers = [
@@ -226,6 +244,8 @@ class Trial:
             time.sleep(seconds)
             processes.wait_until(f"{WRITES_MIN} acknowledged writes",
                                  lambda: self.expected.count >= before + WRITES_MIN, WAIT_SECONDS)
+            if rotates:
+                self.rotate_key()
             said = self.cluster.power_loss()
         finally:
             stop.set()
@@ -266,20 +286,21 @@ def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--bin", type=Path)
     parser.add_argument("--etcd", action="store_true")
+    parser.add_argument("--encrypted", action="store_true")
     parser.add_argument("--seed", type=int, default=secrets.randbelow(1 << 32))
     parser.add_argument("--rounds", type=int, default=3)
     options = parser.parse_args()
     processes.exit_on_signals()
-    checks = Checks("power loss")
+    checks = Checks("power loss, encrypted" if options.encrypted else "power loss")
     reason = lossyfs.why_unusable()
     if reason:
         checks.skip("power loss of all nodes", reason, options.rounds + 1)
         checks.finish()
     server = Path("/usr/bin/etcd") if options.etcd else options.bin / "spined"
     print(f"seed {options.seed} (repeat: power_loss.py --seed {options.seed} "
-          f"--rounds {options.rounds})", flush=True)
+          f"--rounds {options.rounds}{' --encrypted' * options.encrypted})", flush=True)
     with tempfile.TemporaryDirectory(prefix="power-loss-") as folder:
-        trial = Trial(Path(folder), server, options.seed)
+        trial = Trial(Path(folder), server, options.seed, options.encrypted)
         try:
             run(trial, options.rounds, checks)
         finally:
@@ -300,7 +321,7 @@ def run(trial, rounds, checks):
                 trial.cluster.lie_about_sync()
                 trial.write_marker()
             seconds = trial.chance.uniform(*LOAD_SECONDS)
-            count, said = trial.load(number, seconds)
+            count, said = trial.load(number, seconds, rotates=bool(trial.key) and not lie)
             print(f"        power lost after {seconds:.1f} s and {count} acknowledged writes")
             for line in said:
                 print(f"        {line}")
