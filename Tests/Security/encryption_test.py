@@ -175,7 +175,7 @@ def check_refusals(checks, cluster, key, released):
             message = cluster.refusal(*flags)
             assert words in message, message
     with checks.check("a command that hangs is killed with its children"):
-        command = f"sleep 600 & echo $! > {folder / 'child'}; wait"
+        command = f"sleep 30 & echo $! > {folder / 'child'}; wait"
         message = cluster.refusal("--encryption-key-command", command, "--encryption-key-timeout", "2")
         assert "did not finish within 2 s" in message, message
         child = int((folder / "child").read_text())
