@@ -75,6 +75,7 @@ import Testing
             try clear.close()
             let keys = try makeDataKeys(in: path)
             let engine = try open(path, keys)
+            #expect(!files(in: path).contains { $0.hasSuffix("/LOG") })
             let table = try #require(try engine.staleFiles().first)
             try engine.reencrypt(table) { _ in false }
             #expect(revealing(in: path) == [table.path])
@@ -100,7 +101,7 @@ import Testing
         }
     }
 
-    @Test(arguments: [3, 7, 600]) func zeroesAfterTheManifestAreIgnored(count: Int) throws {
+    @Test(arguments: [3, 7, 600, 70_000]) func zeroesAfterTheManifestAreIgnored(count: Int) throws {
         try withTemporaryDirectory { path in
             let keys = try makeDataKeys(in: path)
             let engine = try open(path, keys)
