@@ -1,0 +1,176 @@
+"""Every role against every entry point: gRPC, the JSON gateway, the status routes and FHIR.
+
+The methods come from the proto files and the gateway's source, so one that is missing from `ALLOWED` fails the test.
+"""
+
+import base64
+import re
+
+import grpc
+import harness
+from harness import ROOT, http
+
+# isort: split
+from lib import auth, etcd, records
+
+USERS = {"nobody", "reader", "writer", "stranger", "operator", "backup", "recovery", "auditor", "expunge", "root"}
+EVERYONE = USERS | {"anonymous", "forged"}
+# `reader` reads all of keyspace default, `writer` reads and writes its prefix a/, and `stranger` all of keyspace fhir.
+READS, WRITES, MONITORS = {"reader", "writer"}, {"writer"}, {"operator", "backup", "recovery", "auditor"}
+GROUPS = [
+    (EVERYONE, "Auth/Authenticate Auth/AuthStatus"),
+    (USERS, "Cluster/MemberList Maintenance/Status Maintenance/Alarm Zones/Get Clocks/Get Upgrade/Status "
+            "Access/SubmitApproval"),
+    (READS, "KV/Range Watch/Watch Lease/LeaseGrant Lease/LeaseRevoke Election/Leader Election/Observe Records/Get "
+            "Records/History Records/Feed Records/OpenSession Records/CloseSession"),
+    (READS | MONITORS, "Lease/LeaseKeepAlive Lease/LeaseTimeToLive Lease/LeaseLeases Records/KeepSession Records/Retention"),
+    (WRITES, "KV/Put KV/DeleteRange KV/Txn Lock/Lock Lock/Unlock Election/Campaign Election/Proclaim Election/Resign "
+             "Records/Write Records/Pipeline"),
+    ({"reader"}, "Records/Query Records/Hold Records/ReleaseHold"),
+    ({"operator"}, "Cluster/MemberAdd Cluster/MemberRemove Cluster/MemberUpdate Cluster/MemberPromote Maintenance/Defragment "
+                   "Maintenance/Hash Maintenance/HashKV Maintenance/MoveLeader Zones/Require Zones/Prefer Zones/Override "
+                   "Upgrade/Hold Upgrade/Finalize"),
+    (MONITORS, "Backup/Status Recovery/Status"),
+    ({"backup", "recovery"}, "Backup/TakePoint"),
+    ({"recovery"}, "Backup/Enable Backup/Disable Backup/Sign Backup/Release Backup/Reinstate Maintenance/Snapshot "
+                   "Recovery/CreateSnapshot Recovery/BeginRestore Recovery/ApplyRestoreRows Recovery/FinishRestore "
+                   "Recovery/ActivateRestore Recovery/AbortRestore Access/RestorePolicy"),
+    ({"auditor"}, "Auth/UserGet Auth/UserList Auth/RoleGet Auth/RoleList Access/GetPolicy Access/ReadAudit"),
+    (set(), "KV/Compact Records/SetRetention Auth/AuthEnable Auth/AuthDisable Auth/UserAdd Auth/UserDelete "
+            "Auth/UserChangePassword Auth/UserGrantRole Auth/UserRevokeRole Auth/RoleAdd Auth/RoleDelete "
+            "Auth/RoleGrantPermission Auth/RoleRevokePermission Access/UnlockUser Access/SetLimits Access/SetAuditing "
+            "Access/SetTwoPersonRule Access/SetApprover"),
+]
+ALLOWED = {method: callers | {"root"} for callers, methods in GROUPS for method in methods.split()}
+UNIMPLEMENTED = {"Maintenance/Downgrade"}
+# A success would end the test, so root calls it last.
+LAST = "Auth/AuthDisable"
+DENIAL = re.compile("permission denied|user name is empty|invalid auth token")
+
+KEY, NAME = b"a/key", b"a/election"
+LEADER = {"name": NAME, "key": NAME + b"/x", "rev": 1}
+etcd.MESSAGES.update({
+    "LockRequest": {1: ("name", "bytes"), 2: ("lease", "int")}, "UnlockRequest": {1: ("key", "bytes")},
+    "CampaignRequest": {1: ("name", "bytes"), 2: ("lease", "int")}, "LeaderRequest": {1: ("name", "bytes")},
+    "ObserveRequest": {1: ("name", "bytes")}, "LeaderKey": {1: ("name", "bytes"), 2: ("key", "bytes"), 3: ("rev", "int")},
+    "ProclaimRequest": {1: ("leader", "LeaderKey")}, "ResignRequest": {1: ("leader", "LeaderKey")}})
+# The other methods get an empty request: the permission is checked first.
+REQUESTS = {
+    "KV/Range": {"key": KEY}, "KV/Put": {"key": KEY}, "KV/DeleteRange": {"key": KEY},
+    "KV/Txn": {"success": [{"request_put": {"key": KEY}}]}, "Watch/Watch": {"create_request": {"key": KEY}},
+    "Lease/LeaseGrant": {"TTL": 60}, "Lease/LeaseRevoke": {"ID": 99}, "Lock/Lock": {"name": b"a/lock", "lease": 7},
+    "Lock/Unlock": {"key": KEY}, "Election/Campaign": {"name": NAME, "lease": 7}, "Election/Leader": {"name": NAME},
+    "Election/Observe": {"name": NAME}, "Election/Proclaim": {"leader": LEADER}, "Election/Resign": {"leader": LEADER},
+    "Records/Get": {"key": KEY}, "Records/History": {"key": KEY}, "Records/Feed": {"key": KEY},
+    "Records/Query": {"clauses": [records.clause((b"n", "exact", b"v"))]},
+    "Records/Write": {"writes": [records.put(KEY, b"v")]}, "Records/CloseSession": {"session": 99},
+    "Records/Pipeline": {"operations": [{"number": 1, "write": {"writes": [records.put(KEY, b"v")]}}]},
+    "Records/Hold": {"name": b"h", "seconds": 5}, "Records/ReleaseHold": {"name": b"h"},
+    "Auth/UserGet": {"name": b"root"}, "Auth/RoleGet": {"role": b"unused"},
+}
+
+
+def grpc_paths():
+    paths = {}
+    for proto in (ROOT / "Sources/WireProtocol/Protos").rglob("*.proto"):
+        package = service = None
+        for word, name in re.findall(r"^\s*(package|service|rpc) ([\w.]+)", proto.read_text(), re.MULTILINE):
+            package, service = name if word == "package" else package, name if word == "service" else service
+            if word == "rpc":
+                paths[f"{service}/{name}"] = f"/{package}.{service}/{name}"
+    return paths
+
+
+def gateway_routes():
+    """Route -> method."""
+    source = (ROOT / "Sources/WireProtocol/MethodPaths.swift").read_text()
+    methods = {f"{group}.{name}": path for group, body in re.findall(r"    package enum (\w+) \{(.*?)\}", source, re.DOTALL)
+               for name, path in re.findall(r'let (\w+) =\s+"/[\w.]*?(\w+/\w+)"', body)}
+    source = (ROOT / "Sources/EtcdAPI/JSONGateway+Routes.swift").read_text()
+    named = dict(re.findall(r"let (\w+) = Route\(\s+MethodPath\.(\w+\.\w+)", source))
+    routes = re.findall(r'"(/[\w/-]+)": (?:Route\(\s*MethodPath\.(\w+\.\w+)|(\w+))', source)
+    assert len(routes) == len(re.findall(r'"/[\w/-]+":', source)) > 40, routes
+    return {route: methods[direct or named[shared]] for route, direct, shared in routes}
+
+
+def as_json(value):
+    if isinstance(value, dict):
+        return {name: as_json(item) for name, item in value.items()}
+    if isinstance(value, list):
+        return [as_json(item) for item in value]
+    return base64.b64encode(value).decode() if isinstance(value, bytes) else value
+
+
+def over_grpc(client, method, path):
+    """The first response or the error, as text. Watches and pipelines report a denial inside a response."""
+    body = etcd.encode(method.split("/")[1] + "Request", REQUESTS[method]) if method in REQUESTS else b""
+    call = client.channel.stream_stream(path)(iter([body]), metadata=client.metadata, timeout=60)
+    try:
+        return next(call).decode("latin-1")[:300]
+    except grpc.RpcError as error:
+        assert error.code().name not in ("UNIMPLEMENTED", "DEADLINE_EXCEEDED", "UNAVAILABLE"), (method, error)
+        return error.details()
+    finally:
+        call.cancel()
+
+
+def compare(method, outcomes):
+    admitted = {caller for caller, text in outcomes.items() if not DENIAL.search(text)}
+    wrong = (admitted ^ ALLOWED[method]) & outcomes.keys()
+    assert not wrong, f"{method}: {({caller: outcomes[caller] for caller in wrong})}"
+
+
+def run(checks, folder, binaries):
+    cluster = harness.start(folder, binaries, flags=["--auth-token-ttl", "3600"])
+    node, users = cluster.nodes[0], auth.Users(cluster, binaries)
+    users.add_role("read-all", auth.READ, b"")
+    users.add_role("write-a", auth.READWRITE, b"a/")
+    users.add_role("all-fhir", auth.READWRITE, b"", "fhir")
+    roles = {"nobody": [], "reader": ["read-all"], "writer": ["write-a"], "stranger": ["all-fhir"]}
+    for name in sorted(USERS - {"root"}):
+        users.add(name, *roles.get(name, [name]))
+    tokens = {name: users.token(name) for name in USERS}
+    tokens |= {"anonymous": None, "forged": tokens["root"][:-1] + "01"[tokens["root"][-1] == "0"]}
+    clients = {name: auth.connect(node.endpoint, token) for name, token in sorted(tokens.items())}
+    clients["root"].call("LeaseGrant", {"TTL": 3600, "ID": 7})
+    clients["root"].raw("/v3electionpb.Election/Campaign", etcd.encode("CampaignRequest", REQUESTS["Election/Campaign"]), 60).result()
+
+    paths = grpc_paths()
+    checks.expect("every method of the protocol has a row", paths.keys() - UNIMPLEMENTED == ALLOWED.keys(), paths.keys() ^ ALLOWED.keys())
+    for method in sorted(ALLOWED):
+        with checks.check(f"gRPC {method}"):
+            compare(method, {name: over_grpc(client, method, paths[method]) for name, client in clients.items()
+                             if (method, name) != (LAST, "root")})
+    for route, method in sorted(gateway_routes().items()):
+        with checks.check(f"gateway {route}"):
+            compare(method, {name: http("POST", f"{node.client}/v3{route}", as_json(REQUESTS.get(method, {})), token)[1]
+                             for name, token in tokens.items() if (method, name) != (LAST, "root")})
+
+    with checks.check("raising an alarm needs the operator, although listing them does not"):
+        for name in USERS:
+            status = http("POST", f"{node.client}/v3/maintenance/alarm", {"action": "DEACTIVATE", "alarm": "NOSPACE"}, tokens[name])[0]
+            assert status == (200 if name in ("operator", "root") else 403), (name, status)
+    with checks.check("the status routes are public"):
+        source = "".join(path.read_text() for path in (ROOT / "Sources/EtcdAPI").glob("HTTPStatusService*.swift"))
+        assert set(re.findall(r'case "(/[\w/-]+)"', source)) == {"/health", "/version", "/metrics", "/measure/idle-group"}
+        for route in ("/health", "/version", "/metrics", "/livez", "/readyz"):
+            assert http("GET", node.client + route)[0] == 200, route
+
+    patient = {"resourceType": "Patient", "id": "p"}
+    for verb, path, body, allowed in (("GET", "metadata", None, EVERYONE), ("PUT", "Patient/p", patient, {"stranger", "root"}),
+                                      ("GET", "Patient/p", None, {"stranger", "root"}), ("GET", "Patient", None, {"stranger", "root"}),
+                                      ("POST", "Patient/p/$expunge", None, {"expunge", "root"})):
+        with checks.check(f"FHIR {verb} {path}"):
+            for name, token in tokens.items():
+                status, text = http(verb, f"{node.fhir}/{path}", body, token, "application/fhir+json")
+                assert (status not in (401, 403) if name in allowed else status == (403 if name in USERS else 401)), (name, status, text)
+                assert status < 500, (name, status, text)
+
+    with checks.check("root disables authentication, and everybody is admitted again"):
+        clients["root"].call("AuthDisable", {}, 60)
+        assert clients["anonymous"].put(KEY, b"v")["header"]["revision"] and clients["forged"].get(KEY)["count"] == 1
+    cluster.kill()
+
+
+if __name__ == "__main__":
+    harness.main("Roles against entry points", run)
