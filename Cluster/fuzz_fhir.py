@@ -13,7 +13,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 INSTRUMENTED = ("JSON", "XMLReading", "FHIRCore", "FHIRPath", "FHIRValidation", "FHIRXML",
-                "FHIRPatch", "FHIRSearch")
+                "FHIRPatch", "AccessModel", "FHIRSearch")
 HARNESS = (
     "Tests/FuzzFHIR/LibFuzzerEntry.swift",
     "Tests/FHIRPathTests/Fuzzing/FHIRPathFuzzer.swift",
@@ -23,6 +23,7 @@ HARNESS = (
     "Tests/FHIRPatchTests/FuzzPatch.swift",
     "Tests/XMLReadingTests/FuzzXMLReader.swift",
     "Tests/FHIRServerTests/FuzzSearch.swift",
+    "Tests/AccessTests/SMARTFuzz.swift",
 )
 
 PATIENT = ('{"resourceType":"Patient","id":"a","active":true,"birthDate":"1984-01",'
@@ -57,6 +58,7 @@ SEEDS = {
         "Location?near=53.8|-1.55|10|km",
         "Questionnaire?url:below=http://q.example/forms",
     ],
+    "scopes": ["patient/Observation.rs?category=urn:c|lab&status=final openid", "system/*.read spine/expunge"],
 }
 
 

@@ -6,13 +6,14 @@ public func fuzzOneInput(_ data: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
     let input = UnsafeBufferPointer(start: data, count: count)
     let bytes = Array(input.dropFirst())
     do {
-        switch (input.first ?? 0) % 6 {
+        switch (input.first ?? 0) % 7 {
         case 0: _ = try FHIRPathFuzzer.run(bytes)
         case 1: precondition(fuzzValidator(bytes), "A property of the validator does not hold")
         case 2: precondition(fuzzFHIRXML(bytes), "A property of FHIR XML does not hold")
         case 3: precondition(fuzzPatch(bytes), "A property of patches does not hold")
         case 4: precondition(fuzzXMLReader(bytes), "A property of the XML reader does not hold")
-        default: _ = try SearchFuzzer.run(bytes)
+        case 5: _ = try SearchFuzzer.run(bytes)
+        default: precondition(fuzzScopes(bytes), "A property of SMART scopes does not hold")
         }
     } catch {
         fatalError("\(error)")
