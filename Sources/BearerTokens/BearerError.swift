@@ -1,0 +1,11 @@
+/// Why a token was not accepted, or a key cannot be used. It never quotes a token or a private key.
+package struct BearerError: Error, Equatable, Sendable, CustomStringConvertible {
+    package var description: String
+    /// The token could not be checked, and may be valid.
+    package var isUnavailable = false
+
+    init(_ description: String, isUnavailable: Bool = false) {
+        self.description = description
+        self.isUnavailable = isUnavailable
+    }
+}

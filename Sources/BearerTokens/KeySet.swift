@@ -1,0 +1,118 @@
+import JSON
+import JWTKit
+
+/// The public keys of a JSON Web Key Set (RFC 7517) that can verify a token.
+struct KeySet: Sendable {
+    /// The accepted algorithms. With `none` or an HMAC, a client could sign its own tokens.
+    enum Algorithm: String, CaseIterable, Sendable {
+        case rs256 = "RS256"
+        case rs384 = "RS384"
+        case rs512 = "RS512"
+        case ps256 = "PS256"
+        case ps384 = "PS384"
+        case ps512 = "PS512"
+        case es256 = "ES256"
+        case es384 = "ES384"
+
+        static var names: String { allCases.map(\.rawValue).joined(separator: ", ") }
+    }
+
+    struct Key: Sendable {
+        fileprivate enum Material: Sendable {
+            case rsa(Insecure.RSA.PublicKey)
+            case p256(ES256PublicKey)
+            case p384(ES384PublicKey)
+        }
+
+        let id: String?
+        /// Those that fit its type, or the one that its `alg` names.
+        let algorithms: [Algorithm]
+        fileprivate let material: Material
+    }
+
+    /// The claims are checked by `Claims`, whose parser rejects duplicate members.
+    private struct UncheckedPayload: JWTPayload {
+        func verify(using algorithm: some JWTAlgorithm) {}
+    }
+
+    private(set) var keys: [Key] = []
+    /// Why each of the other keys was skipped. A provider may publish encryption keys in the same set.
+    private(set) var skipped: [String] = []
+
+    init(_ bytes: [UInt8]) throws(BearerError) {
+        let json: JSONValue
+        do {
+            json = try JSONParser.parse(
+                bytes.dropFirst(bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0))
+        } catch {
+            throw BearerError(
+                #"it is not JSON (byte \#(error.offset)); expected a JSON Web Key Set, {"keys": [...]}"#
+            )
+        }
+        guard let listed = json["keys"]?.array else {
+            throw BearerError(#"it has no array "keys"; expected a JSON Web Key Set"#)
+        }
+        for (number, jwk) in listed.enumerated() {
+            do { keys.append(try Self.key(jwk)) } catch { skipped.append("key \(number) \(error)") }
+        }
+    }
+
+    private static func key(_ jwk: JSONValue) throws(BearerError) -> Key {
+        guard jwk["d"] == nil else {
+            throw BearerError("is a private key; publish only public keys")
+        }
+        guard jwk["use"] == nil || jwk["use"] == "sig",
+            jwk["key_ops"]?.array?.contains("verify") != false
+        else { throw BearerError("is not for signatures") }
+        func member(_ name: String) -> String { jwk[name]?.string ?? "" }
+        let material: Key.Material?
+        let fitting: [Algorithm]
+        switch (member("kty"), member("crv")) {
+        case ("RSA", _):
+            fitting = [.rs256, .rs384, .rs512, .ps256, .ps384, .ps512]
+            material = try? .rsa(
+                Insecure.RSA.PublicKey(modulus: member("n"), exponent: member("e")))
+        case ("EC", "P-256"):
+            fitting = [.es256]
+            material = try? .p256(ES256PublicKey(parameters: (member("x"), member("y"))))
+        case ("EC", "P-384"):
+            fitting = [.es384]
+            material = try? .p384(ES384PublicKey(parameters: (member("x"), member("y"))))
+        default: throw BearerError("is neither RSA nor EC on P-256 or P-384")
+        }
+        guard let material else {
+            throw BearerError("is malformed, or an RSA key of fewer than 2048 bits")
+        }
+        let algorithms = fitting.filter { jwk["alg"] == nil || member("alg") == $0.rawValue }
+        guard !algorithms.isEmpty else {
+            throw BearerError("has an alg that is not accepted for it")
+        }
+        return Key(id: jwk["kid"]?.string, algorithms: algorithms, material: material)
+    }
+
+    /// A token without `kid` names a key only if one key alone has its algorithm.
+    func keys(id: String?, algorithm: Algorithm) -> [Key] {
+        let fitting = keys.filter {
+            $0.algorithms.contains(algorithm) && (id == nil || $0.id == id)
+        }
+        return id == nil && fitting.count > 1 ? [] : fitting
+    }
+
+    /// jwt-kit falls back to a default key for an unknown `kid`, and does not compare `alg` with the key's. So it gets
+    /// a collection of just this key, bound to this algorithm.
+    static func isSigned(_ token: String, by key: Key, with algorithm: Algorithm) async -> Bool {
+        let collection = JWTKeyCollection()
+        switch (key.material, algorithm) {
+        case (.rsa(let key), .rs256): await collection.add(rsa: key, digestAlgorithm: .sha256)
+        case (.rsa(let key), .rs384): await collection.add(rsa: key, digestAlgorithm: .sha384)
+        case (.rsa(let key), .rs512): await collection.add(rsa: key, digestAlgorithm: .sha512)
+        case (.rsa(let key), .ps256): await collection.add(pss: key, digestAlgorithm: .sha256)
+        case (.rsa(let key), .ps384): await collection.add(pss: key, digestAlgorithm: .sha384)
+        case (.rsa(let key), .ps512): await collection.add(pss: key, digestAlgorithm: .sha512)
+        case (.p256(let key), .es256): await collection.add(ecdsa: key)
+        case (.p384(let key), .es384): await collection.add(ecdsa: key)
+        default: return false
+        }
+        return (try? await collection.verify(token, as: UncheckedPayload.self)) != nil
+    }
+}

@@ -1,0 +1,120 @@
+import Logging
+import Synchronization
+import TransportSecurity
+
+/// Keeps a key set current. Requests trigger the reloads, one at a time, so it needs no task of its own.
+final class KeySetLoader: Sendable {
+    struct Keys: Sendable {
+        var set: KeySet
+        /// Rises whenever the set changes.
+        var generation: Int
+    }
+
+    /// Keys that could not be reloaded for this long are no longer trusted.
+    static let staleMax = Duration.seconds(3_600)
+
+    private struct State {
+        var keys: Keys?
+        var bytes: [UInt8] = []
+        var loadedAt: ContinuousClock.Instant?
+        var attemptedAt: ContinuousClock.Instant?
+        var reload: Task<Void, Never>?
+        /// The cause of the last failure, which is logged once.
+        var failure: String?
+    }
+
+    private let source: KeySetSource
+    private let authorities: String?
+    private let logger: Logger
+    private let clock: @Sendable () -> ContinuousClock.Instant
+    private let state = Mutex(State())
+    /// Between regular reloads.
+    private let interval: Duration
+    /// Between the reloads that an unknown `kid` or a failure causes.
+    private let intervalMin: Duration
+
+    /// Blocks. A file must be usable now. A URL is first read for the first token, so that a node starts without its
+    /// identity provider.
+    init(
+        _ source: KeySetSource, authorities: String?, logger: Logger,
+        clock: @escaping @Sendable () -> ContinuousClock.Instant
+    ) throws(BearerError) {
+        self.source = source
+        self.authorities = authorities
+        self.logger = logger
+        self.clock = clock
+        guard case .file(let path) = source else {
+            (interval, intervalMin) = (.seconds(300), .seconds(10))
+            return
+        }
+        (interval, intervalMin) = (.seconds(1), .seconds(1))
+        let bytes = try KeySetSource.readFile(path)
+        let set = try KeySet(bytes)
+        guard !set.keys.isEmpty else {
+            throw BearerError((["it has no usable key"] + set.skipped).joined(separator: "; "))
+        }
+        state.withLock { $0.attemptedAt = clock() }
+        install(set, bytes)
+    }
+
+    /// - Parameter isKeyMissing: the caller did not find its key in the current set.
+    /// - Returns: nil if there is no set that may be trusted.
+    func keys(isKeyMissing: Bool = false) async -> Keys? {
+        let now = clock()
+        let (keys, awaited) = state.withLock { state -> (Keys?, Task<Void, Never>?) in
+            let keys = Self.trusted(state, at: now)
+            let isUrgent = isKeyMissing || keys == nil
+            let pause = isUrgent || state.failure != nil ? intervalMin : interval
+            if state.reload == nil, state.attemptedAt.map({ now - $0 >= pause }) ?? true {
+                state.attemptedAt = now
+                state.reload = Task { await self.reload() }
+            }
+            // Requests do not wait for a regular reload, unless the node was idle and its keys are old.
+            let isOld =
+                state.failure == nil && state.loadedAt.map { now - $0 >= interval * 2 } == true
+            return (keys, isUrgent || isOld ? state.reload : nil)
+        }
+        guard let awaited else { return keys }
+        await awaited.value
+        return state.withLock { Self.trusted($0, at: now) }
+    }
+
+    private static func trusted(_ state: State, at now: ContinuousClock.Instant) -> Keys? {
+        state.loadedAt.map { now - $0 < staleMax } == true ? state.keys : nil
+    }
+
+    private func reload() async {
+        do {
+            let bytes = try await source.read(authorities: authorities)
+            let known = state.withLock { $0.bytes == bytes ? $0.keys?.set : nil }
+            install(try known ?? KeySet(bytes), bytes)
+        } catch {
+            let cause = ErrorText.describe(error)
+            let isNew = state.withLock { state in
+                defer { (state.failure, state.reload) = (cause, nil) }
+                return state.failure != cause
+            }
+            guard isNew else { return }
+            logger.warning(
+                "failed to load the FHIR key set; earlier keys stay valid for up to an hour",
+                metadata: ["source": "\(source)", "cause": "\(cause)"])
+        }
+    }
+
+    private func install(_ set: KeySet, _ bytes: [UInt8]) {
+        let isNew = state.withLock { state in
+            (state.loadedAt, state.failure, state.reload) = (clock(), nil, nil)
+            guard state.bytes != bytes else { return false }
+            state.keys = Keys(set: set, generation: (state.keys?.generation ?? 0) + 1)
+            state.bytes = bytes
+            return true
+        }
+        guard isNew else { return }
+        logger.log(
+            level: set.keys.isEmpty ? .warning : .info, "loaded the FHIR key set",
+            metadata: [
+                "source": "\(source)", "keys": "\(set.keys.count)",
+                "skipped": "\(set.skipped.prefix(10).joined(separator: "; "))",
+            ])
+    }
+}
