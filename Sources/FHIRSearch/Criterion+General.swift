@@ -159,6 +159,12 @@ extension SearchView {
             }
         }
         for parameter in types.compactMap({ Parameter.standard(code, of: $0) }) {
+            guard !isConfined(parameter.type) else {
+                for hit in try findAll(parameter.type, []) {
+                    add(try hit.resource(in: self), parameter)
+                }
+                continue
+            }
             for hit in try unindexed(prefix: Bytes("\(parameter.type)/".utf8)) {
                 add(try hit.resource(in: self), parameter)
             }

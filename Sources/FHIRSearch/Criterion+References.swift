@@ -26,7 +26,7 @@ extension SearchView {
             do {
                 inner[target] = try criterion(rest, value, of: target, depth: depth + 1)
             } catch let error as SearchError
-                where error.kind == .invalid || error.kind == .unsupported
+                where [.invalid, .unsupported, .forbidden].contains(error.kind)
             {
                 // One code can be a string for one target and a token for another.
                 failure = failure ?? error
@@ -36,6 +36,10 @@ extension SearchView {
             throw failure
                 ?? SearchError.invalid(
                     parameter.code, "no type that it refers to has the parameter '\(rest)'")
+        }
+
+        if inner.keys.allSatisfy(hides), let target = inner.keys.min() {
+            throw SearchError.forbidden(parameter.code, target)
         }
 
         for (target, criterion) in inner { depend(on: target + "/", criterion) }
@@ -81,6 +85,7 @@ extension SearchView {
             throw SearchError.invalid(name, "the form is _has:Type:reference:parameter")
         }
         let source = parts[1]
+        guard !hides(source) else { throw SearchError.forbidden("_has", source) }
         guard let link = try parameter(parts[2], of: source), link.kind == .reference else {
             throw SearchError.invalid(name, "\(source) has no reference parameter '\(parts[2])'")
         }
@@ -219,14 +224,24 @@ extension SearchView {
     /// Up to `limit` resources of any type that have a relative reference to a key.
     package func referrers(of key: Bytes, limit: Int) throws -> [Hit] {
         var found = try unindexed(prefix: []).filter {
-            IndexDefinition.referencedKeys(in: try $0.resource(in: self).node.json).contains(key)
+            let resource = try $0.resource(in: self)
+            return try IndexDefinition.referencedKeys(in: resource.node.json).contains(key)
+                && shows(resource, isLatest: revision == reader.revision)
         }
         guard isIndexed else { return Array(found.prefix(limit)) }
         let cursor = try reader.postings(
             of: Term.referring(to: key), in: positions, descending: false)
         while found.count < limit, let posting = try cursor.next() {
             try charge(SearchLimits.entryWork)
-            found.append(Hit(try reader.derivedEntry(at: posting.position), at: posting.position))
+            let referrer = Hit(try reader.derivedEntry(at: posting.position), at: posting.position)
+            switch reach(ResourceKey(referrer.key)?.type ?? "") {
+            case .nothing: break
+            case .everything: found.append(referrer)
+            case .matching(let criterion):
+                if let visible = try hit(at: posting.position, [criterion]) {
+                    found.append(visible)
+                }
+            }
         }
         return Array(found.prefix(limit))
     }

@@ -32,7 +32,9 @@ package struct Criterion {
         Criterion(
             matches: { subject in try criteria.contains { try $0.matches(subject) } },
             filters: criteria.contains { $0.filters == nil }
-                ? nil : criteria.flatMap { $0.filters ?? [] })
+                ? nil : criteria.flatMap { $0.filters ?? [] },
+            keys: criteria.isEmpty || criteria.contains { $0.keys == nil }
+                ? nil : Set(criteria.flatMap { $0.keys ?? [] }))
     }
 
     static func keys(_ keys: Set<Bytes>) -> Criterion {

@@ -48,10 +48,19 @@ struct Subject {
     var node: FHIRNode
     /// The stored version's timestamp; nil for a contained resource.
     var microseconds: UInt64?
+    /// The record's terms.
+    var terms: [IndexTerm] = []
 
     init(_ resource: Resource) {
         node = resource.node
         microseconds = resource.record.timestamp.microseconds
+        terms = resource.record.terms
+    }
+
+    init(unstored node: FHIRNode, terms: [IndexTerm]) {
+        self.node = node
+        microseconds = 0
+        self.terms = terms
     }
 
     init(contained node: FHIRNode) { self.node = node }

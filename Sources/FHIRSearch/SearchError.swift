@@ -10,6 +10,8 @@ package struct SearchError: Error, Equatable, Sendable {
         case expired
         /// A record fails its checksum.
         case damaged
+        /// The search follows a reference to a type that the view's confinement hides.
+        case forbidden
     }
 
     package var kind: Kind
@@ -27,6 +29,12 @@ package struct SearchError: Error, Equatable, Sendable {
     static func unsupported(_ modifier: String, of name: String) -> SearchError {
         SearchError(
             .unsupported, "Modifier ':\(modifier)' of search parameter '\(name)' is not supported")
+    }
+
+    static func forbidden(_ name: String, _ type: String) -> SearchError {
+        SearchError(
+            .forbidden,
+            "Search parameter '\(name)' searches \(type), which needs the scope \(type).s")
     }
 
     static func tooCostly(_ reason: String) -> SearchError {

@@ -19,7 +19,8 @@ package struct Hit {
     }
 
     package func resource(in view: SearchView) throws -> Resource {
-        guard let resource = try loaded ?? view.resource(key), resource.position == position else {
+        guard let resource = try loaded ?? view.storedResource(key), resource.position == position
+        else {
             // Every replica has the same index, so reporting this as corruption would only make them all rebuild.
             throw SearchError(
                 .damaged,
@@ -87,7 +88,8 @@ extension SearchView {
         // The postings of one exact term can be counted without their entries.
         let filters =
             criteria.isEmpty ? [TermFilter.exact(Term.all(of: type))] : criteria[0].filters ?? []
-        if isIndexed, criteria.count <= 1, filters.count == 1, filters[0].isExact,
+        if isIndexed, !isConfined(type), criteria.count <= 1, filters.count == 1,
+            filters[0].isExact,
             let terms = try distinctTerms(filters), terms.count == 1
         {
             let cursor = try reader.postings(of: terms[0], in: positions, descending: false)
@@ -124,6 +126,13 @@ extension SearchView {
         descending: Bool = false,
         streams: Bool = true, workMax: Int? = nil, _ body: (Hit) throws -> Bool
     ) throws -> VersionPosition? {
+        var confining: [Criterion] = []
+        switch reach(type) {
+        case .nothing: return nil
+        case .everything: break
+        case .matching(let criterion): confining = [criterion]
+        }
+        let criteria = confining + criteria
         var window = criteria.compactMap(\.positions).reduce(positions) { $0.clamped(to: $1) }
         if let after { window = window.beyond(after, descending: descending) }
         func precedes(_ a: VersionPosition, _ b: VersionPosition) -> Bool {
@@ -142,7 +151,10 @@ extension SearchView {
         func passOthers(before position: VersionPosition?) throws -> Bool {
             while let other = others.first, position.map({ precedes(other.position, $0) }) ?? true {
                 others.removeFirst()
-                if try matches(other.resource(in: self), criteria), try !body(other) {
+                let resource = try other.resource(in: self)
+                if try shows(resource, isLatest: revision == reader.revision),
+                    try matches(resource, criteria), try !body(other)
+                {
                     return false
                 }
             }
@@ -156,14 +168,19 @@ extension SearchView {
             while let position = try candidates.next() {
                 guard try passOthers(before: position) else { return nil }
                 if let hit = try hit(at: position, criteria), try !body(hit) { return nil }
-                if work > workMax ?? limits.workMax { return position }
+                // The position goes into a page token, so it must not be that of a hidden resource.
+                if work > workMax ?? limits.workMax,
+                    try confining.isEmpty || hit(at: position, confining) != nil
+                {
+                    return position
+                }
             }
         }
         _ = try passOthers(before: nil)
         return nil
     }
 
-    private func hit(at position: VersionPosition, _ criteria: [Criterion]) throws -> Hit? {
+    func hit(at position: VersionPosition, _ criteria: [Criterion]) throws -> Hit? {
         try charge(SearchLimits.entryWork)
         let entry = try reader.derivedEntry(at: position)
         var undecided: [Criterion] = []

@@ -28,6 +28,8 @@ package final class SearchView {
     package var codes: (CodeSet) throws -> [(system: String, code: String)] = { _ in
         throw SearchError(.unsupported, "No terminology is available")
     }
+    /// nil shows all resources.
+    package var confinement: Confinement?
     /// The digests of the custom parameters that are indexed; nil if the index cannot be used at all.
     var indexed: Set<UInt64>?
     package private(set) var work = 0
@@ -95,8 +97,20 @@ package final class SearchView {
 
     // MARK: Resources
 
+    /// nil if it is missing or hidden.
+    ///
     /// - Parameter past: an earlier revision than the view's.
     package func resource(_ key: Bytes, at past: Revision? = nil) throws -> Resource? {
+        guard confinement != nil else { return try storedResource(key, at: past) }
+        guard let type = ResourceKey(key)?.type, !hides(type),
+            let found = try storedResource(key, at: past),
+            try shows(found, isLatest: (past ?? revision) == reader.revision)
+        else { return nil }
+        return found
+    }
+
+    /// Disregards the confinement.
+    func storedResource(_ key: Bytes, at past: Revision? = nil) throws -> Resource? {
         try charge(SearchLimits.resourceWork)
         guard let found = try reader.positionedRecord(key, at: past ?? revision) else { return nil }
         try charge(found.record.value.count / 256)
@@ -108,7 +122,8 @@ package final class SearchView {
         return Resource(found.record, position: found.position)
     }
 
-    func hit(key: Bytes) throws -> Hit? { try resource(key).map { Hit($0, in: self) } }
+    /// Disregards the confinement.
+    func hit(key: Bytes) throws -> Hit? { try storedResource(key).map { Hit($0, in: self) } }
 
     /// The resource, if it may stay in memory to be used again; otherwise it is read again then.
     func retained(_ resource: Resource) -> Resource? {
@@ -116,7 +131,7 @@ package final class SearchView {
         return retainedBytes <= limits.retainedBytesMax ? resource : nil
     }
 
-    /// The resources under a key prefix that the index does not describe at this revision.
+    /// The resources under a key prefix that the index does not describe at this revision, hidden ones included.
     func unindexed(prefix: Bytes) throws -> [Hit] {
         if let known = unindexedByPrefix[prefix] { return known }
         let limit = limits.unindexedMax
@@ -191,7 +206,8 @@ package final class SearchView {
         var criteria = [try criterion(equal: "active", "status", of: "SearchParameter")]
         if let code { criteria.append(try criterion(equal: code, "code", of: "SearchParameter")) }
         var specs: [[String]: ParameterSpec] = [:]
-        for hit in try findAll("SearchParameter", criteria) {
+        // Definitions apply to every caller.
+        for hit in try confined(to: nil, { try findAll("SearchParameter", criteria) }) {
             let definition = JSONValue.object(try hit.resource(in: self).tree)
             for spec in (try? Parameter.specs(of: definition)) ?? [] {
                 specs[[spec.type, spec.code]] = spec

@@ -171,7 +171,13 @@ struct ValueParser {
 
     /// A reference to this server, in relative or absolute form.
     func local(_ target: LocalReference) -> ValueTest {
-        let relative = ValueTest(
+        .any(of: [
+            relative(target), url("\(base)/\(target.type)/\(target.id)", version: target.version),
+        ])
+    }
+
+    func relative(_ target: LocalReference) -> ValueTest {
+        ValueTest(
             matches: {
                 guard case .reference(let found) = $0 else { return false }
                 return found.id == target.id && found.type == target.type
@@ -182,9 +188,6 @@ struct ValueParser {
                     Term.make(id, .reference, target.id.utf8, target.type),
                     isExact: target.version == nil)
             ])
-        return .any(of: [
-            relative, url("\(base)/\(target.type)/\(target.id)", version: target.version),
-        ])
     }
 
     /// - Parameter version: nil for any.

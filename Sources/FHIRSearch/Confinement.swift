@@ -1,0 +1,212 @@
+import FHIRCore
+import FHIRPath
+import FHIRSchema
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// Limits a view to some resources. Searches, chains, `_has`, includes and counts then behave as if the others did not
+/// exist. It serves one view, on one thread.
+package final class Confinement {
+    /// A set of resources of one type.
+    package struct Rule: Hashable, Sendable {
+        package enum Membership: Hashable, Sendable {
+            case any
+            /// The compartment of the Patient with this id.
+            case patient(String)
+            /// The versions that have this record term.
+            case term(IndexTerm)
+        }
+
+        package struct Filter: Hashable, Sendable {
+            let name: String
+            let value: String
+
+            /// nil unless the resource's own content decides the filter: `_id`, or one of R4's token, reference and
+            /// uri parameters for the type. The only modifier is `:not`.
+            package init?(name: String, value: String, of type: String) {
+                let isNegated = name.hasSuffix(":not")
+                let code = isNegated ? String(name.dropLast(4)) : name
+                let kind: Parameter.Kind? =
+                    code == "_id" ? .token : Parameter.standard(code, of: type)?.kind
+                guard kind == .token || !isNegated && (kind == .reference || kind == .uri) else {
+                    return nil
+                }
+                self.name = name
+                self.value = value
+            }
+        }
+
+        package var membership: Membership
+        package var filters: [Filter]
+
+        package init(_ membership: Membership, filters: [Filter] = []) {
+            self.membership = membership
+            self.filters = filters
+        }
+    }
+
+    enum Reach {
+        case nothing, everything
+        case matching(Criterion)
+    }
+
+    fileprivate let base: String?
+    fileprivate let clauses: (String) -> [[Rule]]
+    fileprivate var compiled: [String: Reach] = [:]
+
+    /// - Parameters:
+    ///   - base: absolute references under it are local. It must not come from the request, or a client could claim
+    ///     the patients of another server.
+    ///   - clauses: for a type. A resource must match one rule of each clause.
+    package init(base: String?, clauses: @escaping (String) -> [[Rule]]) {
+        self.base = base
+        self.clauses = clauses
+    }
+
+    /// Whether a resource of the type can match `Membership.patient`.
+    package static func patientCompartmentHolds(_ type: String) -> Bool {
+        type == "Binary" || patientLinks[type]?.isEmpty == false
+    }
+
+    fileprivate static let patientLinks = Schema.r4.compartment(code: "Patient")?.parameters ?? [:]
+}
+
+extension SearchView {
+    /// Runs `body` under another confinement; nil for none.
+    package func confined<Value>(to other: Confinement?, _ body: () throws -> Value) rethrows
+        -> Value
+    {
+        let outer = confinement
+        confinement = other
+        defer { confinement = outer }
+        return try body()
+    }
+
+    /// Whether some or all resources of the type are hidden.
+    package func isConfined(_ type: String) -> Bool {
+        if case .everything = reach(type) { false } else { true }
+    }
+
+    /// Whether all resources of the type are hidden.
+    func hides(_ type: String) -> Bool { if case .nothing = reach(type) { true } else { false } }
+
+    /// Whether a resource that is about to be written would be visible.
+    package func wouldShow(_ tree: JSONObject, terms: [IndexTerm]) throws -> Bool {
+        guard let node = FHIRNode(resource: .object(tree)) else { return false }
+        switch reach(node.type.name) {
+        case .nothing: return false
+        case .everything: return true
+        case .matching(let criterion):
+            return try criterion.matches(Subject(unstored: node, terms: terms))
+        }
+    }
+
+    /// A version is visible if both it and the resource's latest content are within the confinement. So the correction
+    /// of a misfiled resource hides the old versions from both patients. A deletion counts as the version before it.
+    package func shows(_ version: RecordVersion) throws -> Bool {
+        guard let type = ResourceKey(version.key)?.type else { return false }
+        guard isConfined(type) else { return true }
+        guard !hides(type), let resource = try content(of: version) else { return false }
+        return try shows(resource, isLatest: false)
+    }
+
+    /// - Parameter isLatest: it is known that the store has no later version.
+    func shows(_ resource: Resource, isLatest: Bool) throws -> Bool {
+        switch reach(resource.key.type) {
+        case .nothing: return false
+        case .everything: return true
+        case .matching(let criterion):
+            guard try criterion.matches(Subject(resource)) else { return false }
+            guard !isLatest,
+                let newest = try reader.history(of: resource.record.key, limit: 1).first,
+                newest.position != resource.position
+            else { return true }
+            return try content(of: newest).map { try criterion.matches(Subject($0)) } ?? false
+        }
+    }
+
+    private func content(of version: RecordVersion) throws -> Resource? {
+        try charge(SearchLimits.resourceWork)
+        var put: RecordVersion? = version
+        if version.kind == .deletion {
+            put = try reader.history(of: version.key, limit: 1, before: version.modRevision).first
+        }
+        guard let put, case .put(let record) = put.kind else { return nil }
+        return Resource(record, position: put.position)
+    }
+
+    func reach(_ type: String) -> Confinement.Reach {
+        guard let confinement else { return .everything }
+        if let known = confinement.compiled[type] { return known }
+        let clauses = confinement.clauses(type).filter { !$0.contains(Confinement.Rule(.any)) }
+            .map { $0.compactMap { criterion(for: $0, of: type, base: confinement.base) } }
+        let reach: Confinement.Reach =
+            if clauses.isEmpty {
+                .everything
+            } else if clauses.contains(where: \.isEmpty) {
+                .nothing
+            } else {
+                .matching(.all(of: clauses.map(Criterion.any(of:))))
+            }
+        confinement.compiled[type] = reach
+        return reach
+    }
+
+    /// nil if the rule matches nothing, which includes a filter with a malformed value.
+    private func criterion(for rule: Confinement.Rule, of type: String, base trusted: String?)
+        -> Criterion?
+    {
+        let requested = base
+        base = trusted ?? ""
+        defer { base = requested }
+        var criteria: [Criterion] = []
+        switch rule.membership {
+        case .any: break
+        case .patient(let id): criteria.append(membership(ofPatient: id, type))
+        case .term(let term): criteria.append(Criterion(matches: { $0.terms.contains(term) }))
+        }
+        for filter in rule.filters {
+            guard let parsed = try? criterion(filter.name, filter.value, of: type) else {
+                return nil
+            }
+            criteria.append(parsed)
+        }
+        return .all(of: criteria)
+    }
+
+    /// R4's Patient compartment, with two changes. Other Patients that link to this one are left out, and a Binary
+    /// belongs to the Patient that its `securityContext` names.
+    private func membership(ofPatient id: String, _ type: String) -> Criterion {
+        let patient = LocalReference(type: "Patient", id: id)
+        if type == "Patient" { return .keys([patient.key]) }
+        if type == "Binary" {
+            let names = ["Patient/\(id)"] + (base.isEmpty ? [] : ["\(base)/Patient/\(id)"])
+            return Criterion(matches: { subject in
+                let context = subject.node.json["securityContext"]?["reference"]
+                return names.contains { context == .string($0) }
+            })
+        }
+        let links = (Confinement.patientLinks[type] ?? []).compactMap {
+            Parameter.standard($0, of: type)
+        }
+        return .any(
+            of: links.map {
+                criterion(
+                    $0, base.isEmpty ? parser($0).relative(patient) : parser($0).local(patient))
+            })
+    }
+}
+
+extension Criterion {
+    fileprivate static func all(of criteria: [Criterion]) -> Criterion {
+        if criteria.count == 1 { return criteria[0] }
+        return Criterion(
+            matches: { subject in try criteria.allSatisfy { try $0.matches(subject) } },
+            // The terms of one criterion do not prove the others.
+            filters: criteria.compactMap(\.filters).first?.map {
+                TermFilter(range: $0.range, accepts: $0.accepts)
+            }, keys: criteria.compactMap(\.keys).first)
+    }
+}
