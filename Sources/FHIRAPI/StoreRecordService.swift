@@ -39,6 +39,10 @@ package struct StoreRecordService: RecordService {
         try await submit(Command.Body.derived(command))
     }
 
+    package func expunge(_ key: Bytes) async throws(RecordServiceError) -> Int {
+        throw .unavailable(reason: "this node cannot erase records")
+    }
+
     private func submit(_ body: Command.Body) async throws(RecordServiceError) -> AppliedTxn? {
         guard store.takesWrites else { throw RecordServiceError(.overloaded) }
         let outcome: CommandOutcome

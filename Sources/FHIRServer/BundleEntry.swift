@@ -53,6 +53,10 @@ struct BundleEntry: Sendable {
         guard let method = FHIRRequest.Method(rawValue: name),
             route.allowedMethods.contains(method), route != .base || method == .get
         else { throw route.methodFailure(methodName) }
+        // An approval covers one HTTP request, and the discovery document is not a resource.
+        if route == .smartConfiguration || route.operation?.name == "expunge" {
+            throw FHIRFailure(400, .notSupported, "This request cannot be part of a Bundle")
+        }
         return FHIRRequest(method: method, route: route, query: target.query, base: base)
     }
 

@@ -1,3 +1,4 @@
+import Synchronization
 import NIOCore
 
 /// Cancels the read-only request of a connection when its client goes away.
@@ -18,14 +19,24 @@ final class DisconnectMonitor: ChannelInboundHandler, RemovableChannelHandler {
     static func run<Value: Sendable>(
         on channel: any Channel, _ body: @escaping @Sendable () async -> Value
     ) async -> Value {
-        let task = Task { await body() }
+        // The connection may keep the task after the request, so the task must not keep the value: a streamed response
+        // holds the caller's admission.
+        let result = Mutex<Value?>(nil)
+        let task = Task {
+            let value = await body()
+            result.withLock { $0 = value }
+        }
         watch(channel) { task.cancel() }
         defer { watch(channel, nil) }
-        return await withTaskCancellationHandler {
+        await withTaskCancellationHandler {
             await task.value
         } onCancel: {
             task.cancel()
         }
+        guard let value = result.withLock({ $0.take() }) else {
+            preconditionFailure("a task ended without its value")
+        }
+        return value
     }
 
     private static func watch(_ channel: any Channel, _ cancel: (@Sendable () -> Void)?) {

@@ -20,16 +20,19 @@ final class ExportChunk {
     private var compartmentTests: [String: Test] = [:]
     private let workMax: Int
     private let bytesMax: Int
+    private let audit: RequestAudit?
     private var workAtStart: Int
     private var rows = 0
 
     init(
-        _ selection: ExportSelection, file: String, _ view: SearchView, workMax: Int, bytesMax: Int
+        _ selection: ExportSelection, file: String, _ view: SearchView, workMax: Int, bytesMax: Int,
+        audit: RequestAudit?
     ) throws {
         self.selection = selection
         self.view = view
         self.workMax = workMax
         self.bytesMax = bytesMax
+        self.audit = audit
         types = Set(selection.parameters.types)
         subset = selection.parameters.subset(of: file)
         passesFilters = try selection.filterTest(file, in: view)
@@ -48,6 +51,7 @@ final class ExportChunk {
     /// Adds the resource if it is selected.
     func add(_ resource: Resource) throws {
         guard try isInCompartment(resource), try passesFilters(resource) else { return }
+        audit?.noteRead(resource)
         let whole = resource.rendered
         append(subset.map { Schema.r4.subset(whole, $0) } ?? whole)
     }
@@ -66,6 +70,7 @@ final class ExportChunk {
                 change.key, at: Revision(change.position.revision.rawValue - 1)),
             try isInCompartment(deleted)
         else { return }
+        audit?.noteRead(deleted)
         let request: JSONValue = ["method": "DELETE", "url": .string("\(key.type)/\(key.id)")]
         append(["resourceType": "Bundle", "type": "transaction", "entry": [["request": request]]])
     }

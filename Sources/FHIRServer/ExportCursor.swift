@@ -11,7 +11,7 @@ struct ExportCursor: Sendable {
         case changes(from: VersionPosition)
         /// The patients that are still to be read.
         case patients(ArraySlice<String>)
-        /// The search index, for the compartments of a few patients.
+        /// The search index, for the compartments of a few patients or the scopes of a confined caller.
         case index(after: VersionPosition?)
         case scan(Scan)
         case finished
@@ -49,6 +49,8 @@ struct ExportCursor: Sendable {
             source = .changes(from: .first(of: first))
         } else if let patients = selection.patients {
             source = file == "Patient" ? .patients(patients.sorted()[...]) : .index(after: nil)
+        } else if selection.confinedTypes.contains(file) {
+            source = .index(after: nil)
         } else {
             source = scan(after: nil)
         }
@@ -67,11 +69,14 @@ struct ExportCursor: Sendable {
     ///   - view: at the job's revision.
     ///   - workMax: in the units of `SearchLimits.workMax`.
     ///   - bytesMax: the chunk ends with the line that reaches it.
-    mutating func read(_ view: SearchView, workMax: Int, bytesMax: Int) throws -> Bytes {
+    ///   - audit: notes the resources of the lines.
+    mutating func read(_ view: SearchView, workMax: Int, bytesMax: Int, audit: RequestAudit? = nil)
+        throws -> Bytes
+    {
         try selection.job.checkHistory(view.reader)
         view.now = Int64(clamping: selection.job.time)
         let chunk = try ExportChunk(
-            selection, file: file, view, workMax: workMax, bytesMax: bytesMax)
+            selection, file: file, view, workMax: workMax, bytesMax: bytesMax, audit: audit)
         switch source {
         case .changes(let start): source = try readChanges(from: start, view, chunk)
         case .patients(let ids): source = try readPatients(ids, view, chunk)
@@ -115,13 +120,13 @@ struct ExportCursor: Sendable {
     private func readIndex(after: VersionPosition?, _ view: SearchView, _ chunk: ExportChunk) throws
         -> Source
     {
-        guard view.isIndexed, (selection.patients?.count ?? .max) <= view.limits.innerMatchesMax,
-            view.reader.revision.rawValue - view.revision.rawValue <= Self.indexLagMax,
-            let compartment = try selection.compartment(file, in: view)
+        guard view.isIndexed, (selection.patients?.count ?? 0) <= view.limits.innerMatchesMax,
+            view.reader.revision.rawValue - view.revision.rawValue <= Self.indexLagMax
         else { return scan(after: after) }
+        let criteria = try selection.compartment(file, in: view).map { [$0] } ?? []
         let found: Found
         do {
-            found = try view.find(file, [compartment], after: after, limit: Self.batchSize)
+            found = try view.find(file, criteria, after: after, limit: Self.batchSize)
         } catch let error as SearchError where error.kind != .damaged {
             // A scan has none of the limits of a search.
             return scan(after: after)

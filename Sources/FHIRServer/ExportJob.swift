@@ -23,6 +23,8 @@ struct ExportJob: Sendable {
     var firstRevision: Revision?
     /// The manifest's files: resource types, and `ExportSelection.deletions`.
     var files: [String] = []
+    /// `FHIRAccess.owner` at kick-off; nil if authentication was off.
+    var owner: String?
 
     var key: Bytes { Self.keyPrefix + id.utf8 }
 
@@ -33,6 +35,7 @@ struct ExportJob: Sendable {
         ])
         object["parameters"] = .string(PercentCoding.encode(items))
         object["files"] = .array(files.map { .string($0) })
+        if let owner { object["owner"] = .string(owner) }
         if let group { object["group"] = .string(group) }
         if let firstRevision { object["firstRevision"] = .string("\(firstRevision.rawValue)") }
         return JSONValue.object(object).serialized()
@@ -66,6 +69,6 @@ extension ExportJob {
             id: id, request: request, base: base, isSystemLevel: json["system"] == true,
             group: json["group"]?.string, items: items, revision: revision, time: UInt64(time),
             firstRevision: json["firstRevision"]?.string.flatMap { EntityTag.version($0) },
-            files: files.compactMap(\.string))
+            files: files.compactMap(\.string), owner: json["owner"]?.string)
     }
 }

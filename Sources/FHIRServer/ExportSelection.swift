@@ -10,6 +10,8 @@ struct ExportSelection: Sendable {
     let parameters: ExportParameters
     /// The ids of the patients whose compartments are exported; nil for all.
     let patients: Set<String>?
+    /// The types of which the caller may read only some resources.
+    let confinedTypes: Set<String>
 
     /// - Parameter view: at the job's revision.
     init(_ job: ExportJob, in view: SearchView) throws {
@@ -23,6 +25,7 @@ struct ExportSelection: Sendable {
                 400, .value, "patient: Patient/\(outsider) is not an active member of the Group")
         }
         patients = parameters.patients ?? members
+        confinedTypes = Set(parameters.types.filter(view.isConfined))
     }
 
     /// Checks the listed patients and the queries of `_typeFilter`.

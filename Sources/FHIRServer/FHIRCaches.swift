@@ -1,4 +1,3 @@
-import FHIRProfiles
 import FHIRSearch
 import Primitives
 import RecordModel
@@ -17,7 +16,7 @@ package final class FHIRCaches: Sendable {
     private let index = Mutex(Index())
     /// Valid for the revisions from `from` through `through`.
     private let profiles = Mutex(
-        (cache: ProfileCache(), from: Revision.none, through: Revision.none))
+        (cache: LoadedDefinitions(), from: Revision.none, through: Revision.none))
 
     package init() {}
 
@@ -47,9 +46,16 @@ package final class FHIRCaches: Sendable {
     private static let changesMax = 20_000
 
     /// Compiled profiles and terminology for the view's revision.
-    func profileCache(for view: SearchView) throws -> ProfileCache {
+    func definitions(for view: SearchView) throws -> LoadedDefinitions {
         let known = profiles.withLock { $0 }
-        if view.revision < known.from { return ProfileCache() }
+        if view.revision < known.from { return LoadedDefinitions() }
+        guard try known.cache.areAllStored(in: view.reader) else {
+            let empty = LoadedDefinitions()
+            profiles.withLock {
+                if $0.cache === known.cache { $0 = (empty, view.revision, view.revision) }
+            }
+            return empty
+        }
         if view.revision <= known.through { return known.cache }
         var isValid =
             known.through >= view.reader.historyFloor && known.through > .none
@@ -69,7 +75,7 @@ package final class FHIRCaches: Sendable {
         let new =
             isValid
             ? (known.cache, known.from, view.revision)
-            : (ProfileCache(), view.revision, view.revision)
+            : (LoadedDefinitions(), view.revision, view.revision)
         profiles.withLock { if $0.through < view.revision { $0 = new } }
         return new.0
     }

@@ -12,7 +12,7 @@ package struct FHIRFailure: Error, Sendable {
     /// `http://hl7.org/fhir/issue-type`, those that are used here.
     package enum IssueCode: String, Sendable {
         case invalid, structure, required, value, processing, duplicate, deleted, conflict
-        case exception, timeout, throttled, transient, incomplete
+        case exception, timeout, throttled, transient, incomplete, login, forbidden
         case noStore = "no-store"
         case notSupported = "not-supported"
         case notFound = "not-found"
@@ -34,6 +34,11 @@ package struct FHIRFailure: Error, Sendable {
     package var retryAfterSeconds: Int?
     /// The validator's errors, which the OperationOutcome lists in place of `diagnostics`.
     var issues: [ValidationIssue] = []
+    /// `WWW-Authenticate`.
+    var challenge: String?
+    /// For the audit log, with the `Type/id` that was asked for.
+    var isDeniedByScope = false
+    var deniedResource: String?
 
     package init(
         _ status: Int, _ code: IssueCode, _ diagnostics: String, expression: String? = nil,
@@ -108,6 +113,7 @@ package struct FHIRFailure: Error, Sendable {
             case .indexing: self.init(503, .transient, error.message, retryAfterSeconds: 5)
             case .expired: self.init(410, .tooCostly, error.message)
             case .damaged: self.init(500, .exception, error.message)
+            case .forbidden: self = .insufficientScope(error.message)
             }
         case let error as TerminologyError:
             let status = error.kind == .notFound ? 404 : error.kind == .tooCostly ? 422 : 400

@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRCore
 import FHIRSearch
 import FHIRTerminology
@@ -113,6 +114,12 @@ struct FHIROperation: Sendable {
         ) {
             try await $0.reindex($1)
         },
+        .init(
+            name: "expunge", levels: [.instance], methods: [.post],
+            definition: "urn:spine:operation:expunge", changesState: true
+        ) {
+            try await $0.expunge($1)
+        },
     ]
 }
 
@@ -184,6 +191,7 @@ struct OperationCall: Sendable {
     func instance(in view: SearchView) throws -> Resource {
         let key = KeptResource.key(type ?? "", id ?? "")
         let name = String(decoding: key, as: UTF8.self)
+        if view.isConfined(type ?? "") { _ = try view.newestVersion(key) }
         if let version {
             guard let revision = EntityTag.version(version), revision <= view.revision,
                 let found = try view.resource(key, at: max(revision, view.reader.historyFloor)),
@@ -210,6 +218,13 @@ extension FHIRService {
         }
     }
 
+    /// The resource that the URL names, for an operation whose response discloses it.
+    func readInstance(_ call: OperationCall, in view: SearchView) throws -> Resource {
+        let resource = try call.instance(in: view)
+        audit?.noteRead(resource)
+        return resource
+    }
+
     static var instantNow: String { Moment.instant(microseconds: wallClockMicroseconds()) }
 
     /// - Parameter body: takes the parameters, and the stored resource if the URL names one.
@@ -218,8 +233,8 @@ extension FHIRService {
         _ body:
             @escaping @Sendable (Terminology, OperationParameters, JSONValue?) throws -> JSONValue
     ) async throws(FHIRFailure) -> FHIRAnswer {
-        try await withView(base: call.request.base) { view in
-            let instance = call.id == nil ? nil : try call.instance(in: view).rendered
+        try await withView(base: call.request.base, for: .read) { view in
+            let instance = call.id == nil ? nil : try readInstance(call, in: view).rendered
             return FHIRAnswer(
                 status: 200,
                 body: try body(terminology(view), OperationParameters(call.parameters), instance))

@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRCore
 import HTTPTypes
 import Hummingbird
@@ -12,7 +13,7 @@ struct FHIRResponder: HTTPResponder {
 
     static let mount = "fhir"
 
-    let service: FHIRService
+    var service: FHIRService
     let gate: AdmissionGate
     let memory: MemoryBudget
 
@@ -23,17 +24,15 @@ struct FHIRResponder: HTTPResponder {
     func respond(to request: Request, context: Context) async throws -> Response {
         let head = RequestHead(request.head)
         let requestID = head.requestID ?? randomResourceID()
-        let caller = FHIRCaller(peer: context.channel.remoteAddress, requestID: requestID)
-        var response = await FHIRCaller.$current.withValue(caller) {
-            await serve(request, head, context: context)
-        }
+        var response = await serve(request, head, requestID: requestID, context: context)
         response.headers[.requestID] = requestID
         response.headers[.vary] = "Accept, Accept-Encoding"
         cors.addHeaders(to: &response.headers, for: head.fields)
         return response
     }
 
-    private func serve(_ request: Request, _ head: RequestHead, context: Context) async -> Response
+    private func serve(_ request: Request, _ head: RequestHead, requestID: String, context: Context)
+        async -> Response
     {
         var encoder = ResponseEncoder(head)
         var upload = Upload(request, channel: context.channel)
@@ -42,15 +41,24 @@ struct FHIRResponder: HTTPResponder {
             if let preflight = try cors.preflight(head) {
                 response = preflight
             } else {
-                if upload.expectation == .unsupported {
-                    throw FHIRFailure(
-                        417, .notSupported, "Not done: \(HTTPExpectation.unsupportedMessage)")
+                let parsed = Result { () throws(FHIRFailure) -> FHIRRequest in
+                    if upload.expectation == .unsupported {
+                        throw FHIRFailure(
+                            417, .notSupported, "Not done: \(HTTPExpectation.unsupportedMessage)")
+                    }
+                    let target = try head.target()
+                    encoder.apply(target.query)
+                    return try parse(head, target, base: try baseURL(request.head))
                 }
-                let target = try head.target()
-                encoder.apply(target.query)
-                let base = try baseURL(request.head)
-                response = try await answer(
-                    try parse(head, target, base: base), head, &upload, &encoder)
+                // A malformed request needs credentials too, so that it is throttled and logged.
+                let peer = context.channel.remoteAddress
+                let admitted = try await admit(try? parsed.get(), head, peer, requestID)
+                let valid = try parsed.get()
+                let caller = FHIRCaller(
+                    peer: peer, requestID: requestID, admission: admitted.service.audit?.admission)
+                response = await FHIRCaller.$current.withValue(caller) {
+                    await admitted.audited(valid, head, &upload, &encoder)
+                }
             }
         } catch {
             response = encoder.response(error)
@@ -65,6 +73,46 @@ struct FHIRResponder: HTTPResponder {
                 "status": "\(response.status.code)",
             ])
         return response
+    }
+
+    /// A responder that acts for the request's caller.
+    ///
+    /// - Parameter request: nil if it is malformed.
+    private func admit(
+        _ request: FHIRRequest?, _ head: RequestHead, _ peer: SocketAddress?, _ requestID: String
+    ) async throws(FHIRFailure) -> FHIRResponder {
+        guard let gatekeeper = service.settings.gatekeeper else { return self }
+        var admitted = self
+        if request?.requirement == .isPublic {
+            admitted.service.access = FHIRAccess(grant: .nothing, actor: nil)
+            return admitted
+        }
+        switch await gatekeeper.admit(head.admissionRequest(peer: peer, requestID: requestID)) {
+        case .failure(let denial):
+            throw FHIRFailure(denial, hasCredentials: head.fields[.authorization] != nil)
+        case .success(let admission):
+            admitted.service.access = FHIRAccess(grant: admission.grant, actor: admission.actor)
+            admitted.service.audit = RequestAudit(gatekeeper, admission)
+            return admitted
+        }
+    }
+
+    /// The response, after the request's audit events have been recorded.
+    private func audited(
+        _ request: FHIRRequest, _ head: RequestHead, _ upload: inout Upload,
+        _ encoder: inout ResponseEncoder
+    ) async -> Response {
+        let response: Response
+        do throws(FHIRFailure) {
+            // Before the body is received. `perform` repeats it, for the entries of a bundle.
+            try service.access.authorize(request)
+            response = try await answer(request, head, &upload, &encoder)
+        } catch {
+            service.audit?.noteFailure(error, of: request)
+            response = encoder.response(error)
+        }
+        let withheld = await service.audit?.flush(request, status: response.status.code)
+        return withheld.map { encoder.response($0) } ?? response
     }
 
     private func baseURL(_ head: HTTPRequest) throws(FHIRFailure) -> String {
@@ -135,6 +183,7 @@ struct FHIRResponder: HTTPResponder {
                 response = try encoder.response(
                     answer, to: request, memory: memory, channel: channel)
             } catch {
+                service.audit?.noteFailure(error, of: request)
                 response = encoder.response(error)
             }
         }

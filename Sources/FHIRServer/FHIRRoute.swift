@@ -5,6 +5,7 @@ import FHIRSchema
 enum FHIRRoute: Hashable, Sendable {
     case base
     case metadata
+    case smartConfiguration
     case type(String)
     /// `POST [base]/_search`, `POST Type/_search` or that of a compartment.
     case search(SearchScope)
@@ -23,6 +24,10 @@ enum FHIRRoute: Hashable, Sendable {
         if path.last == "" { path.removeLast() }
         if path == ["metadata"] {
             self = .metadata
+            return
+        }
+        if path == [".well-known", "smart-configuration"] {
+            self = .smartConfiguration
             return
         }
         let suffix = path.last.flatMap {
@@ -103,7 +108,7 @@ enum FHIRRoute: Hashable, Sendable {
     var allowedMethods: [FHIRRequest.Method] {
         switch self {
         case .base: [.get, .post]
-        case .metadata, .history, .version, .compartment: [.get]
+        case .metadata, .smartConfiguration, .history, .version, .compartment: [.get]
         case .type: [.get, .post, .put, .delete, .patch]
         case .search: [.post]
         case .instance: [.get, .put, .delete, .patch]
@@ -120,12 +125,23 @@ enum FHIRRoute: Hashable, Sendable {
     }
 
     /// The resource type, for logs: no id and no query.
-    var typeName: String {
+    var typeName: String { resourceType ?? "-" }
+
+    /// The id, if the route names one resource.
+    var id: String? {
         switch self {
-        case .base, .metadata: "-"
+        case .instance(_, let id), .version(_, let id, _): id
+        case .history(_, let id), .operation(_, _, let id, _): id
+        case .base, .metadata, .smartConfiguration, .type, .search, .compartment: nil
+        }
+    }
+
+    var resourceType: String? {
+        switch self {
+        case .base, .metadata, .smartConfiguration: nil
         case .type(let type), .instance(let type, _), .version(let type, _, _): type
-        case .history(let type, _), .operation(_, let type, _, _): type ?? "-"
-        case .search(let scope), .compartment(let scope): scope.type ?? "-"
+        case .history(let type, _), .operation(_, let type, _, _): type
+        case .search(let scope), .compartment(let scope): scope.type
         }
     }
 }

@@ -13,6 +13,10 @@ package struct FHIRServerSettings: Sendable {
     package var cors = CORSPolicy()
     /// TLS; nil serves clear text.
     package var security: ServerSecurity?
+    /// nil allows every request.
+    package var gatekeeper: (any FHIRGatekeeper)?
+    /// nil if the server accepts no SMART tokens.
+    package var smart: SMARTConfiguration?
     package var limits: FHIRLimits
     /// As the CapabilityStatement names it.
     package var softwareVersion: String

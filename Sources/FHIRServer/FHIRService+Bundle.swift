@@ -98,6 +98,7 @@ extension FHIRService {
                 answer.bytesRead
             )
         } catch {
+            audit?.noteFailure(error, of: entry.request)
             return (entry.index, BundleEntry.response(error.at(entry: entry.index)), 0)
         }
     }

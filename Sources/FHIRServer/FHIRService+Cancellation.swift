@@ -33,7 +33,7 @@ extension FHIRRequest {
                 return false
             }
             return entries.allSatisfy { $0["request"]?["method"]?.string == "GET" }
-        case .metadata, .instance, .version: return false
+        case .metadata, .smartConfiguration, .instance, .version: return false
         }
     }
 }

@@ -30,12 +30,14 @@ extension FHIRService {
         let general = Parameter.general.map { code, kind -> JSONValue in
             ["name": .string(code), "type": .string(kind.rawValue)]
         }
+        var security = JSONObject(["cors": .bool(settings.cors.isEnabled)])
+        settings.smart?.describe(in: &security)
         let rest: JSONValue = [
             "mode": "server",
             "documentation": .string(
                 "Reads and searches are linearizable, and conditional interactions are atomic. Validation: \(settings.validation)."
             ),
-            "security": ["cors": .bool(settings.cors.isEnabled)],
+            "security": .object(security),
             "resource": .array(
                 ResourceType.all.map { type in
                     resource(type, general, custom.filter { $0.type == type })

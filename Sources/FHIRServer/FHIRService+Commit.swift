@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRCore
 import FHIRSearch
 import JSON
@@ -35,13 +36,23 @@ struct Committed: Sendable {
 extension FHIRService {
     /// Validates the resources, and writes them with their index terms in one log entry.
     func commit(_ writes: WriteSet, _ request: FHIRRequest) async throws(FHIRFailure) -> Committed {
+        var allowed = try await authorized(writes)
         let findings = try await validate(writes.resources, request)
         var attempts = 0
         while true {
-            var checked = writes
+            var checked = allowed
             if settings.checksReferences { try await checkReferences(&checked) }
-            let applied = try await apply(checked, base: request.base)
+            let applied = try await applyAudited(checked, base: request.base)
             attempts += 1
+            if !applied.result.succeeded, allowed.compares.count > writes.compares.count {
+                // A resource may have changed since its scopes were checked.
+                let before = allowed.compares
+                allowed = try await authorized(writes)
+                if allowed.compares != before {
+                    guard attempts <= limits.conflictRetriesMax else { throw conflict() }
+                    continue
+                }
+            }
             // The failed condition may be one of the reference checks, which the caller does not know about.
             if applied.result.succeeded || !settings.checksReferences
                 || attempts > limits.conflictRetriesMax
@@ -51,10 +62,47 @@ extension FHIRService {
         }
     }
 
+    private func applyAudited(_ writes: WriteSet, base: String) async throws(FHIRFailure)
+        -> AppliedTxn
+    {
+        guard let audit, audit.admission.auditsWrites else {
+            return try await apply(writes, base: base)
+        }
+        func noteResources() {
+            for resource in writes.resources { audit.noteWritten(resource.key, resource.tree) }
+        }
+        let applied: AppliedTxn
+        do throws(FHIRFailure) {
+            applied = try await apply(writes, base: base)
+        } catch {
+            // The write may have been applied.
+            if error.status == 504 {
+                noteResources()
+                for key in writes.deletions { audit.noteWritten(key, nil) }
+            }
+            throw error
+        }
+        guard applied.result.succeeded else { return applied }
+        noteResources()
+        // The replaced versions may belong to other patients.
+        for result in applied.result.results.prefix(writes.deletions.count + writes.resources.count)
+        {
+            if case .put(let previous?) = result { audit.noteWritten(previous) }
+            if case .deleteRange(_, let previous) = result {
+                for record in previous { audit.noteWritten(record) }
+            }
+        }
+        return applied
+    }
+
     private func apply(_ writes: WriteSet, base: String) async throws(FHIRFailure) -> AppliedTxn {
+        let isAudited = audit?.admission.auditsWrites == true
+        let deletions = writes.deletions.map {
+            DeleteRangeRequest(range: .key($0), wantsPrevious: isAudited)
+        }
         let txn = TxnRequest(
             compares: writes.compares,
-            success: writes.deletions.map { .deleteRange(DeleteRangeRequest(range: .key($0))) }
+            success: deletions.map { .deleteRange($0) }
                 + writes.resources.map { .put($0.put) } + writes.cursorOperations(base: base),
             guards: writes.guards.compactMap(\.query))
         let guards = writes.guards.flatMap(\.derived)
@@ -87,31 +135,41 @@ extension FHIRService {
 
     /// `--fhir-referential-integrity`. Adds the conditions under which the result of the check still holds.
     private func checkReferences(_ writes: inout WriteSet) async throws(FHIRFailure) {
-        let (compares, guards) = try await withView { [writes] view in
+        let (compares, guards) = try await withView(for: .read) { [writes] view in
+            let ownPatient = access.grant.patient.map { KeptResource.key("Patient", $0) }
             let (written, deleted) = (Set(writes.resources.map(\.key)), Set(writes.deletions))
             var existing: Set<Bytes> = []
             for resource in writes.resources {
                 for key in IndexDefinition.referencedKeys(in: .object(resource.tree))
                 where !written.contains(key) && !existing.contains(key) {
-                    guard !deleted.contains(key), try view.resource(key) != nil else {
+                    // A hidden target counts as missing, or the outcome would show that it exists.
+                    let target = try view.confined(to: key == ownPatient ? nil : view.confinement) {
+                        try view.resource(key)
+                    }
+                    guard !deleted.contains(key), target != nil else {
+                        let isConfined = view.isConfined(ResourceKey(key)?.type ?? "")
                         throw resource.located(
                             FHIRFailure(
                                 422, .notFound,
                                 "The resource refers to \(String(decoding: key, as: UTF8.self)), which does not exist"
+                                    + (isConfined ? " or is outside the scopes for reading" : "")
                             ))
                     }
                     existing.insert(key)
                 }
             }
-            for key in writes.deletions where try view.resource(key) != nil {
-                let referrers = try view.referrers(
-                    of: key, limit: written.count + deleted.count + 1)
+            for key in writes.deletions {
+                let referrers = try view.confined(to: nil) {
+                    try view.resource(key) == nil
+                        ? [] : view.referrers(of: key, limit: written.count + deleted.count + 1)
+                }
                 if let other = referrers.first(where: {
                     !written.contains($0.key) && !deleted.contains($0.key)
                 }) {
+                    let name = try view.resource(other.key) == nil ? "another resource" : other.name
                     throw FHIRFailure(
                         409, .businessRule,
-                        "\(String(decoding: key, as: UTF8.self)) cannot be deleted: \(other.name) refers to it"
+                        "\(String(decoding: key, as: UTF8.self)) cannot be deleted: \(name) refers to it"
                     )
                 }
             }

@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRCore
 import FHIRSearch
 import JSON
@@ -19,6 +20,7 @@ extension FHIRService {
     func matches(_ type: String, criteria: [QueryItem], _ request: FHIRRequest?)
         async throws(FHIRFailure) -> Matches
     {
+        try access.require(.some(.search, of: type))
         let criteria = criteria.filter { !QueryItem.formatNames.contains($0.name) }
         if criteria.isEmpty {
             throw FHIRFailure(400, .required, "A conditional interaction needs search criteria")
@@ -27,7 +29,9 @@ extension FHIRService {
         var sent: JSONValue?
         if case .json(let resource) = request?.body, request?.method != .patch { sent = resource }
         let items = Self.restoringPlusSigns(criteria, for: sent)
-        if !settings.caches.isIndexReady, let clauses = try? clauses(type, items) {
+        if !settings.caches.isIndexReady, !isConfined(.search, type),
+            let clauses = try? clauses(type, items)
+        {
             return try await matchesByRecordTerms(type, clauses, identity)
         }
         return try await withView(base: request?.base ?? "") { view in

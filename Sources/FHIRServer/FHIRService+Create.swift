@@ -27,7 +27,8 @@ extension FHIRService {
     func create(
         _ sent: JSONValue, _ type: String, _ request: FHIRRequest, _ guards: [WriteGuard]
     ) async throws(FHIRFailure) -> FHIRAnswer? {
-        let resource = try KeptResource(sent, type: type, id: newID(), method: request.method)
+        var resource = try KeptResource(sent, type: type, id: newID(), method: request.method)
+        resource.hasNewID = true
         let committed = try await commit(
             WriteSet(
                 compares: Precondition.absent.compares(resource.key), resources: [resource],
@@ -39,6 +40,7 @@ extension FHIRService {
     func found(
         _ record: Record, status: Int, _ request: FHIRRequest
     ) throws(FHIRFailure) -> FHIRAnswer {
+        audit?.noteRead(record)
         var answer = FHIRAnswer(status: status)
         answer.version = record.modRevision
         answer.lastModified = record.timestamp

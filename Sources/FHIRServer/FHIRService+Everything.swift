@@ -14,6 +14,7 @@ extension FHIRService {
         let items = try call.queryItems()
         var rest = items
         let types = try Self.takeTypes(from: &rest)
+        if let types { _ = try access.searchableTypes(types) }
         let path = ["", call.type, call.id, "$everything"].compactMap(\.self).joined(separator: "/")
         let keeps: @Sendable (Resource) -> Bool = { resource in
             (resource.key.type != "Patient" || call.type == "Encounter")

@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRCore
 import FHIRSearch
 import JSON
@@ -50,6 +51,8 @@ extension FHIRService {
         }
         let items = try Self.exportItems(call)
         let since = try ExportParameters(items, isSystemLevel: call.type == nil).since
+        var rest = items
+        let searchable = Set(try access.searchableTypes(try Self.takeTypes(from: &rest)))
         let path = [request.base, call.type, call.id, "$export"].compactMap(\.self)
         let query = request.query.isEmpty ? "" : "?" + PercentCoding.encode(request.query)
 
@@ -61,7 +64,8 @@ extension FHIRService {
         let draft = ExportJob(
             id: id, request: path.joined(separator: "/") + query, base: request.base,
             isSystemLevel: call.type == nil, group: call.id, items: items,
-            revision: barrier.revision, time: barrier.timestamp.microseconds)
+            revision: barrier.revision, time: barrier.timestamp.microseconds,
+            owner: access.grant.isUnrestricted ? nil : access.owner)
         let (selection, types, expired) = try await withView(base: draft.base, at: draft.revision) {
             view in
             var job = draft
@@ -69,7 +73,9 @@ extension FHIRService {
             let selection = try ExportSelection(job, in: view)
             try selection.validate(in: view)
             return (
-                selection, try Self.populated(selection.parameters.types, in: view),
+                selection,
+                try Self.populated(
+                    selection.parameters.types.filter(searchable.contains), in: view),
                 try expiredExports(at: job.time, view.reader)
             )
         }

@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRCore
 import FHIRSearch
 import JSON
@@ -29,9 +30,13 @@ extension FHIRService {
         }
         var manifest = JSONObject([
             "transactionTime": .string(Moment.instant(microseconds: job.time)),
-            "request": .string(job.request), "requiresAccessToken": false,
+            "request": .string(job.request),
+            "requiresAccessToken": .bool(!access.grant.isUnrestricted),
         ])
-        manifest["output"] = .array(job.files.filter { $0 != ExportSelection.deletions }.map(entry))
+        let types = job.files.filter {
+            $0 != ExportSelection.deletions && access.allowsSome(.search, of: $0)
+        }
+        manifest["output"] = .array(types.map(entry))
         if job.firstRevision != nil {
             manifest["deleted"] = .array(
                 job.files.filter { $0 == ExportSelection.deletions }.map(entry))
@@ -50,6 +55,7 @@ extension FHIRService {
         guard let file = call.values("_file").last?.string, job.files.contains(file) else {
             throw FHIRFailure(404, .notFound, "The export's manifest lists no such file")
         }
+        if file != ExportSelection.deletions { try access.require(.some(.search, of: file)) }
         let selection = try await withView(base: job.base, at: job.revision, linearizable: false) {
             try ExportSelection(job, in: $0)
         }
@@ -61,6 +67,9 @@ extension FHIRService {
             while lines.isEmpty, !cursor.isFinished {
                 try Task.checkCancellation()
                 (cursor, lines) = try await exportChunk(cursor, of: job)
+            }
+            if let withheld = await audit?.flush(call.request, status: 200, isFirst: false) {
+                throw withheld
             }
             download.state.withLock { [cursor] in $0 = (cursor, []) }
             return lines.isEmpty ? nil : lines
@@ -89,8 +98,9 @@ extension FHIRService {
                     }
                     var cursor = cursor
                     let lines = try cursor.read(
-                        view, workMax: limits.exportChunkWorkMax, bytesMax: Self.exportChunkBytesMax
-                    )
+                        view, workMax: limits.exportChunkWorkMax,
+                        bytesMax: Self.exportChunkBytesMax,
+                        audit: audit)
                     return (cursor, lines)
                 }
             } catch {
@@ -101,7 +111,7 @@ extension FHIRService {
         }
     }
 
-    /// The job that `_jobId` names, and when it expires.
+    /// The job that `_jobId` names, and when it expires. Another caller's job is unknown.
     private func exportJob(_ call: OperationCall, needsHistory: Bool) async throws(FHIRFailure) -> (
         job: ExportJob, expiry: UInt64
     ) {
@@ -113,6 +123,14 @@ extension FHIRService {
                 exportExpiry(record) > view.reader.newestTimestamp.microseconds,
                 let job = ExportJob(id: id, decoding: record.value)
             else { throw ExportJob.unknown }
+            guard
+                access.grant.isUnrestricted
+                    || job.owner.map({ sameScalars($0, access.owner) }) == true
+            else {
+                var failure = ExportJob.unknown
+                failure.isDeniedByScope = true
+                throw failure
+            }
             if needsHistory { try job.checkHistory(view.reader) }
             return (job, exportExpiry(record))
         }

@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRCore
 import FHIRSearch
 import JSON
@@ -67,7 +68,7 @@ extension FHIRService {
         }
         let isCountOnly = shape.isCountOnly || paging.count == 0
 
-        return try await withView { [before] view in
+        return try await withView(for: id == nil ? .search : .read) { [before] view in
             var answer = FHIRAnswer(status: 200)
             var entries: [JSONValue] = []
             var count = 0
@@ -82,6 +83,11 @@ extension FHIRService {
                 count += 1
                 last = version.position
                 guard !isCountOnly else { return true }
+                if case .put(let record) = version.kind {
+                    audit?.noteRead(record)
+                } else {
+                    audit?.noteRead(version.key, nil)
+                }
                 answer.bytesRead += version.valueBytes
                 entries.append(try entry(version, key.type, key.id, request.base, shape))
                 return true
@@ -128,19 +134,23 @@ extension FHIRService {
             guard filter.written.contains(Int64(version.timestamp.microseconds)) else {
                 return false
             }
+            guard try view.confinement == nil || view.shows(version) else { return false }
             guard let boundary, version.modRevision < boundary else { return true }
             return try reader.history(of: version.key, limit: 1, before: boundary).first?
                 .modRevision == version.modRevision
         }
-        var examined = 0
+        // Only a confined view does work for a version: it parses each one.
+        var steps = 0
+        var examined: Int { steps + view.work }
 
         if let type, let id, let key = ResourceKey(KeptResource.key(type, id)) {
+            if view.isConfined(type) { _ = try view.newestVersion(KeptResource.key(type, id)) }
             var below = before?.revision
             while let version = try reader.history(
                 of: KeptResource.key(type, id), limit: 1, before: below
             ).first {
                 below = version.modRevision
-                examined += SearchLimits.resourceWork
+                steps += SearchLimits.resourceWork
                 if try passes(version), try !body(version, key) { return nil }
                 if Int64(version.timestamp.microseconds) < filter.written.lowerBound { return nil }
                 if examined >= limits.historyChangesMax { return version.position }
@@ -160,11 +170,11 @@ extension FHIRService {
         let log = try reader.changeLog(in: min(lower, upper)..<upper, descending: true)
         let prefix = type.map { Bytes("\($0)/".utf8) } ?? []
         while let change = try log.next(), reader.isAwaited?() != false {
-            examined += 1
+            steps += 1
             if change.key.starts(with: prefix), let key = ResourceKey(change.key),
                 let version = try reader.version(of: change)
             {
-                examined += SearchLimits.entryWork
+                steps += SearchLimits.entryWork
                 if try passes(version), try !body(version, key) { return nil }
             }
             if examined >= limits.historyChangesMax { return change.position }

@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRCore
 import FHIRSearch
 import JSON
@@ -10,9 +11,9 @@ extension FHIRService {
     /// `$meta`: an instance's `meta`, or the profiles, security labels and tags in use.
     func meta(_ call: OperationCall) async throws(FHIRFailure) -> FHIRAnswer {
         try call.allow(only: [])
-        return try await withView { view in
+        return try await withView(for: call.id == nil ? .search : .read) { view in
             guard call.id == nil else {
-                return Self.returning(meta: try call.instance(in: view).rendered["meta"])
+                return Self.returning(meta: try readInstance(call, in: view).rendered["meta"])
             }
             var meta = JSONObject()
             for name in Self.labelNames {

@@ -1,3 +1,4 @@
+import AccessModel
 import struct Foundation.Data
 import FHIRCore
 import FHIRPatch
@@ -83,6 +84,12 @@ extension FHIRService {
             guard let match = matches.record else {
                 throw FHIRFailure(404, .notFound, "No \(type) matches the criteria")
             }
+            if isConfined([.read, .update], type) {
+                // The search was confined by other scopes than those of the patch.
+                _ = try await current(type, try Self.identity(match, type: type, agreesWith: nil))
+            } else {
+                audit?.noteRead(match)
+            }
             (target, guards) = (match, [matches.stillAll])
         }
         let precondition = try Precondition(request)
@@ -92,14 +99,25 @@ extension FHIRService {
         return (target, guards)
     }
 
-    /// - Throws: 410 if the resource was deleted, and 404 if it never existed.
+    /// The version to change, which the response discloses.
+    ///
+    /// - Throws: 410 if the resource was deleted, and 404 if it never existed or is hidden.
     func current(_ type: String, _ id: String) async throws(FHIRFailure) -> Record {
         let key = KeptResource.key(type, id)
-        if let record = try await record(key) { return record }
-        guard let newest = try await history(key, limit: 1, before: nil).first else {
-            throw FHIRFailure(404, .notFound, "\(type)/\(id) is not known")
+        let newest: RecordVersion?
+        if isConfined([.read, .update], type) {
+            newest = try await withView(for: [.read, .update]) { try $0.newestVersion(key) }
+        } else if let record = try await record(key) {
+            audit?.noteRead(record)
+            return record
+        } else {
+            newest = try await history(key, limit: 1, before: nil).first
         }
-        if case .put(let record) = newest.kind { return record }
+        guard let newest else { throw FHIRFailure(404, .notFound, "\(type)/\(id) is not known") }
+        if case .put(let record) = newest.kind {
+            audit?.noteRead(record)
+            return record
+        }
         throw FHIRFailure(410, .deleted, "\(type)/\(id) was deleted", version: newest.modRevision)
     }
 }

@@ -1,3 +1,6 @@
+import RecordStore
+import FHIRSearch
+import AccessModel
 import FHIRCore
 import Primitives
 import RecordModel
@@ -8,6 +11,11 @@ extension FHIRService {
         _ type: String, _ id: String, _ request: FHIRRequest
     ) async throws(FHIRFailure) -> FHIRAnswer {
         let key = KeptResource.key(type, id)
+        if isConfined(.read, type) {
+            return try await withView(for: .read) {
+                try content($0.newestVersion(key), type, id, request)
+            }
+        }
         if let record = try await record(key) { return try content(record, request) }
         guard let newest = try await history(key, limit: 1, before: nil).first else {
             throw FHIRFailure(404, .notFound, "\(type)/\(id) is not known")
@@ -21,6 +29,16 @@ extension FHIRService {
     ) async throws(FHIRFailure) -> FHIRAnswer {
         let unknown = FHIRFailure(404, .notFound, "\(type)/\(id) has no such version")
         guard let revision = EntityTag.version(version) else { throw unknown }
+        if isConfined(.read, type) {
+            let key = KeptResource.key(type, id)
+            return try await withView(for: .read) { view in
+                guard revision <= view.revision,
+                    let found = try view.reader.history(of: key, limit: 1, before: revision.next)
+                        .first, found.modRevision == revision, try view.shows(found)
+                else { throw FHIRFailure.concealed(key) }
+                return try content(found, type, id, request)
+            }
+        }
         let found: RecordVersion?
         do {
             found = try await records.version(
@@ -52,6 +70,7 @@ extension FHIRService {
     private func content(
         _ record: Record, _ request: FHIRRequest
     ) throws(FHIRFailure) -> FHIRAnswer {
+        audit?.noteRead(record)
         var answer = FHIRAnswer(status: 200)
         answer.version = record.modRevision
         answer.lastModified = record.timestamp

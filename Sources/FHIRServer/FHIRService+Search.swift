@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRCore
 import FHIRSchema
 import FHIRSearch
@@ -21,6 +22,7 @@ extension FHIRService {
         let others = items.filter { !Paging.names.contains($0.name) }
         var fallback: (type: String, ignored: IgnoredParameters)?
         if let type = scope.type, scope.compartment == nil, paging.count > 0,
+            !isConfined(.search, type),
             (try? clauses(type, others.filter { SearchClause.implements($0.name, of: type) }))
                 != nil,
             let ignored = try? IgnoredParameters(
@@ -34,7 +36,7 @@ extension FHIRService {
         {
             do {
                 return try await searchset(path: scope.path, items, request) { view, items in
-                    try Self.parse(&items, scope, view)
+                    try parse(&items, scope, view)
                 }
             } catch
                 where error.status == 503 && fallback != nil && paging.token == nil
@@ -71,11 +73,11 @@ extension FHIRService {
     }
 
     /// - Parameter items: the parameters to apply; afterwards, the unknown ones.
-    private static func parse(_ items: inout [QueryItem], _ scope: SearchScope, _ view: SearchView)
+    private func parse(_ items: inout [QueryItem], _ scope: SearchScope, _ view: SearchView)
         throws -> Search
     {
-        var types = scope.type.map { [$0] } ?? ResourceType.all
-        if scope.type == nil { types = try takeTypes(from: &items) ?? types }
+        let types =
+            try scope.type.map { [$0] } ?? access.searchableTypes(Self.takeTypes(from: &items))
         var search = Search(view, types: types)
         if let owner = scope.compartment {
             try search.restrict { try view.compartment(owner.type, ids: [owner.id], of: $0) }
@@ -171,6 +173,7 @@ extension FHIRService {
                 (matches, "match"), (page?.included.filter(keeps) ?? [], "include"),
             ] {
                 for resource in resources {
+                    audit?.noteRead(resource)
                     answer.bytesRead += resource.record.value.count
                     entries.append([
                         "fullUrl": .string(

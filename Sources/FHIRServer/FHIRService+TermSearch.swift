@@ -58,6 +58,7 @@ extension FHIRService {
     ) -> JSONValue {
         var entries: [JSONValue] = []
         for stored in found {
+            audit?.noteRead(stored.record)
             entries.append([
                 "fullUrl": .string("\(request.base)/\(type)/\(stored.key.id)"),
                 "resource": stored.rendered, "search": ["mode": "match"],

@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRCore
 import JSON
 import RecordModel
@@ -14,6 +15,9 @@ extension FHIRService {
             entries.append(
                 try BundleEntry(
                     entry, index: index, base: request.base, prefer: request.prefer))
+        }
+        for entry in entries where !entry.isRead {
+            do { try access.authorize(entry.request) } catch { throw error.at(entry: entry.index) }
         }
         // Over all attempts, so that a resource keeps the id that others refer to.
         let ids = entries.map { $0.request.method == .post ? newID() : "" }
@@ -123,6 +127,7 @@ extension FHIRService {
             let sent = try request.resource()
             _ = try KeptResource.checked(sent, type: type)
             step.action = .put(sent)
+            step.hasNewID = true
             step.compares = Precondition.absent.compares(KeptResource.key(type, newID))
             guard let criteria = try request.createCriteria() else { return step }
             let matches = try await matches(type, criteria: criteria, request)
@@ -188,7 +193,11 @@ extension FHIRService {
             }
             step.id = named ?? newID()
             let key = KeptResource.key(type, step.id)
-            if named != nil, try await record(key, at: matches.stillAll.since) != nil {
+            step.hasNewID = named == nil
+            if named != nil,
+                try await visibleRecord(type, step.id, at: matches.stillAll.since, for: .update)
+                    != nil
+            {
                 throw FHIRFailure(
                     409, .conflict, "\(step.identity) exists, and does not match the criteria")
             }
@@ -205,7 +214,9 @@ extension FHIRService {
         let precondition = try Precondition(request)
         if precondition == .none { return [] }
         let key = KeptResource.key(type, id)
-        guard precondition.isMet(by: try await record(key)) else {
+        let stored = try await visibleRecord(
+            type, id, for: request.method == .delete ? .delete : .update)
+        guard precondition.isMet(by: stored) else {
             throw precondition.failure(type, id)
         }
         return precondition.compares(key)

@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRCore
 import JSON
 import RecordModel
@@ -60,7 +61,9 @@ extension FHIRService {
                     continue
                 }
                 let resource = try KeptResource(sent, type: type, id: named, method: .put)
-                if try await record(resource.key, at: matches.stillAll.since) != nil {
+                if try await visibleRecord(type, named, at: matches.stillAll.since, for: .update)
+                    != nil
+                {
                     throw FHIRFailure(
                         409, .conflict, "\(type)/\(named) exists, and does not match the criteria")
                 }

@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRCore
 import FHIRProfiles
 import FHIRSearch
@@ -105,10 +106,10 @@ extension FHIRService {
             )
         }
         let profiles = call.values("profile").compactMap(\.string)
-        return try await withView(base: call.request.base) { view in
+        return try await withView(base: call.request.base, for: .read) { view in
             var issues: [ValidationIssue] = []
             if mode == "delete" {
-                let stored = try call.instance(in: view)
+                let stored = try readInstance(call, in: view)
                 if settings.checksReferences,
                     let other = try view.referrers(of: stored.record.key, limit: 2).first(where: {
                         $0.key != stored.record.key
@@ -121,7 +122,7 @@ extension FHIRService {
                 }
                 return FHIRAnswer(status: 200, body: ValidationResult(issues).operationOutcome)
             }
-            let resource = try sent ?? call.instance(in: view).rendered
+            let resource = try sent ?? readInstance(call, in: view).rendered
             if let type = call.type { _ = try KeptResource.checked(resource, type: type) }
             issues = Self.validator.validate(resource).issues
             if mode == "update",

@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRPath
 import FHIRProfiles
 import FHIRSearch
@@ -11,9 +12,12 @@ import Threading
 extension FHIRService {
     /// Runs `body` on the resources at one revision, with one read-index round. It may be run twice.
     ///
-    /// - Parameter revision: nil for the newest.
+    /// - Parameters:
+    ///   - revision: nil for the newest.
+    ///   - permissions: the view shows only the resources on which the caller has these.
     func withView<Value: Sendable>(
         base: String = "", at revision: Revision? = nil, linearizable: Bool = true,
+        for permissions: SMARTPermissions = .search,
         _ body: @escaping @Sendable (SearchView) throws -> Value
     ) async throws(FHIRFailure) -> Value {
         let result: Result<Value, FHIRFailure>
@@ -24,6 +28,7 @@ extension FHIRService {
                     let view = try settings.caches.makeView(
                         reader, at: revision, limits: limits.search)
                     view.base = base
+                    view.confinement = access.confinement(permissions, base: settings.baseURL)
                     view.now = Int64(clamping: reader.newestTimestamp.microseconds)
                     view.codes = { [unowned view] in try codes($0, in: view) }
                     let value = try body(view)
@@ -41,15 +46,15 @@ extension FHIRService {
     }
 
     func terminology(_ view: SearchView) throws -> Terminology {
-        Terminology(
-            source: StoredDefinitions(view: view),
-            cache: try settings.caches.profileCache(for: view).terminology)
+        let loaded = try settings.caches.definitions(for: view)
+        return Terminology(
+            source: StoredDefinitions(view: view, loaded: loaded), cache: loaded.cache.terminology)
     }
 
     func profileValidator(_ view: SearchView) throws -> ProfileValidator {
+        let loaded = try settings.caches.definitions(for: view)
         var validator = ProfileValidator(
-            source: StoredDefinitions(view: view),
-            cache: try settings.caches.profileCache(for: view))
+            source: StoredDefinitions(view: view, loaded: loaded), cache: loaded.cache)
         validator.now = Temporal(
             microsecondsSinceEpoch: Int64(clamping: wallClockMicroseconds()), offsetMinutes: 0)
         return validator
@@ -64,7 +69,8 @@ extension FHIRService {
             let relative =
                 url.hasPrefix(view.base + "/") ? String(url.dropFirst(view.base.count + 1)) : url
             let stored =
-                relative.hasPrefix("ValueSet/") ? try view.resource(Bytes(relative.utf8)) : nil
+                relative.hasPrefix("ValueSet/")
+                ? try view.confined(to: nil) { try view.resource(Bytes(relative.utf8)) } : nil
             do {
                 let expansion =
                     try stored.map { try terminology.expand(ValueSet(.object($0.tree))) }
@@ -86,17 +92,22 @@ extension FHIRService {
     }
 }
 
-/// The conformance resources of a view.
+/// The conformance resources of a view. They apply to every caller, and their compiled forms are shared.
 struct StoredDefinitions: DefinitionSource {
     let view: SearchView
+    let loaded: LoadedDefinitions
 
     func definition(_ type: String, url: String, version: String?) throws -> JSONValue? {
         // Of equal versions, the one written last.
-        try view.canonical(type, url: url, version: version).reversed()
-            .max {
-                Canonical.isVersion($0.tree["version"]?.string, before: $1.tree["version"]?.string)
-            }
-            .map { .object($0.tree) }
+        let stored = try view.confined(to: nil) {
+            try view.canonical(type, url: url, version: version)
+        }
+        let newest = stored.reversed().max {
+            Canonical.isVersion($0.tree["version"]?.string, before: $1.tree["version"]?.string)
+        }
+        guard let newest else { return nil }
+        loaded.add(newest.record.key)
+        return .object(newest.tree)
     }
 }
 

@@ -9,6 +9,9 @@ struct FHIRService: Sendable {
     let records: any RecordService
     let settings: FHIRServerSettings
     let newID: @Sendable () -> String
+    var access = FHIRAccess.unrestricted
+    /// nil unless a gatekeeper has admitted the request.
+    var audit: RequestAudit?
 
     var limits: FHIRLimits { settings.limits }
 
@@ -18,6 +21,7 @@ struct FHIRService: Sendable {
     }
 
     func perform(_ request: FHIRRequest) async throws(FHIRFailure) -> FHIRAnswer {
+        try access.authorize(request)
         let ignored = try request.ignoredParameters()
         var answer = try await dispatch(request)
         answer.warning = answer.warning ?? ignored.warning
@@ -27,6 +31,7 @@ struct FHIRService: Sendable {
     private func dispatch(_ request: FHIRRequest) async throws(FHIRFailure) -> FHIRAnswer {
         switch (request.route, request.method) {
         case (.metadata, .get): return try await capabilities(request)
+        case (.smartConfiguration, .get): return try smartConfiguration()
         case (.base, .post): return try await bundle(request)
         case (.base, .get): return try await search(SearchScope(), request)
         case (.type(let type), .get): return try await search(SearchScope(type: type), request)

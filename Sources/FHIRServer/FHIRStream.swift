@@ -13,14 +13,16 @@ struct FHIRStream: Sendable {
     /// Each chunk is reserved in `memory` until the client has read it. If the budget evicts it,
     /// the connection is closed.
     func body(isGzip: Bool, memory: MemoryBudget, channel: any Channel) -> ResponseBody {
-        ResponseBody { writer in
+        // The body is written after the responder has returned, outside its task-local values.
+        let caller = FHIRCaller.current
+        return ResponseBody { writer in
             let reservation = MemoryReservation(.sending, in: memory) { channel.abort() }
             defer { reservation.forceResize(to: 0) }
             var slicing = SlicingWriter(base: writer, reservation: reservation)
             let compressor = isGzip ? GzipCompressor() : nil
             let overhead = isGzip ? GzipCompressor.stateBytes : 0
             do {
-                while let chunk = try await next() {
+                while let chunk = try await FHIRCaller.$current.withValue(caller, operation: next) {
                     reservation.forceResize(to: chunk.count + overhead)
                     try await slicing.write(
                         ByteBuffer(bytes: compressor?.compress(chunk, isLast: false) ?? chunk))

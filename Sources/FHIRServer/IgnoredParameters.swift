@@ -59,7 +59,8 @@ extension FHIRRequest {
         case (.type, .post):
             unused = query.filter { !$0.isCreateCriterion && !ResultShape.names.contains($0.name) }
         // The `mode` of `metadata` is not the search parameter.
-        case (.metadata, _), (.type, _), (.base, .get), (.search, _), (.compartment, _),
+        case (.metadata, _), (.smartConfiguration, _), (.type, _), (.base, .get), (.search, _),
+            (.compartment, _),
             (.operation, _):
             unused = []
         case (.history, _): unused = query.filter { !HistoryFilter.names.contains($0.name) }

@@ -12,6 +12,9 @@ struct KeptResource: Sendable {
     var terms: [IndexTerm]
     /// The number of the bundle entry that writes it.
     var entry: Int?
+    let method: FHIRRequest.Method
+    /// The server chose the id, and the write has a compare that it is unused.
+    var hasNewID = false
 
     /// The term that records a POST or a PATCH for the history. A version without it was written by PUT.
     static let methodTerm = Bytes("_method".utf8)
@@ -44,6 +47,7 @@ struct KeptResource: Sendable {
         }
         self.type = type
         self.id = id
+        self.method = method
         tree = try Self.checked(resource, type: type)
         tree.set("id", to: .string(id), after: "resourceType")
         if let meta = tree["meta"] {

@@ -41,6 +41,11 @@ package protocol RecordService: Sendable {
     /// - Returns: the result, if the command is a transaction.
     func submit(_ command: DerivedCommand) async throws(RecordServiceError) -> AppliedTxn?
 
+    /// Erases a key with all its versions and index rows.
+    ///
+    /// - Returns: the number of versions erased; 0 if there is no such key.
+    func expunge(_ key: Bytes) async throws(RecordServiceError) -> Int
+
     /// Runs `body` on one state of the keyspace, on a thread that may block. If it takes long it is stopped and run
     /// again, so it must have no effects.
     ///

@@ -1,3 +1,4 @@
+import NIOCore
 import FHIRCore
 import HTTPTypes
 
@@ -7,6 +8,7 @@ extension HTTPField.Name {
     static var prefer: Self { Self("Prefer")! }
     /// RFC 7234 §5.5.
     static var warning: Self { Self("Warning")! }
+    static let approval = Self("Spine-Approval")!
     static let requestID = Self("X-Request-Id")!
     /// `Binary.securityContext` of raw content.
     static let securityContext = Self("X-Security-Context")!
@@ -42,6 +44,15 @@ struct RequestHead: Sendable {
         let segments = path.prefix { $0 != "?" }.split(separator: "/")
         guard segments.count > 1, ResourceType.exists(segments[1]) else { return "-" }
         return String(segments[1])
+    }
+
+    func admissionRequest(peer: SocketAddress?, requestID: String) -> FHIRAdmissionRequest {
+        FHIRAdmissionRequest(
+            authorization: fields[.authorization], approval: fields[.approval], peer: peer,
+            requestID: requestID, method: methodName,
+            path: String(decoding: path.utf8.prefix { $0 != UInt8(ascii: "?") }, as: UTF8.self),
+            declaredBodyBytes: fields[.transferEncoding] != nil
+                ? nil : fields[.contentLength].map { Int($0) ?? .max } ?? 0)
     }
 
     var hasBody: Bool {

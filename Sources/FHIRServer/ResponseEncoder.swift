@@ -46,7 +46,7 @@ struct ResponseEncoder {
 
     /// Refuses a request, before it is performed, if the client would accept no response to it.
     func checkAcceptable(_ request: FHIRRequest) throws(FHIRFailure) {
-        guard format == nil else { return }
+        guard format == nil, request.route != .smartConfiguration else { return }
         if formatParameter == nil {
             if request.route.operation != nil, accept.contains(where: \.isNDJSON) { return }
             if request.route.carriesBinary(request.method) { return }
@@ -109,6 +109,7 @@ struct ResponseEncoder {
         var headers = HTTPFields()
         if let version = failure.version { headers[.eTag] = EntityTag.text(version) }
         if let seconds = failure.retryAfterSeconds { headers[.retryAfter] = String(seconds) }
+        headers[.wwwAuthenticate] = failure.challenge
         if !failure.allow.isEmpty { headers[.allow] = failure.allow.joined(separator: ", ") }
         let outcome = failure.operationOutcome
         // Diagnostics can quote a control character, which XML cannot hold.

@@ -24,6 +24,8 @@ struct TransactionPlan: Sendable {
         var action: Action
         /// `IgnoredParameters.warning`.
         var warning: String?
+        /// `KeptResource.hasNewID`.
+        var hasNewID = false
         var compares: [Compare] = []
         var guards: [WriteGuard] = []
 
@@ -103,6 +105,7 @@ struct TransactionPlan: Sendable {
                 var kept = try KeptResource(
                     resource, type: step.type, id: step.id, method: step.method)
                 kept.entry = step.entry
+                kept.hasNewID = step.hasNewID
                 writes.resources.append(kept)
             } catch {
                 throw error.at(entry: step.entry)

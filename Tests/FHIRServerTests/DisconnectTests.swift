@@ -57,6 +57,10 @@ import Testing
             try await records.range(request)
         }
 
+        func expunge(_ key: Bytes) async throws(RecordServiceError) -> Int {
+            try await records.expunge(key)
+        }
+
         func submit(_ command: DerivedCommand) async throws(RecordServiceError) -> AppliedTxn? {
             try await records.submit(command)
         }

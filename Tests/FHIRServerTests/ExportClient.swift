@@ -24,9 +24,11 @@ extension FHIRClient {
     }
 
     func download(_ url: String) async throws -> [JSONValue] {
+        var headers: HTTPFields = [.accept: "application/fhir+ndjson"]
+        headers[.authorization] = authorization
         let response = try await client.executeRequest(
             uri: "/fhir" + url.dropFirst(Self.base.count), method: .get,
-            headers: [.accept: "application/fhir+ndjson"], body: nil)
+            headers: headers, body: nil)
         try #require(response.status.code == 200)
         #expect(response.headers[.contentType] == "application/fhir+ndjson")
         return try Array(response.body.readableBytesView).split(separator: UInt8(ascii: "\n")).map {

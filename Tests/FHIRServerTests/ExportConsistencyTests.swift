@@ -117,6 +117,10 @@ private final class InterruptedService: RecordService {
         try await base.execute(txn)
     }
 
+    func expunge(_ key: Bytes) async throws(RecordServiceError) -> Int {
+        try await base.expunge(key)
+    }
+
     func submit(_ command: DerivedCommand) async throws(RecordServiceError) -> AppliedTxn? {
         try await base.submit(command)
     }

@@ -44,6 +44,8 @@ struct FHIRClient: Sendable {
     var client: any TestClientProtocol
     var service: TestRecordService
     var settings = FHIRServerSettings()
+    /// The `Authorization` header of every request.
+    var authorization: String?
 
     /// Runs the indexer for some steps, or until it has nothing to do.
     func index(steps: Int = .max, recordsMax: Int = 500) async throws {
@@ -60,6 +62,7 @@ struct FHIRClient: Sendable {
         for (name, value) in headers {
             fields.append(HTTPField(name: try #require(HTTPField.Name(name)), value: value))
         }
+        if let authorization { fields[.authorization] = authorization }
         if bytes != nil, fields[.contentType] == nil {
             fields[.contentType] = "application/fhir+json"
         }

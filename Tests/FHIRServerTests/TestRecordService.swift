@@ -21,13 +21,49 @@ final class TestRecordService: RecordService {
         var interference: [@Sendable (TestRecordService) -> Void] = []
         var lastTxn: TxnRequest?
         var queryLimits = QueryLimits()
+        /// The operations that each command applied, for `expunge`.
+        var journal: [[Operation]] = []
+        var ticketless = 0
     }
 
-    private let store: RecordStore
+    private let current: Mutex<RecordStore>
+    private var store: RecordStore { current.withLock { $0 } }
     private let state = Mutex(State())
 
     init() throws {
-        store = try RecordStore(engine: MemoryEngine(), group: .fhirKeyspace, keyspace: .fhir)
+        current = Mutex(try Self.emptyStore())
+    }
+
+    private static func emptyStore() throws -> RecordStore {
+        try RecordStore(engine: MemoryEngine(), group: .fhirKeyspace, keyspace: .fhir)
+    }
+
+    /// Calls so far that were made without a gatekeeper's ticket.
+    var callsWithoutTicket: Int { state.withLock { $0.ticketless } }
+
+    /// Replays the transactions into a new store, with another key in place of this one. Revisions stay the same, and
+    /// the change log has no trace of the erasure. The search index is dropped. Not safe beside other calls.
+    func expunge(_ key: Bytes) async throws(RecordServiceError) -> Int {
+        let count = try await history(of: key, limit: .max, before: nil).count
+        guard let empty = try? Self.emptyStore() else { throw .unavailable(reason: "no store") }
+        current.withLock { $0 = empty }
+        let journal = state.withLock { state in
+            defer { (state.journal, state.index) = ([], .zero) }
+            return state.journal
+        }
+        let other = Bytes("$erased/\(journal.count)".utf8)
+        for operations in journal + [[]] {
+            let renamed = operations.map { operation -> Operation in
+                switch operation {
+                case .put(let put) where put.key == key: .put(PutRequest(key: other, value: []))
+                case .deleteRange(let deletion) where deletion.range == .key(key):
+                    .deleteRange(DeleteRangeRequest(range: .key(other)))
+                default: operation
+                }
+            }
+            try apply(TxnRequest(success: renamed))
+        }
+        return count
     }
 
     /// Commands applied.
@@ -50,6 +86,7 @@ final class TestRecordService: RecordService {
     }
 
     private func checkFailure() throws(RecordServiceError) {
+        if FHIRCaller.current?.ticket == nil { state.withLock { $0.ticketless += 1 } }
         let failure = state.withLock { $0.failures.isEmpty ? nil : $0.failures.removeFirst() }
         if let failure { throw failure }
     }
@@ -110,6 +147,11 @@ final class TestRecordService: RecordService {
                     microseconds: (Self.firstSecond + state.index.rawValue) * 1_000_000),
                 semantics: ClusterLevel.latest.semantics, payload: .command(command.encode()))
             guard let applied = try? store.apply([entry]) else { return nil }
+            var operations: [Operation] = []
+            if case .success(.operation(.txn(let result)))? = applied.first?.outcome?.result {
+                operations = (result.succeeded ? txn?.success : txn?.failure) ?? []
+            }
+            state.journal.append(operations)
             return applied.first?.outcome
         }
         guard let outcome else { throw .unavailable(reason: "the store failed") }

@@ -1,3 +1,4 @@
+import AccessModel
 import FHIRCore
 import FHIRSearch
 import JSON
@@ -22,7 +23,9 @@ extension FHIRService {
             let countMax = settings.subscriptions.countMax
             for resource in subscriptions {
                 do {
-                    _ = try RestHook(resource.tree, settings.subscriptions).search(in: view)
+                    let hook = try RestHook(resource.tree, settings.subscriptions)
+                    try access.require(.some(.search, of: hook.type))
+                    _ = try hook.search(in: view)
                 } catch let failure as FHIRFailure {
                     throw resource.located(failure)
                 }

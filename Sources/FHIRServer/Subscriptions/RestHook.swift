@@ -74,6 +74,8 @@ struct RestHook: Sendable {
                 throw Self.failure(
                     "criteria", "'\(item.name)' is not a parameter that filters \(type)")
             }
+        } catch let error as SearchError where error.kind == .forbidden {
+            throw FHIRFailure(wrapping: error)
         } catch let error as SearchError where error.kind != .indexing {
             throw Self.failure("criteria", error.message)
         }

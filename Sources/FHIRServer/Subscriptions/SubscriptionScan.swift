@@ -37,7 +37,7 @@ struct SubscriptionScan: Sendable {
             else { return }
             changes += 1
             if change.key.starts(with: prefix),
-                case .put(let record)? = try reader.version(of: change)?.kind
+                let version = try reader.version(of: change), case .put(let record) = version.kind
             {
                 resources += 1
                 guard record.matchesChecksum else {
@@ -48,7 +48,7 @@ struct SubscriptionScan: Sendable {
                 let search = try compiled ?? hook.search(in: view)
                 compiled = search
                 if let resource = Resource(record, position: change.position),
-                    try search.wouldMatch(resource)
+                    try search.wouldMatch(resource), try view.shows(version)
                 {
                     request = try hook.notification(of: resource)
                     return

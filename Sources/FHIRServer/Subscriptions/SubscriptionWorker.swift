@@ -135,6 +135,8 @@ package struct SubscriptionWorker: Sendable {
                     start = max(start, progress.position)
                 }
                 view.base = cursor.base
+                view.confinement = SubscriptionGrants.confinement(
+                    of: subscription.record, base: service.settings.baseURL)
                 let hook = try RestHook(subscription.tree, settings)
                 reading.scan = .success(try SubscriptionScan(hook, from: start, in: view))
             } catch let failure as FHIRFailure {
@@ -211,7 +213,9 @@ package struct SubscriptionWorker: Sendable {
             tree["error"] = nil
         }
         guard tree != subscription.tree else { return }
-        let resource = try KeptResource(.object(tree), type: "Subscription", id: id, method: .put)
+        var resource = try KeptResource(.object(tree), type: "Subscription", id: id, method: .put)
+        resource.terms = (resource.terms + SubscriptionGrants.terms(in: subscription.record))
+            .sortedWithoutDuplicates()
         var txn = TxnRequest(
             compares: Precondition.version(subscription.record.modRevision).compares(resource.key),
             success: [.put(resource.put)])

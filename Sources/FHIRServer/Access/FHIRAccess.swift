@@ -1,0 +1,121 @@
+import AccessModel
+import FHIRCore
+import FHIRSearch
+import Primitives
+import RecordModel
+
+/// The caller for which a `FHIRService` works, and the resources that its scopes cover.
+struct FHIRAccess: Sendable {
+    /// For background work, and for a server without a gatekeeper.
+    static let unrestricted = FHIRAccess(grant: .unrestricted, actor: nil)
+
+    let grant: SMARTGrant
+    let actor: String?
+
+    /// Identifies the creator of an export job or a Subscription. It includes the patient, because one client acts for
+    /// many. A patient's id has no spaces.
+    var owner: String { "\(grant.patient ?? "") \(actor ?? "")" }
+
+    /// Throws 403 unless the scopes meet the request's requirement.
+    func authorize(_ request: FHIRRequest) throws(FHIRFailure) {
+        guard !grant.isUnrestricted else { return }
+        do throws(FHIRFailure) {
+            guard let requirement = request.requirement else {
+                throw .insufficientScope("No scope allows this request")
+            }
+            try require(requirement)
+        } catch {
+            var failure = error
+            if let type = request.route.resourceType, let id = request.route.id {
+                failure.deniedResource = "\(type)/\(id)"
+            }
+            throw failure
+        }
+    }
+
+    func require(_ requirement: AccessRequirement) throws(FHIRFailure) {
+        switch requirement {
+        case .isPublic, .perEntry: break
+        case .anyScope:
+            guard grant.scopes.isEmpty else { return }
+            throw .insufficientScope("This request needs a scope for some resource type")
+        case .some(let permissions, nil):
+            guard !ResourceType.all.contains(where: { allowsSome(permissions, of: $0) }) else {
+                return
+            }
+            throw .insufficientScope(
+                "This request needs a scope with the permission .\(permissions) on some resource type"
+            )
+        case .some(let permissions, let type?):
+            guard !allowsSome(permissions, of: type) else { return }
+            let contexts =
+                Confinement.patientCompartmentHolds(type) || type == "Subscription"
+                ? "system/, user/, or patient/ with a patient claim"
+                : "system/ or user/ (the type is outside the Patient compartment)"
+            throw .insufficientScope(
+                "This request needs the scope \(type).\(permissions) under \(contexts)")
+        case .all(let permissions, let type):
+            guard !grant.allowsAll(permissions, of: type) else { return }
+            throw .insufficientScope(
+                "This request needs the scope \(type ?? "*").\(permissions) under system/ or user/, without filters"
+            )
+        case .expunge:
+            guard !grant.mayExpunge else { return }
+            throw .insufficientScope(
+                "$expunge needs the scope \(SMARTGrant.expungeScope), in a token without patient/ scopes"
+            )
+        }
+    }
+
+    func allowsSome(_ permissions: SMARTPermissions, of type: String) -> Bool {
+        grant.allowsAll(permissions, of: type)
+            || permissions.each.allSatisfy { !rules($0, type).isEmpty }
+    }
+
+    /// The types that a request over several types reads.
+    ///
+    /// - Parameter named: by the client, so each must be allowed; nil for all that are allowed.
+    func searchableTypes(_ named: [String]?) throws(FHIRFailure) -> [String] {
+        guard let named else { return ResourceType.all.filter { allowsSome(.search, of: $0) } }
+        for type in named { try require(.some(.search, of: type)) }
+        return named
+    }
+
+    /// The resources on which the caller has all of the permissions; nil if that is every resource.
+    ///
+    /// - Parameters:
+    ///   - base: `--fhir-base-url`.
+    ///   - usesPatientScopes: false leaves the `patient/` scopes out.
+    func confinement(_ permissions: SMARTPermissions, base: String?, usesPatientScopes: Bool = true)
+        -> Confinement?
+    {
+        guard !grant.allowsAll(permissions, of: nil) else { return nil }
+        return Confinement(base: base) { type in
+            permissions.each.map { permission in
+                rules(permission, type).filter { usesPatientScopes || $0.membership == .any }
+            }
+        }
+    }
+
+    /// One rule for each scope that gives the permission. A scope that cannot be enforced has none.
+    func rules(_ permission: SMARTPermissions, _ type: String) -> [Confinement.Rule] {
+        grant.scopes(giving: permission, on: type).compactMap { scope in
+            let filters = scope.filters.compactMap { filter -> Confinement.Rule.Filter? in
+                guard let name = try? PercentCoding.decode(filter.name, plusIsSpace: false),
+                    let value = try? PercentCoding.decode(filter.value, plusIsSpace: false)
+                else { return nil }
+                return Confinement.Rule.Filter(name: name, value: value, of: type)
+            }
+            guard filters.count == scope.filters.count else { return nil }
+            guard scope.context == .patient else { return Confinement.Rule(.any, filters: filters) }
+            if type == "Subscription" {
+                return Confinement.Rule(
+                    .term(SubscriptionGrants.term(creator: self)), filters: filters)
+            }
+            guard let id = grant.patient, Confinement.patientCompartmentHolds(type) else {
+                return nil
+            }
+            return Confinement.Rule(.patient(id), filters: filters)
+        }
+    }
+}

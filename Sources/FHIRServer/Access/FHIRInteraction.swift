@@ -1,0 +1,103 @@
+import AccessModel
+
+/// Everything that a client can ask for. A request that is none of these is denied.
+enum FHIRInteraction: String, CaseIterable, Sendable {
+    case capabilities
+    case smartConfiguration = "smart-configuration"
+    case read, vread, create, update, patch, delete, bundle
+    case instanceHistory = "history-instance"
+    case typeHistory = "history-type"
+    case systemHistory = "history-system"
+    case typeSearch = "search-type"
+    case systemSearch = "search-system"
+    case validate = "$validate"
+    case everything = "$everything"
+    case meta = "$meta"
+    case metaAdd = "$meta-add"
+    case metaDelete = "$meta-delete"
+    case expand = "$expand"
+    case validateCode = "$validate-code"
+    case lookup = "$lookup"
+    case reindex = "$reindex"
+    case expunge = "$expunge"
+    case export = "$export"
+    case exportStatus = "$export-poll-status"
+    case exportFile = "$export-file"
+}
+
+/// The scopes without which a request is not started. Within them, it sees only the resources that they cover.
+enum AccessRequirement: Equatable, Sendable {
+    case isPublic
+    /// Credentials. Each entry has its own requirement.
+    case perEntry
+    case anyScope
+    /// The permissions on some resources of the type; nil for at least one type.
+    case some(SMARTPermissions, of: String?)
+    /// The permissions on all resources of the type; nil for all types.
+    case all(SMARTPermissions, of: String?)
+    case expunge
+}
+
+extension FHIRRequest {
+    var interaction: FHIRInteraction? {
+        switch route {
+        case .metadata: .capabilities
+        case .smartConfiguration: .smartConfiguration
+        case .base: method == .post ? .bundle : .systemSearch
+        case .search(let scope), .compartment(let scope):
+            scope.type == nil ? .systemSearch : .typeSearch
+        case .history(let type, let id):
+            id != nil ? .instanceHistory : type != nil ? .typeHistory : .systemHistory
+        case .version: .vread
+        case .operation(let name, _, _, _): FHIRInteraction(rawValue: "$" + name)
+        case .type, .instance:
+            switch method {
+            case .get: route.id == nil ? .typeSearch : .read
+            case .post: .create
+            case .put: .update
+            case .patch: .patch
+            case .delete: .delete
+            }
+        }
+    }
+
+    /// docs/reference/fhir-access.md has this table.
+    var requirement: AccessRequirement? {
+        guard let interaction else { return nil }
+        let (type, isInstance) = (route.resourceType, route.id != nil)
+        // The outcome of a conditional interaction reveals the result of its search.
+        let conditional: SMARTPermissions = isInstance ? [] : .search
+        switch interaction {
+        case .capabilities, .smartConfiguration: return .isPublic
+        case .bundle: return .perEntry
+        case .read, .vread, .instanceHistory: return .some(.read, of: type)
+        case .typeSearch, .systemSearch, .typeHistory, .systemHistory, .everything:
+            return .some(.search, of: type)
+        case .create:
+            let hasCriteria = ifNoneExist != nil || query.contains(where: \.isCreateCriterion)
+            return .some(hasCriteria ? [.create, .search] : .create, of: type)
+        case .update: return .some(conditional.union(.update), of: type)
+        case .delete: return .some(conditional.union(.delete), of: type)
+        // A patch can test the stored content, and its response shows it.
+        case .patch, .metaAdd, .metaDelete:
+            return .some(conditional.union([.read, .update]), of: type)
+        case .meta: return .some(isInstance ? .read : .search, of: type)
+        case .validate: return isInstance ? .some(.read, of: type) : .anyScope
+        // These find definitions by URL, among all that are stored.
+        case .expand, .validateCode, .lookup: return .all(.read, of: type)
+        case .reindex: return .all(method == .post ? .update : .search, of: nil)
+        case .expunge: return .expunge
+        case .export: return .some(.search, of: isInstance ? type : nil)
+        case .exportStatus, .exportFile: return .some(.search, of: nil)
+        }
+    }
+
+    /// Whether it can change resources or the index. An export only reads. A bundle is as its entries are.
+    var isWrite: Bool {
+        switch interaction {
+        case .create, .update, .patch, .delete, .metaAdd, .metaDelete, .expunge: true
+        case .reindex: method == .post
+        default: false
+        }
+    }
+}

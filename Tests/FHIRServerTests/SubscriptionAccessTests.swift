@@ -1,0 +1,108 @@
+import FHIRServer
+import JSON
+import Logging
+import Synchronization
+import Testing
+
+@Suite struct SubscriptionAccessTests {
+    /// Accepts every notification and opens no connection.
+    private final class Receiver: HookClient {
+        let ids = Mutex<[String]>([])
+
+        func send(_ request: HookRequest) -> Int {
+            ids.withLock {
+                $0.append(String(request.endpoint.target.split(separator: "/").last ?? ""))
+            }
+            return 200
+        }
+    }
+
+    private func withHooks(_ test: @Sendable (FHIRClient) async throws -> Void) async throws {
+        try await withAccess({
+            $0.subscriptions.hosts = EndpointHost("hooks.example").map { [$0] } ?? []
+        }) { admin, _ in
+            try await test(admin)
+        }
+    }
+
+    private static func post(_ criteria: String) -> String {
+        "POST Subscription {'resourceType':'Subscription','status':'requested','criteria':'\(criteria)',"
+            + "'channel':{'type':'rest-hook','endpoint':'https://hooks.example/in',"
+            + "'payload':'application/fhir+json','header':['Authorization: secret']}}"
+    }
+
+    /// The ids that a new leader notifies for Subscription `new-1`.
+    private static func notified(_ fhir: FHIRClient) async throws -> [String] {
+        let receiver = Receiver()
+        var worker = SubscriptionWorker(
+            id: "new-1", records: fhir.service, settings: fhir.settings, client: receiver,
+            logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
+        for _ in 0..<100 { guard try await worker.step() == .proceed else { break } }
+        return receiver.ids.withLock { $0 }
+    }
+
+    private static let changes = """
+        Observation/x 'subject':{'reference':'Patient/ben'},'status':'final'
+        Observation/y 'subject':{'reference':'Patient/ada'},'status':'final'
+        Observation/z 'subject':{'reference':'Patient/ada'},'hasMember':[{'reference':'Observation/b1'}]
+        """
+
+    @Test func notificationsStayWithinTheCreatorsGrant() async throws {
+        try await withHooks { admin in
+            try await admin.ada.expect("201 " + Self.post("Observation"))
+            try await admin.store(Self.changes)
+            #expect(try await Self.notified(admin) == ["y", "z"])
+            // The dispatcher's own new version keeps the creator.
+            #expect(try await admin.ada.get("Subscription/new-1").body["status"] == "active")
+        }
+    }
+
+    @Test func criteriaCannotProbeOutsideTheGrant() async throws {
+        try await withHooks { admin in
+            try await admin.ada.expect("201 " + Self.post("Observation?has-member.code=HIV"))
+            try await admin.store(Self.changes)
+            #expect(try await Self.notified(admin) == [])
+            try await admin.ada.expect("403 " + Self.post("Practitioner"))
+            try await admin.ada.expect(
+                "403 " + Self.post("Patient?general-practitioner.family=grey"))
+            try await admin.with("system/Subscription.cruds").expect(
+                "403 " + Self.post("Observation"))
+        }
+    }
+
+    @Test(arguments: [true, false])
+    func anotherWriterNeitherWidensNorBorrowsTheGrant(isCreatedByAdmin: Bool) async throws {
+        try await withHooks { admin in
+            let narrow = admin.with(
+                "system/Subscription.cruds system/Observation.s?subject=Patient/ada")
+            let (creator, writer) = isCreatedByAdmin ? (admin, narrow) : (admin.ada, admin)
+            try await creator.expect("201 " + Self.post("Observation?status=final"))
+            try await writer.expect(
+                "200 PATCH Subscription/new-1 [{'op':'add','path':'/reason','value':'x'}]")
+            try await admin.store(Self.changes)
+            #expect(try await Self.notified(admin) == ["y"])
+        }
+    }
+
+    @Test func aPatientScopeReachesOnlyItsOwnSubscriptions() async throws {
+        try await withHooks { admin in
+            try await admin.ada.expect("201 " + Self.post("Subscription"))
+            let ben = admin.with("patient/*.cruds", patient: "ben")
+            try await ben.expect("201 " + Self.post("Observation"))
+            try await admin.expect("201 " + Self.post("Observation"))
+            #expect(try await admin.ada.ids("Subscription") == "new-1")
+            #expect(try await admin.ada.ids("Subscription/_history") == "new-1")
+            #expect(try await admin.ada.exported("$export?_type=Subscription") == "new-1")
+            try await admin.ada.expect(
+                """
+                404 GET Subscription/new-2
+                404 DELETE Subscription/new-3
+                404 PUT Subscription/new-2 {'resourceType':'Subscription','id':'new-2','status':'off'}
+                """)
+            #expect(try await Self.notified(admin).allSatisfy { $0 == "new-1" })
+            #expect(
+                try await admin.with("user/Subscription.s").get("Subscription").found.count == 3)
+            try await admin.ada.expect("204 DELETE Subscription/new-1")
+        }
+    }
+}
