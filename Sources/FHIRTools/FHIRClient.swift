@@ -24,7 +24,11 @@ final class FHIRClient {
                 else { return text }
                 return "\(path): \(text)"
             }
-            guard texts.isEmpty else { return "HTTP \(status): \(texts.joined(separator: " "))" }
+            let advice =
+                status == 401 ? " (set the token with --token-file or SPINE_FHIR_TOKEN)" : ""
+            guard texts.isEmpty else {
+                return "HTTP \(status): \(texts.joined(separator: " "))\(advice)"
+            }
             return "HTTP \(status)" + (status == 404 ? ": check that --url is a FHIR base" : "")
         }
         /// The failure is due to the resource that was sent, so other requests may succeed.
@@ -53,7 +57,11 @@ final class FHIRClient {
     ) throws -> Response {
         var deadline: ContinuousClock.Instant?
         var (attempts, handshakeFailures, mayBeApplied) = (0, 0, false)
+        var headers = headers
         while true {
+            if let token = servers.token {
+                headers.replaceOrAdd(name: "Authorization", value: try token.header())
+            }
             let base = servers.bases[current]
             var cause: String
             var pause = min(0.05 * Double(1 << min(attempts / servers.bases.count, 6)), 2)

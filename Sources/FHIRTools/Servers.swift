@@ -32,6 +32,8 @@ package struct Servers: Sendable {
     let security: ClientSecurity?
     /// Seconds to wait for a response, and to keep retrying a request.
     let timeout: Double
+    /// Sent to `bases` only: the tools follow neither redirects nor links to other servers.
+    let token: AccessToken?
 
     /// Parses a comma-separated list.
     package static func bases(_ list: String) throws -> [Base] {
@@ -41,9 +43,13 @@ package struct Servers: Sendable {
     }
 
     /// The TLS arguments are paths of PEM files, or empty.
-    package init(urls: String, timeout: Double, cacert: String, cert: String, key: String) throws {
+    package init(
+        urls: String, timeout: Double, cacert: String, cert: String, key: String,
+        token: AccessToken?
+    ) throws {
         bases = try Self.bases(urls)
         self.timeout = timeout
+        self.token = try token?.checked()
         if !cacert.isEmpty || !cert.isEmpty, let plain = bases.first(where: { !$0.isSecure }) {
             throw ToolError("--cacert and --cert need https URLs, but --url has \(plain.url)")
         }

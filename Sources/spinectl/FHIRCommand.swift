@@ -5,10 +5,11 @@ import Threading
 
 struct FHIRCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "fhir", abstract: "Imports, exports and validates FHIR resources.",
+        commandName: "fhir",
+        abstract: "Imports, exports and validates FHIR resources, and issues local tokens.",
         subcommands: [
             FHIRImportCommand.self, FHIRExportCommand.self, FHIRValidateCommand.self,
-            FHIRPackageCommand.self,
+            FHIRPackageCommand.self, FHIRKeygenCommand.self, FHIRTokenCommand.self,
         ])
 
     /// Runs blocking work on its own thread, and turns a failure into a line and an exit code.
@@ -39,6 +40,8 @@ struct FHIRConnectionOptions: ParsableArguments {
     var cert = ""
     @Option(help: "PEM file of that certificate's key.")
     var key = ""
+    @Option(help: "File that holds a bearer token. SPINE_FHIR_TOKEN may hold the token instead.")
+    var tokenFile: String?
 
     func validate() throws {
         guard cert.isEmpty == key.isEmpty else {
@@ -51,6 +54,9 @@ struct FHIRConnectionOptions: ParsableArguments {
     }
 
     func servers() throws -> Servers {
-        try Servers(urls: url, timeout: timeout, cacert: cacert, cert: cert, key: key)
+        let variable = ProcessInfo.processInfo.environment["SPINE_FHIR_TOKEN"] ?? ""
+        let token = tokenFile.map(AccessToken.file) ?? (variable.isEmpty ? nil : .text(variable))
+        return try Servers(
+            urls: url, timeout: timeout, cacert: cacert, cert: cert, key: key, token: token)
     }
 }

@@ -26,12 +26,14 @@ struct FHIRListeners {
         } catch {
             throw ConfigurationError("--fhir-subscription-trusted-ca-file: \(error)")
         }
+        let gatekeeper = try (common.gatekeeper as? BearerGatekeeper)?.started(logger: logger)
         var servers: [FHIRHTTPServer] = []
         for url in urls {
             var settings = common
             (settings.host, settings.port, settings.security) = (
                 url.host, url.port, url.isSecure ? security : nil
             )
+            settings.gatekeeper = gatekeeper ?? common.gatekeeper
             settings.memory = node.configuration.processLimits.memory
             settings.limiter = node.configuration.processLimits.makeLimiter(.fhir, logger: logger)
             let server = FHIRHTTPServer(

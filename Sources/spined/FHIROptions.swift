@@ -1,3 +1,7 @@
+import FHIRAPI
+import NodeRuntime
+import Logging
+import BearerTokens
 import ArgumentParser
 import FHIRServer
 
@@ -44,6 +48,15 @@ struct FHIROptions: ParsableArguments {
             "For FHIR requests without Prefer: handling, report unknown parameters (lenient) or reject them (strict)."
     )
     var fhirHandling = Handling.lenient
+    @OptionGroup var tokens: FHIRTokenOptions
+
+    /// Blocks: reads the files. nil without `--fhir-jwks`.
+    func makeVerifier(logger: Logger) throws(ConfigurationError) -> BearerVerifier? {
+        guard let settings = tokens.verifierSettings else { return nil }
+        do { return try BearerVerifier(settings, logger: logger) } catch {
+            throw ConfigurationError("--fhir-jwks: \(error)")
+        }
+    }
 
     var settings: FHIRServerSettings {
         var settings = FHIRServerSettings()
@@ -54,6 +67,10 @@ struct FHIROptions: ParsableArguments {
         settings.subscriptions.trustedCAFile = fhirSubscriptionTrustedCaFile
         settings.checksReferences = fhirReferentialIntegrity
         settings.isStrictByDefault = fhirHandling == .strict
+        settings.smart = tokens.smartConfiguration
+        if tokens.fhirJwks != nil {
+            settings.gatekeeper = BearerGatekeeper { try makeVerifier(logger: $0) }
+        }
         return settings
     }
 }

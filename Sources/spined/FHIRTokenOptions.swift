@@ -1,0 +1,77 @@
+import ArgumentParser
+import BearerTokens
+import FHIRServer
+
+/// The flags that name the identity provider of the FHIR API (docs/reference/fhir-access.md).
+struct FHIRTokenOptions: ParsableArguments {
+    @Option(
+        help: "File or https URL of the JSON Web Key Set that signs FHIR access tokens.",
+        transform: { text in
+            do { return try KeySetSource(text) } catch { throw ValidationError("\(error)") }
+        })
+    var fhirJwks: KeySetSource?
+    @Option(help: "PEM file of the CAs for an https --fhir-jwks. (default: the system's)")
+    var fhirJwksTrustedCaFile: String?
+    @Option(help: "The iss claim that FHIR access tokens must have.")
+    var fhirIssuer: String?
+    @Option(help: "The aud claim that FHIR access tokens must have, usually the FHIR base URL.")
+    var fhirAudience: String?
+    @Option(
+        help: "The identity provider's authorization URL, for .well-known/smart-configuration.",
+        transform: endpoint)
+    var fhirAuthorizationEndpoint: String?
+    @Option(
+        help: "The identity provider's token URL, for .well-known/smart-configuration.",
+        transform: endpoint)
+    var fhirTokenEndpoint: String?
+    @Option(
+        help:
+            "The identity provider's SMART capabilities, separated by commas, such as launch-standalone,client-public."
+    )
+    var fhirSmartCapabilities: String?
+
+    func validate() throws {
+        guard fhirJwks == nil else {
+            guard fhirIssuer?.isEmpty == false, fhirAudience?.isEmpty == false else {
+                throw ValidationError("--fhir-jwks needs --fhir-issuer and --fhir-audience")
+            }
+            return
+        }
+        let dependent = [
+            ("--fhir-jwks-trusted-ca-file", fhirJwksTrustedCaFile), ("--fhir-issuer", fhirIssuer),
+            ("--fhir-audience", fhirAudience), ("--fhir-token-endpoint", fhirTokenEndpoint),
+            ("--fhir-authorization-endpoint", fhirAuthorizationEndpoint),
+            ("--fhir-smart-capabilities", fhirSmartCapabilities),
+        ]
+        if let flag = dependent.first(where: { $0.1 != nil })?.0 {
+            throw ValidationError("\(flag) needs --fhir-jwks")
+        }
+    }
+
+    var verifierSettings: BearerVerifier.Settings? {
+        guard let fhirJwks, let fhirIssuer, let fhirAudience else { return nil }
+        return BearerVerifier.Settings(
+            keySet: fhirJwks, issuer: fhirIssuer, audience: fhirAudience,
+            trustedCAFile: fhirJwksTrustedCaFile)
+    }
+
+    var smartConfiguration: SMARTConfiguration? {
+        guard let fhirJwks else { return nil }
+        var smart = SMARTConfiguration()
+        smart.authorizationEndpoint = fhirAuthorizationEndpoint
+        smart.tokenEndpoint = fhirTokenEndpoint
+        smart.issuer = fhirIssuer
+        smart.capabilities = (fhirSmartCapabilities ?? "").split { $0 == "," || $0 == " " }.map(
+            String.init)
+        // The document is public, and a query may hold a secret.
+        if case .url(let url) = fhirJwks, !url.contains("?") { smart.keySetURL = url }
+        return smart
+    }
+}
+
+@Sendable private func endpoint(_ text: String) throws -> String {
+    guard KeySetSource.isProtected(url: text) else {
+        throw ValidationError("expected an https URL, or an http URL on loopback")
+    }
+    return text
+}
