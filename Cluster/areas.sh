@@ -26,6 +26,11 @@ sealed           test  first   Tests/Recovery/sealed_test.py
 s3               test  first   Tests/Recovery/s3_test.py
 archive          test  second  Tests/Recovery/archive_test.py
 drill            test  second  Cluster/drill.py --short
+roles            test  first   Tests/Security/matrix_test.py
+fhir-access      test  first   Tests/Security/fhir_access_test.py
+encryption       test  first   Tests/Security/encryption_test.py
+access           test  second  Tests/Security/access_test.py
+audit            test  second  Tests/Security/audit_test.py
 docs             test  second  Tests/Docs/docs_test.py
 stored-data      test  second  Tests/Compatibility/stored_data_test.py
 swift-api        test  second  Tests/Compatibility/swift_api_test.py
@@ -39,6 +44,7 @@ python-etcd3     full  first   Tests/Clients/python_etcd3_test.py
 gateway          full  first   Tests/Clients/gateway_test.py
 etcd-snapshot    full  first   Tests/Clients/etcd_snapshot_test.py
 tls              full  first   Tests/Clients/tls_test.py
+peers            full  first   Tests/Security/peers_test.py
 restore          full  first   Tests/Clients/restore_test.py
 damaged-scans    full  first   Tests/Durability/damaged_scan_test.py
 data-directory   full  first   Tests/Durability/data_directory_test.py
@@ -58,6 +64,8 @@ members          full  second  Tests/Clients/member_test.py
 replacement      full  second  Tests/Durability/replacement_test.py
 failures         full  second  Tests/Durability/failures_test.py
 integrity        full  second  Tests/Durability/integrity_test.py
+integrity-enc    full  second  Tests/Durability/integrity_test.py --encrypted
+power-loss-enc   full  second  Tests/Durability/power_loss.py --encrypted
 leases           full  second  Tests/Durability/lease_test.py
 stalls           full  second  Tests/Durability/stall_test.py
 space            full  second  Tests/Durability/space_test.py

@@ -14,7 +14,7 @@ BENCHMARK_PACKAGES=(etcd-server nghttp2-client rocksdb-tools fio valgrind)
 RECOVERY_PACKAGES=(age zstd openssl etcd-client python3-boto3)
 PROFILE_PACKAGES=(linux-perf)
 TEST_PACKAGES=("${POWER_PACKAGES[@]}" etcd-client etcd-server nghttp2-client strace openssl rocksdb-tools
-    curl iproute2 python3-grpcio python3-etcd3 python3-pip "${RECOVERY_PACKAGES[@]}")
+    curl iproute2 python3-grpcio python3-etcd3 python3-pip python3-jwt python3-cryptography "${RECOVERY_PACKAGES[@]}")
 
 # Prints those of its arguments that are not installed.
 missing_packages() {

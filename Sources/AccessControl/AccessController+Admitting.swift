@@ -147,19 +147,18 @@ extension AccessController {
 
     /// Admits a request to the FHIR port.
     ///
-    /// - Parameter external: verifies a credential that is not this cluster's and returns its actor, or returns nil if
-    ///   the credential is not of that kind.
+    /// - Parameter external: the actor of a bearer token from the identity provider, which replaces `credentials`.
     /// - Returns: nil while authentication is off.
     package func admitToFHIR(
-        _ credentials: Credentials, bytes: Int, _ context: RequestContext,
-        external: () async -> Result<String, AccessDenial>?
+        _ credentials: Credentials, external: Result<String, AccessDenial>?, bytes: Int,
+        _ context: RequestContext
     ) async throws(AccessDenial) -> Admission? {
         guard isEnabled else { return nil }
         var current = snapshot(for: Self.fhir)
         if current == nil { current = try? await cache.confirm().get() }
         guard let snapshot = current else { throw .policyUnconfirmed }
         guard snapshot.isEnabled else { return nil }
-        guard let verified = await external() else {
+        guard let verified = external else {
             return try admit(
                 credentials, to: Self.fhir, under: snapshot, isStream: false, bytes: bytes, context
             ).get()

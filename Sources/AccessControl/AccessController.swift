@@ -138,6 +138,7 @@ package final class AccessController: Sendable {
         denials.withLock { $0[entry.outcome, default: 0] += 1 }
         var bounded = entry
         bounded.keys = Array(entry.keys.prefix(4))
+        bounded.patients = Array(entry.patients.prefix(4))
         if isAudited, isEnabled { audit.append(denial: bounded) }
     }
 

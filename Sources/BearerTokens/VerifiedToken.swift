@@ -5,7 +5,8 @@ import JSON
 package struct VerifiedToken: Equatable, Sendable {
     /// The difference that is allowed between this node's clock and the issuer's.
     static let leewaySeconds = 30.0
-    static let subjectBytesMax = 256
+    /// With `jwt:`, it fits in a version's author.
+    static let subjectBytesMax = 250
 
     /// `jwt:` and the claim `sub`, or else `client_id`.
     package let actor: String

@@ -10,11 +10,18 @@ import ResourceLimits
 package struct StoreRecordService: RecordService {
     private let store: any Store
 
-    package init(store: any Store) { self.store = store }
+    private let publicStore: any Store
+
+    /// - Parameter publicStore: for the reads of `metadata`, which needs no credentials.
+    package init(store: any Store, publicStore: (any Store)? = nil) {
+        self.store = store
+        self.publicStore = publicStore ?? store
+    }
 
     private var origin: HTTPRequestOrigin {
         let caller = FHIRCaller.current
-        return HTTPRequestOrigin(peer: caller?.peer, requestID: caller?.requestID)
+        return HTTPRequestOrigin(
+            peer: caller?.peer, requestID: caller?.requestID, ticket: caller?.ticket)
     }
 
     package var status: RecordServiceStatus {
@@ -40,23 +47,25 @@ package struct StoreRecordService: RecordService {
     }
 
     package func expunge(_ key: Bytes) async throws(RecordServiceError) -> Int {
-        throw .unavailable(reason: "this node cannot erase records")
+        guard case .expunged(let versions) = try await apply(.expunge(key: key)).result else {
+            preconditionFailure("an expunge has another command's result")
+        }
+        return versions
     }
 
     private func submit(_ body: Command.Body) async throws(RecordServiceError) -> AppliedTxn? {
+        let (outcome, result) = try await apply(body)
+        guard case .operation(.txn(let txn)) = result else { return nil }
+        return AppliedTxn(revision: outcome.revision, timestamp: outcome.timestamp, result: txn)
+    }
+
+    private func apply(_ body: Command.Body) async throws(RecordServiceError) -> (
+        outcome: CommandOutcome, result: CommandResult
+    ) {
         guard store.takesWrites else { throw RecordServiceError(.overloaded) }
-        let outcome: CommandOutcome
-        switch await store.submit(body, RequestContext(origin, keyspace: .fhir)) {
-        case .success(let applied): outcome = applied
-        case .failure(let error): throw RecordServiceError(error)
-        }
-        switch outcome.result {
-        case .success(.operation(.txn(let result))):
-            return AppliedTxn(
-                revision: outcome.revision, timestamp: outcome.timestamp, result: result)
-        case .success: return nil
-        case .failure(let refusal): throw .refused(refusal)
-        }
+        let outcome = try await store.submit(body, RequestContext(origin, keyspace: .fhir)).mapError
+        { RecordServiceError($0) }.get()
+        return (outcome, try outcome.result.mapError(RecordServiceError.refused).get())
     }
 
     package func record(_ key: Bytes, at revision: Revision?) async throws(RecordServiceError)
@@ -109,7 +118,8 @@ package struct StoreRecordService: RecordService {
         guard store.takesReads else { throw RecordServiceError(.overloaded) }
         let memory = store.limits.memory
         let reservation = MemoryReservation(.processing, in: memory)
-        let result = await store.scan(
+        let isPublic = FHIRCaller.current.map { $0.admission == nil } ?? false
+        let result = await (isPublic ? publicStore : store).scan(
             .fhir, mode: ReadMode(linearizable: linearizable), for: origin
         ) {
             reader throws(RecordReadFailure) -> Value? in

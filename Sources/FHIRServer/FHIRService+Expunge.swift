@@ -28,7 +28,12 @@ extension FHIRService {
             }
         }
         let count: Int
-        do { count = try await records.expunge(key) } catch { throw FHIRFailure(error) }
+        do { count = try await records.expunge(key) } catch {
+            guard case .refused(.changeTooLarge) = error else { throw FHIRFailure(error) }
+            throw FHIRFailure(
+                422, .tooCostly,
+                "\(name) has too many versions to erase in one step; nothing was erased")
+        }
         guard count > 0 else { throw FHIRFailure(404, .notFound, "\(name) is not known") }
         let parameter: JSONValue = ["name": "count", "valueInteger": .number(String(count))]
         return FHIRAnswer(

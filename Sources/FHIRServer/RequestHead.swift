@@ -8,7 +8,6 @@ extension HTTPField.Name {
     static var prefer: Self { Self("Prefer")! }
     /// RFC 7234 §5.5.
     static var warning: Self { Self("Warning")! }
-    static let approval = Self("Spine-Approval")!
     static let requestID = Self("X-Request-Id")!
     /// `Binary.securityContext` of raw content.
     static let securityContext = Self("X-Security-Context")!
@@ -48,7 +47,7 @@ struct RequestHead: Sendable {
 
     func admissionRequest(peer: SocketAddress?, requestID: String) -> FHIRAdmissionRequest {
         FHIRAdmissionRequest(
-            authorization: fields[.authorization], approval: fields[.approval], peer: peer,
+            authorization: fields[.authorization], peer: peer,
             requestID: requestID, method: methodName,
             path: String(decoding: path.utf8.prefix { $0 != UInt8(ascii: "?") }, as: UTF8.self),
             declaredBodyBytes: fields[.transferEncoding] != nil

@@ -1,3 +1,5 @@
+import AccessControl
+import BearerTokens
 import FHIRAPI
 import FHIRServer
 import Logging
@@ -13,8 +15,10 @@ struct FHIRListeners {
     private let indexer: Task<Void, Never>
     private let subscriptions: Task<Void, Never>
 
+    /// - Parameter store: without access control, for the background work.
     static func start(
-        node: Node, store: any Store, urls: [HostPort], settings common: FHIRServerSettings,
+        node: Node, store: any Store, access: AccessController, verifier: BearerVerifier?,
+        urls: [HostPort], settings common: FHIRServerSettings,
         security: ServerSecurity?, logger: Logger
     ) async throws -> FHIRListeners {
         let dispatcher: SubscriptionDispatcher
@@ -26,18 +30,19 @@ struct FHIRListeners {
         } catch {
             throw ConfigurationError("--fhir-subscription-trusted-ca-file: \(error)")
         }
-        let gatekeeper = try (common.gatekeeper as? BearerGatekeeper)?.started(logger: logger)
+        let gatekeeper = AccessGatekeeper(access: access, verifier: verifier)
         var servers: [FHIRHTTPServer] = []
         for url in urls {
             var settings = common
             (settings.host, settings.port, settings.security) = (
                 url.host, url.port, url.isSecure ? security : nil
             )
-            settings.gatekeeper = gatekeeper ?? common.gatekeeper
+            settings.gatekeeper = gatekeeper
             settings.memory = node.configuration.processLimits.memory
             settings.limiter = node.configuration.processLimits.makeLimiter(.fhir, logger: logger)
             let server = FHIRHTTPServer(
-                service: StoreRecordService(store: store), settings: settings, logger: logger)
+                service: StoreRecordService(store: SecuredStore(access), publicStore: store),
+                settings: settings, logger: logger)
             do {
                 _ = try await server.start()
             } catch {

@@ -1,9 +1,8 @@
-import FHIRAPI
-import NodeRuntime
-import Logging
-import BearerTokens
 import ArgumentParser
+import BearerTokens
 import FHIRServer
+import Logging
+import NodeRuntime
 
 /// The flags of the FHIR layer (docs/fhir.md). Give every member the same ones.
 struct FHIROptions: ParsableArguments {
@@ -68,9 +67,6 @@ struct FHIROptions: ParsableArguments {
         settings.checksReferences = fhirReferentialIntegrity
         settings.isStrictByDefault = fhirHandling == .strict
         settings.smart = tokens.smartConfiguration
-        if tokens.fhirJwks != nil {
-            settings.gatekeeper = BearerGatekeeper { try makeVerifier(logger: $0) }
-        }
         return settings
     }
 }

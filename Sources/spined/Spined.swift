@@ -211,6 +211,7 @@ struct Spined: AsyncParsableCommand {
         // they are served.
         let clientPort = try security(["http/1.1", "h2"])
         let fhirPort = try security(["http/1.1"])
+        let verifier = try fhirOptions.makeVerifier(logger: logger)
 
         let eventLoopCount = 2
         let eventLoops = MultiThreadedEventLoopGroup(numberOfThreads: eventLoopCount)
@@ -253,7 +254,8 @@ struct Spined: AsyncParsableCommand {
             security: clientPort,
             eventLoops: eventLoops, logger: logger)
         let fhir = try await FHIRListeners.start(
-            node: node, store: store, urls: fhirURLs, settings: fhirOptions.settings,
+            node: node, store: store, access: access, verifier: verifier, urls: fhirURLs,
+            settings: fhirOptions.settings,
             security: fhirPort, logger: logger)
         status.clientsAreServed()
         logger.info(

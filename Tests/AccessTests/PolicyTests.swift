@@ -37,7 +37,9 @@ extension Policy {
     /// Keys of up to two bytes from a small alphabet, so that bounds often touch.
     private static let bounds: [Bytes] = [[0], [1], [1, 0], [1, 1], [2], [2, 0], [3], [3, 255]]
     private static let suffixes: [Bytes] = [[], [0], [0, 0], [9]]
-    private static let keys: [Bytes] = (bounds + [[255]]).flatMap { bound in suffixes.map { bound + $0 } }
+    private static let keys: [Bytes] = (bounds + [[255]]).flatMap { bound in
+        suffixes.map { bound + $0 }
+    }
 
     @Test(arguments: 1...20) func agreesWithCheckingEachKey(seed: UInt64) {
         var random = SeededGenerator(seed: seed)

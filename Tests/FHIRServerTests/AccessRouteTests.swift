@@ -191,12 +191,12 @@ import Testing
             for (kind, status, retry) in kinds {
                 gatekeeper.state.withLock { $0.admissionDenial = FHIRDenial(kind, "Because") }
                 let reply = try await admin.run(
-                    "POST Patient?family=x Spine-Approval:s Content-Length:2 {}")
+                    "POST Patient?family=x Content-Length:2 {}")
                 #expect(reply.status == status && reply.headers[.retryAfter] == retry)
                 #expect(reply.issue.diagnostics == "Because")
             }
             let seen = try #require(gatekeeper.state.withLock { $0.requests.last })
-            #expect([seen.method, seen.path, seen.approval] == ["POST", "/fhir/Patient", "s"])
+            #expect([seen.method, seen.path] == ["POST", "/fhir/Patient"])
             #expect(seen.declaredBodyBytes == 2)
         }
     }

@@ -79,7 +79,8 @@ import WireProtocol
             let scan = EndlessScan()
             let etcd = EtcdService(store: NodeStore(node))
             let range = etcd.unary(Etcdserverpb_RangeRequest.self) { _, call in
-                etcd.read(call.context(.default), linearizable: false, isScan: true, call) { reader in
+                etcd.read(call.context(.default), linearizable: false, isScan: true, call) {
+                    reader in
                     scan.run(reader)
                     return Etcdserverpb_RangeResponse()
                 }

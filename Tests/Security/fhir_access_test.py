@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import fhir, processes
+from lib import auth, fhir, processes
 from lib.certificates import Authority
 from lib.checks import Checks
 from lib.cluster import HOST, LocalCluster
@@ -101,6 +101,7 @@ def start(folder, binaries, nodes, flags):
     cluster = LocalCluster(folder, binaries / "spined", nodes=nodes, flags=[*CLAIM_FLAGS, *flags])
     cluster.start()
     cluster.wait_serving()
+    auth.Users(cluster, binaries)
     return cluster
 
 

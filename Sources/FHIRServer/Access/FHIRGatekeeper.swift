@@ -23,8 +23,6 @@ package protocol FHIRGatekeeper: Sendable {
 package struct FHIRAdmissionRequest: Sendable {
     /// The `Authorization` header. It must not be logged.
     package var authorization: String?
-    /// The `Spine-Approval` header.
-    package var approval: String?
     package var peer: SocketAddress?
     package var requestID: String
     package var method: String

@@ -1,0 +1,121 @@
+import AccessControl
+import AccessModel
+import BearerTokens
+import FHIRServer
+import NIOCore
+import Primitives
+import RecordModel
+import StoreAPI
+import WireProtocol
+
+/// Puts the FHIR port behind the cluster's access control. A caller has either a JWT from the identity provider, or a
+/// login token of one of the cluster's users.
+package struct AccessGatekeeper: FHIRGatekeeper {
+    /// What a body without a declared length counts for among a user's bytes in flight.
+    private static let chunkedBodyBytes = 1 << 20
+
+    private let access: AccessController
+    private let verifier: BearerVerifier?
+
+    package init(access: AccessController, verifier: BearerVerifier?) {
+        self.access = access
+        self.verifier = verifier
+    }
+
+    package func admit(_ request: FHIRAdmissionRequest) async -> Result<FHIRAdmission, FHIRDenial> {
+        let open = FHIRAdmission(actor: nil, grant: .unrestricted)
+        guard access.isEnabled else { return .success(open) }
+        let token = request.bearerToken
+        var verified: Result<VerifiedToken, BearerError>?
+        // A login token has one dot, and a JWT two.
+        if let token, token.utf8.count(where: { $0 == UInt8(ascii: ".") }) > 1 {
+            verified = await verifier?.verify(token)
+        }
+        if case .failure(let error) = verified, error.isUnavailable {
+            return .failure(FHIRDenial(.unavailable, error.description))
+        }
+        let context = RequestContext(
+            HTTPRequestOrigin(peer: request.peer, requestID: request.requestID), keyspace: .fhir)
+        let bytes =
+            request.declaredBodyBytes ?? (request.method == "GET" ? 0 : Self.chunkedBodyBytes)
+        let admitted: Admission?
+        do {
+            admitted = try await access.admitToFHIR(
+                token.map(Credentials.token) ?? .missing,
+                external: verified?.map(\.actor).mapError { _ in .invalidToken },
+                bytes: bytes, context)
+        } catch {
+            if case .failure(let cause) = verified, error == .invalidToken {
+                return .failure(FHIRDenial(.unauthenticated, cause.description))
+            }
+            return .failure(FHIRDenial(error))
+        }
+        guard let admitted, let principal = admitted.principal else { return .success(open) }
+        let (reads, writes) = (admitted.auditsReads(of: .fhir), admitted.auditsWrites(of: .fhir))
+        // A write is recorded after it is applied, so this is the last moment to refuse it.
+        if writes, request.method != "GET", access.isAuditFull {
+            return .failure(FHIRDenial(.auditUnavailable))
+        }
+        let grant = (try? verified?.get().grant) ?? SMARTGrant(principal.privileges)
+        return .success(
+            FHIRAdmission(
+                actor: principal.name, grant: grant, auditsReads: reads, auditsWrites: writes,
+                ticket: admitted))
+    }
+
+    package func authorizeExpunge(_ admission: FHIRAdmission, resource: String) async -> FHIRDenial?
+    {
+        guard let ticket = admission.ticket as? Admission else { return nil }
+        return await access.prepareExpunge(of: resource, ticket, context).map(FHIRDenial.init)
+    }
+
+    package func record(_ event: FHIRAuditEvent, _ admission: FHIRAdmission) -> FHIRDenial? {
+        let kind: AuditEntry.Kind = event.isDenied ? .denied : event.isWrite ? .write : .read
+        var entry = AuditEntry(
+            kind, actor: admission.actor, operation: "FHIR/\(event.interaction)", context)
+        entry.outcome = event.isDenied ? AccessDenial.permissionDenied.code : "\(event.status)"
+        (entry.keys, entry.patients) = (
+            event.resources.map { .key(Bytes($0.utf8)) }, event.patients
+        )
+        if event.isDenied {
+            access.record(denied: entry)
+        } else if event.isWrite || !access.isAuditFull {
+            access.audit.append(entry)
+        } else {
+            return FHIRDenial(.auditUnavailable)
+        }
+        return nil
+    }
+
+    private var context: RequestContext {
+        let caller = FHIRCaller.current
+        return RequestContext(
+            HTTPRequestOrigin(peer: caller?.peer, requestID: caller?.requestID), keyspace: .fhir)
+    }
+}
+
+extension SMARTGrant {
+    /// Searches and references cross key ranges, so only a permission for the whole keyspace counts.
+    fileprivate init(_ privileges: Privileges) {
+        self.init(
+            reads: privileges.readable(in: .fhir).isEverything,
+            writes: privileges.writable(in: .fhir).isEverything,
+            mayExpunge: privileges.duties.contains(.expunge))
+    }
+}
+
+extension FHIRDenial {
+    fileprivate init(_ denial: AccessDenial) {
+        switch denial {
+        case .noCredentials:
+            self.init(.unauthenticated, "Send an access token as Authorization: Bearer TOKEN")
+        case .invalidToken: self.init(.unauthenticated, "The token is invalid or has expired")
+        case .permissionDenied, .secretKeys: self.init(.forbidden, "Permission denied")
+        case .throttled(let limit): self.init(.throttled(retryAfterSeconds: 1), limit)
+        case .approvalRequired: self.init(.forbidden, EtcdError(denial).message)
+        case .auditUnavailable: self.init(.unavailable, "The audit log cannot be written")
+        case .policyUnconfirmed:
+            self.init(.unavailable, "No quorum has confirmed the users and roles")
+        }
+    }
+}
