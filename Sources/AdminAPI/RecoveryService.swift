@@ -1,3 +1,4 @@
+import BackupRepository
 import struct Foundation.Data
 import Logging
 import NIOCore
@@ -145,6 +146,7 @@ package struct RecoveryService: StoreService {
         }
         var end = Spine_V1_SnapshotChunk()
         end.end = Spine_V1_SnapshotChunk.End()
+        if request.withMetadata, let policy = cut.policy { end.end.policy = Data(policy.encoded) }
         guard send(end, to: writer) else { return }
         writer.finish()
     }

@@ -89,6 +89,8 @@ package struct ChainManifest: Codable, Hashable, Sendable {
     package var keepUntil: UTCTime
     package var recipients: [String]
     package var keyspaces: [Keyspace]
+    /// nil if authentication was off.
+    package var policy: ArchivedPolicy.Summary?
     /// `SealedDetails` as an age file, in base64.
     package var sealed: String
 
@@ -122,6 +124,9 @@ extension ChainManifest {
             Set(keyspaces.map(\.name)).count == keyspaces.count,
             keyspaces.allSatisfy({ Manifest.isKeyspaceName($0.name) })
         else { return "its keyspaces' names are invalid or repeated" }
+        guard kind == .segment || policy?.isIncluded != false else {
+            return "it is a point that does not include its users and roles"
+        }
         for keyspace in keyspaces {
             guard keyspace.afterRevision >= 0, keyspace.revision < 1 << 62,
                 keyspace.revision >= max(1, keyspace.afterRevision), keyspace.compactRevision >= 0,

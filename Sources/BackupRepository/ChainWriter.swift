@@ -172,7 +172,8 @@ package struct ChainWriter: Sendable {
                 let isLater = zip(manifest.keyspaces, point.keyspaces).contains {
                     $0.revision > $1.revision
                 }
-                guard isLater else { break }
+                let hasLaterPolicy = manifest.policy?.revision ?? 0 > point.policy?.revision ?? 0
+                guard isLater || hasLaterPolicy else { break }
                 start = manifest.sequence
             }
             current = try await predecessor(of: manifest)

@@ -50,6 +50,7 @@ package struct ManifestBuilder: Sendable {
     private let packBytes: Int
     private var keyspaces: [ChainManifest.Keyspace] = []
     private var details: [SealedDetails.Keyspace] = []
+    private var users: (summary: ArchivedPolicy.Summary, encoded: Bytes?)?
     private var buffer: Bytes = []
     private var uploads: [Task<Uploaded, any Error>] = []
     private var uploaded: [Uploaded] = []
@@ -125,12 +126,21 @@ package struct ManifestBuilder: Sendable {
         if kind == .point { details[index].lastKeys = uploaded.map(\.lastKey) }
     }
 
+    /// - Parameter archived: a revision that an earlier manifest includes, and that a segment need not repeat.
+    package mutating func add(_ policy: ArchivedPolicy, unless archived: UInt64? = nil) {
+        let isIncluded = kind == .point || policy.revision != archived
+        let summary = ArchivedPolicy.Summary(
+            revision: policy.revision,
+            changed: isIncluded && kind == .segment ? policy.changed : nil, isIncluded: isIncluded)
+        users = (summary, isIncluded ? policy.encoded : nil)
+    }
+
     /// The manifest, still without a place in the chain.
     ///
     /// - Parameter covered: nil if the source may have been behind the cluster.
     package func finish(cluster: ClusterID, covered: UTCTime?, now: UTCTime) throws -> ChainManifest
     {
-        let sealed = try SealedDetails(keyspaces: details)
+        let sealed = try SealedDetails(keyspaces: details, policy: users?.encoded)
         var keyspaces = keyspaces
         for index in keyspaces.indices {
             keyspaces[index].stateDigest = try sealed.commitment(
@@ -140,7 +150,7 @@ package struct ManifestBuilder: Sendable {
             kind: kind, origin: origin, clusterId: "\(cluster)", created: now,
             covered: covered ?? keyspaces.map(\.lastWrite).max() ?? now, keepUntil: keepUntil,
             recipients: policy.recipients.map(\.description), keyspaces: keyspaces,
-            sealed: try sealed.sealed(to: policy.recipients))
+            policy: users?.summary, sealed: try sealed.sealed(to: policy.recipients))
     }
 
     /// Packs that were uploaded stay until pruning removes them.

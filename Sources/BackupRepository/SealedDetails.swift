@@ -22,10 +22,13 @@ package struct SealedDetails: Sendable {
     var salt: Bytes
     /// In the manifest's order.
     package var keyspaces: [Keyspace]
+    /// `ArchivedPolicy.encoded`, if the manifest includes it.
+    package var policy: Bytes?
 
-    init(keyspaces: [Keyspace]) throws(CryptoError) {
+    init(keyspaces: [Keyspace], policy: Bytes? = nil) throws(CryptoError) {
         salt = try Crypto.randomBytes(32)
         self.keyspaces = keyspaces
+        self.policy = policy
     }
 
     func commitment(_ index: Int, rowCount: UInt64) throws(CryptoError) -> String {
@@ -47,6 +50,7 @@ package struct SealedDetails: Sendable {
             writer.writeVarint(UInt64(keyspace.lastKeys.count))
             for key in keyspace.lastKeys { writer.writeLengthPrefixed(key) }
         }
+        if let policy { writer.writeLengthPrefixed(policy) }
         return Data(try Age.encrypt(writer.bytes, to: recipients)).base64EncodedString()
     }
 
@@ -56,7 +60,9 @@ package struct SealedDetails: Sendable {
         let object = ChainManifest.key(manifest.sequence)
         do {
             let file = Bytes(Data(base64Encoded: manifest.sealed) ?? Data())
-            try self.init(try Age.decrypt(file, with: identities), count: manifest.keyspaces.count)
+            try self.init(
+                try Age.decrypt(file, with: identities), count: manifest.keyspaces.count,
+                hasPolicy: manifest.policy?.isIncluded == true)
         } catch AgeError.wrongIdentity {
             throw BackupProblem(
                 .wrongKey, object: object,
@@ -74,7 +80,7 @@ package struct SealedDetails: Sendable {
         }
     }
 
-    private init(_ bytes: Bytes, count: Int) throws(DecodingFailure) {
+    private init(_ bytes: Bytes, count: Int, hasPolicy: Bool) throws(DecodingFailure) {
         var reader = ByteReader(bytes)
         let version = try reader.read(UInt8.self, "version")
         guard version == Self.version else { throw .unsupportedVersion(UInt64(version)) }
@@ -95,6 +101,7 @@ package struct SealedDetails: Sendable {
                     digest: digest, metadata: metadata, hasAllLeases: hasAllLeases,
                     lastKeys: lastKeys))
         }
+        if hasPolicy { policy = Bytes(try reader.readLengthPrefixed("policy")) }
         try reader.expectEnd()
     }
 }

@@ -132,7 +132,8 @@ package final class Node: Sendable {
             context: context, clock: clock, level: level, transport: transport, roster: roster,
             offerChanged: { [keeper = membership.keeper] in keeper.wake() })
         zones = ZoneMonitor(context)
-        activator = RestoreActivator(context, proposer: proposer, clock: clock)
+        activator = RestoreActivator(
+            context, proposer: proposer, clock: clock, directory: directory)
         exporter = MetricsExporter(
             context, storage: storage, proposer: proposer, reads: reads, replicator: replicator,
             watching: watching, alarms: alarms, zones: zones, prober: prober)

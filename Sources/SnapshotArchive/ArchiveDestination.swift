@@ -11,6 +11,7 @@ struct ArchiveDestination {
     private static let temporaryNames = [
         ArchiveLayout.manifestDigest, ArchiveLayout.partialPrefix + ArchiveLayout.manifestDigest,
         ArchiveLayout.partialPrefix + ArchiveLayout.manifest,
+        ArchiveLayout.policy, ArchiveLayout.partialPrefix + ArchiveLayout.policy,
     ]
 
     /// - Throws: `directoryNotEmpty`, `directoryInUse`, or a file system error.
@@ -36,7 +37,8 @@ struct ArchiveDestination {
             throw .directoryNotEmpty(path: path)
         }
         let strays =
-            names.filter(StrayFiles.isHarmless).map(directory.path(of:))
+            names.filter { StrayFiles.isHarmless($0) && $0 != ArchiveLayout.policy }.map(
+                directory.path(of:))
             + packNames.filter(StrayFiles.isHarmless).map(packs.path(of:))
         warnings = strays.map { "\(printable($0)): not part of a recovery point; left as it is" }
         guard hasPacks else { return }

@@ -16,6 +16,8 @@ package enum ArchiveLimits {
     package static let keyspacesMax = 1_024
     /// Bytes of the product version's text.
     package static let productVersionBytesMax = 64
+    /// Bytes of the users and roles.
+    package static let policyBytesMax = 1 << 20
     /// Entries of one directory that are listed; more is an error.
     package static let directoryEntriesMax = 2_000_000
     /// Bytes of whole rows that a reader hands out at a time. A row that alone is larger comes

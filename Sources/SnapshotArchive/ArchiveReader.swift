@@ -7,6 +7,8 @@ import RecordModel
 package final class ArchiveReader {
     package let manifest: Manifest
     package let manifestDigest: SHA256Digest
+    /// Users and roles; nil if authentication was off.
+    package let policy: Bytes?
     private let directory: ArchiveDirectory
     private let packs: ArchiveDirectory
 
@@ -24,6 +26,7 @@ package final class ArchiveReader {
         if expectedManifest == nil { try file.expectDigestFile(in: directory) }
         manifest = try file.decoded(in: directory)
         manifestDigest = file.digest
+        policy = try PolicyFile.read(namedBy: manifest, in: directory)
         // Without packs nothing is read from their directory, and a copy may have dropped it.
         packs =
             manifest.hasPacks ? try directory.open(subdirectory: ArchiveLayout.packs) : directory

@@ -35,6 +35,7 @@ private struct Verification {
 
     private let purpose: ArchiveVerifier.Purpose
     private var hasManifestFile = false
+    private var hasPolicyFile = false
 
     init(path: String, purpose: ArchiveVerifier.Purpose) {
         report = VerificationReport(directory: path)
@@ -50,6 +51,7 @@ private struct Verification {
             return add(error, file: ".")
         }
         checkManifest(in: directory, expectedManifest: expectedManifest)
+        checkPolicy(in: directory)
         let packs: ArchiveDirectory
         let names: [String]
         do throws(ArchiveError) {
@@ -79,7 +81,8 @@ private struct Verification {
         let known = [ArchiveLayout.manifest, ArchiveLayout.manifestDigest, ArchiveLayout.packs]
         let names = try directory.names()
         hasManifestFile = names.contains(ArchiveLayout.manifest)
-        for name in names where !known.contains(name) {
+        hasPolicyFile = names.contains(ArchiveLayout.policy)
+        for name in names where !known.contains(name) && name != ArchiveLayout.policy {
             if !hasManifestFile, !StrayFiles.isHarmless(name),
                 let inner = try? directory.open(subdirectory: name).names(),
                 inner.contains(ArchiveLayout.manifest)
@@ -169,6 +172,20 @@ private struct Verification {
             report.manifest = try file.decoded(in: directory)
         } catch {
             add(error, file: ArchiveLayout.manifest)
+        }
+    }
+
+    private mutating func checkPolicy(in directory: ArchiveDirectory) {
+        guard let manifest = report.manifest else { return }
+        do throws(ArchiveError) {
+            if try PolicyFile.read(namedBy: manifest, in: directory) == nil, hasPolicyFile {
+                addUnexpected(ArchiveLayout.policy, name: ArchiveLayout.policy)
+            }
+        } catch {
+            guard error.isMissingFile else { return add(error, file: ArchiveLayout.policy) }
+            report.add(
+                .missing, file: ArchiveLayout.policy,
+                "the users and roles are missing; copy the directory with its hidden files")
         }
     }
 

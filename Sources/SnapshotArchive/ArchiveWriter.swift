@@ -182,8 +182,9 @@ package final class ArchiveWriter {
 
     /// Writes the manifest, last of all: with it the directory becomes a recovery point.
     ///
+    /// - Parameter policy: users and roles, without their credentials.
     /// - Returns: the manifest's SHA-256, to be kept apart from the directory.
-    package func finish() throws(ArchiveError) -> SHA256Digest {
+    package func finish(policy: Bytes? = nil) throws(ArchiveError) -> SHA256Digest {
         guard case .betweenKeyspaces = state, let clusterID else {
             preconditionFailure("finish within a keyspace, before the first, or after the end")
         }
@@ -196,6 +197,11 @@ package final class ArchiveWriter {
             throw .damaged(
                 path: directory.path(of: ArchiveLayout.packPath(pack.digest)),
                 reason: "was deleted while the recovery point was being created")
+        }
+        var productVersion = productVersion
+        if let policy {
+            productVersion = try PolicyFile.naming(policy, in: productVersion)
+            try directory.create(object: ArchiveLayout.policy, policy)
         }
         let manifest = Manifest(
             created: created, clusterID: clusterID, productVersion: productVersion,

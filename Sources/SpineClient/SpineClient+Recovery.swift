@@ -20,6 +20,8 @@ package enum SnapshotEvent: Sendable {
     /// Whole rows, as `VersionRow` encodes them, one after another.
     case rows(bytes: [UInt8], count: UInt64)
     case keyspaceEnd(rowCount: UInt64, digest: [UInt8])
+    /// Users and roles. Precedes `end` if metadata was asked for and authentication is on.
+    case policy([UInt8])
     /// Nothing follows; a stream that ends without it was cut off.
     case end
 }
@@ -132,6 +134,7 @@ extension SpineClient {
             return [
                 .confirmed(agreeing: Int(end.agreeing), voters: Int(end.voters)), try event(chunk),
             ]
+        case .end(let end) where !end.policy.isEmpty: return [.policy([UInt8](end.policy)), .end]
         default: return [try event(chunk)]
         }
     }
@@ -223,6 +226,17 @@ extension SpineClient {
         request.keyspace = keyspace
         request.restoreID = restoreID
         return try await restoreStep(MethodPath.Recovery.abortRestore, request)
+    }
+
+    /// Adds a backup's users, locked, and its roles.
+    ///
+    /// - Parameter rootPassword: turns authentication on; nil if it is on already.
+    package func restorePolicy(_ policy: [UInt8], rootPassword: String?) async throws(SpineError) {
+        var request = Spine_V1_RestorePolicyRequest()
+        (request.policy, request.rootPassword) = (Data(policy), rootPassword ?? "")
+        _ = try await call(
+            MethodPath.Access.restorePolicy, request, Spine_V1_AccessResponse.self,
+            repetition: rootPassword == nil ? .harmless : .harmful)
     }
 
     package func restoreState(keyspace: String) async throws(SpineError) -> RestoreState {

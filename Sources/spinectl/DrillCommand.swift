@@ -23,7 +23,7 @@ struct DrillRunCommand: AsyncParsableCommand {
         abstract:
             "Restores a repository into a disposable node, checks it and writes a signed report.",
         discussion: """
-            The node serves the records on loopback without authentication until the drill ends. The target is --latest \
+            The node listens on loopback, behind a random password, until the drill ends. The target is --latest \
             unless another is given. The exit code is 1 if a check fails.
             """)
 

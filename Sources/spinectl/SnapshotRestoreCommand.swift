@@ -1,3 +1,4 @@
+import AccessModel
 import ArgumentParser
 import BackupRepository
 import Foundation
@@ -30,6 +31,12 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             valueName: "dir"))
     var dataDir: [String] = []
 
+    @Option(
+        help: ArgumentHelp(
+            "Turn authentication on, with this new password for root; - is standard input. A backup with users needs it, unless the cluster has authentication on.",
+            valueName: "file"))
+    var adminPasswordFile: String?
+
     @OptionGroup var encryption: EncryptionKeyOptions
     @OptionGroup var target: TargetOptions
     @OptionGroup var point: RecoveryPointOptions
@@ -45,9 +52,11 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
         var leases: Int
         /// The moment that was restored, if the source is a repository.
         var time: UTCTime?
+        /// How many the backup has, the same in every keyspace; nil if it has no authentication.
+        var users, roles: Int?
 
         enum CodingKeys: String, CodingKey {
-            case name, revision, versions, digest, leases, time
+            case name, revision, versions, digest, leases, time, users, roles
             case resumedRevision = "resumed_revision"
         }
     }
@@ -68,31 +77,38 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
     func run() async throws {
         try await reportingFailures {
             let keys = try await encryption.settings()
+            let administrator = try adminPasswordFile.map {
+                try Administrator(
+                    password: try PasswordOptions.read($0, option: "--admin-password-file"))
+            }
             let workspace = point.trust.workspace
             let (source, time) = try await source(workspace)
             var restored = source.keyspaces.map {
                 Restored(
                     name: $0.id.name, revision: $0.point.revision.rawValue, versions: $0.rowCount,
                     digest: "\($0.digest)",
-                    leases: $0.metadata.leases.count, time: time)
+                    leases: $0.metadata.leases.count, time: time, users: source.policy?.users.count,
+                    roles: source.policy?.roles.count)
             }
             if dataDir.isEmpty {
-                try await connection.run { client in
-                    let restore = OnlineRestore(
-                        source, named: point.path, client: client,
-                        discardsInterrupted: discardInterrupted, workspace: workspace)
-                    for (index, state) in try await restore.run(
-                        timeout: .seconds(connection.timeout)
-                    ).enumerated() {
-                        restored[index].resumedRevision = state.resumedRevision
-                    }
+                for (index, state) in try await online(source, administrator, workspace)
+                    .enumerated()
+                {
+                    restored[index].resumedRevision = state.resumedRevision
                 }
             } else {
-                try await OfflineRestore(source, workspace: workspace).run(
-                    into: dataDir, encryption: keys)
+                try await OfflineRestore(source, administrator: administrator, workspace: workspace)
+                    .run(
+                        into: dataDir, encryption: keys)
             }
             let notes = [
                 time.map { "state as of \($0)" },
+                source.policy.map {
+                    "the backup has \($0.users.count.counting("user")) and \($0.roles.count.counting("role")); a restored user is locked until `spinectl user passwd` or `user unlock`"
+                },
+                administrator.map { _ in
+                    "authentication is on; log in as root with the new password"
+                },
                 "FHIR Subscriptions and archiving stay off until `spinectl snapshot release`",
                 dataDir.isEmpty
                     ? "restored, and serving"
@@ -107,6 +123,25 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
                 }
                     + notes.compactMap { $0.map { [$0] } }, json: restored)
         }
+    }
+
+    private func online(
+        _ source: any RestoreSource, _ administrator: Administrator?, _ workspace: Workspace
+    ) async throws -> [RestoreState] {
+        var states: [RestoreState] = []
+        try await connection.run { client in
+            func restore(_ root: (administrator: Administrator, client: SpineClient)?) async throws
+            {
+                states = try await OnlineRestore(
+                    source, named: point.path, client: client, root: root,
+                    discardsInterrupted: discardInterrupted, workspace: workspace
+                ).run(timeout: .seconds(connection.timeout))
+            }
+            guard let administrator else { return try await restore(nil) }
+            ConnectionOptions.use(administrator.credentials)
+            try await connection.run { try await restore((administrator, $0)) }
+        }
+        return states
     }
 
     private func source(_ workspace: Workspace) async throws -> (any RestoreSource, UTCTime?) {

@@ -1,3 +1,4 @@
+import AccessModel
 import BackupRepository
 import Foundation
 import Primitives
@@ -90,6 +91,7 @@ import Testing
         init(_ source: ChainSource) { self.source = source }
         var id: String { source.id }
         var cluster: ClusterID? { source.cluster }
+        var policy: Policy? { source.policy }
         var keyspaces: [RestoredKeyspace] { source.keyspaces }
 
         func rows(of keyspace: KeyspaceID, skippingThrough key: Bytes?) throws -> any RowStream {

@@ -135,6 +135,8 @@ final class Archive {
     var writer: ChainWriter
     var position = Revision.initial
     var keepSeconds: Int64 = 1 << 32
+    var policy: ArchivedPolicy?
+    private var archivedPolicy: UInt64?
 
     init() throws {
         shard = try Shard()
@@ -144,11 +146,14 @@ final class Archive {
     }
 
     private func builder(_ kind: ChainManifest.Kind) -> ManifestBuilder {
-        ManifestBuilder(
+        var builder = ManifestBuilder(
             kind, origin: .scheduled, store: bucket,
             policy: SealingPolicy(
                 recipients: [identity.recipient], keepSeconds: keepSeconds, lockMode: nil),
             now: shard.now, packBytes: 400)
+        if let policy { builder.add(policy, unless: archivedPolicy) }
+        if kind == .segment { archivedPolicy = policy?.revision }
+        return builder
     }
 
     /// Not yet in the chain.

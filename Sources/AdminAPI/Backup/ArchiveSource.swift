@@ -1,3 +1,4 @@
+import AccessModel
 import BackupRepository
 import ObjectStorage
 import Primitives
@@ -19,6 +20,8 @@ struct ArchiveSource: Sendable {
         var holds: [PointHold] = []
         /// Taken before the reads, so they see every write acknowledged by then.
         var covered: UTCTime
+        /// Read after the records, so that records written under authentication never come without it.
+        var policy: ArchivedPolicy?
 
         /// - Parameter isHeld: keep the history floors where they are, until `release`.
         init(
@@ -29,14 +32,35 @@ struct ArchiveSource: Sendable {
                 holds.append(await PointHold(store, context.with(keyspace)))
             }
             covered = store.now
-            for keyspace in RecoveryService.keyspaces {
-                switch await store.value(mode, context.with(keyspace), { $0 }) {
-                case .success(let reader): readers.append(reader)
-                case .failure(let error):
-                    Task { [holds] in for hold in holds { await hold.release() } }
-                    throw error
+            do throws(NodeError) {
+                for keyspace in RecoveryService.keyspaces {
+                    readers.append(
+                        try await store.value(mode, context.with(keyspace), { $0 }).get())
                 }
+                policy = try await Self.readPolicy(store, context, mode)
+            } catch {
+                Task { [holds] in for hold in holds { await hold.release() } }
+                throw error
             }
+        }
+
+        private static func readPolicy(
+            _ store: any Store, _ context: RequestContext, _ mode: ReadMode
+        ) async throws(NodeError) -> ArchivedPolicy? {
+            let found = await store.value(mode, context.with(.system)) { reader in
+                Result { () throws(RecordReadFailure) in try reader.record(ArchivedPolicy.recordKey)
+                }
+                .mapError { store.failed($0, of: reader) }
+            }
+            guard let record = try found.get().get() else { return nil }
+            guard let policy = try? Policy(decoding: record.value) else {
+                throw .storage("group 0's record of the users and roles cannot be decoded")
+            }
+            guard policy.isEnabled else { return nil }
+            return ArchivedPolicy(
+                revision: policy.revision,
+                changed: UTCTime(microseconds: record.timestamp.microseconds),
+                encoded: policy.withoutCredentials.encoded)
         }
 
         func release() async { for hold in holds { await hold.release() } }
@@ -61,6 +85,7 @@ struct ArchiveSource: Sendable {
     func point(_ cut: Cut) async throws -> ChainManifest {
         var builder = builder(.point)
         defer { builder.abandon() }
+        if let policy = cut.policy { builder.add(policy) }
         for reader in cut.readers {
             let (export, metadata) = try await work(on: reader) {
                 (
@@ -87,13 +112,17 @@ struct ArchiveSource: Sendable {
 
     /// The changes after `positions`, one for each keyspace.
     ///
+    /// - Parameter archivedPolicy: the revision of the policy that the previous segment stated.
     /// - Returns: also whether changes were left for the next segment. nil if an expunge since the cut has
     ///   kept the replicas from confirming the changes: they must be read again.
-    func segment(_ cut: Cut, after positions: [Revision]) async throws -> (
-        ChainManifest, hasMore: Bool
-    )? {
+    func segment(_ cut: Cut, after positions: [Revision], archivedPolicy: UInt64? = nil)
+        async throws -> (
+            ChainManifest, hasMore: Bool
+        )?
+    {
         var builder = builder(.segment)
         defer { builder.abandon() }
+        if let policy = cut.policy { builder.add(policy, unless: archivedPolicy) }
         var (covered, hasMore) = (cut.covered, false)
         for (reader, after) in zip(cut.readers, positions) {
             let changes: Changes

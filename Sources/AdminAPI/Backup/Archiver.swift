@@ -37,6 +37,8 @@ struct Archiver {
     private var storedProgress: BackupProgress?
     /// The revisions that the archive has reached; nil if it must start again with a point.
     private var positions: [Revision]?
+    /// The policy revision of this archiver's last segment.
+    private var archivedPolicy: UInt64?
     private var upload: (task: Task<Void, Never>, state: Upload)?
     private var nextChainCheck = ContinuousClock.now
     private var nextSegment = ContinuousClock.now
@@ -129,7 +131,7 @@ struct Archiver {
             "the backup chain is broken; starting a new recovery point",
             metadata: ["reason": "\(reason)"])
         progress.isBroken = true
-        positions = nil
+        (positions, archivedPolicy) = (nil, nil)
         // A point that is under way was cut before the break.
         upload?.task.cancel()
         await upload?.task.value
@@ -204,9 +206,12 @@ struct Archiver {
         guard cut.readers.map(\.skippedRevisions.end.rawValue).max() == settings.restoreMark else {
             return
         }
-        guard let (draft, hasMore) = try await source.segment(cut, after: positions) else { return }
+        guard
+            let (draft, hasMore) = try await source.segment(
+                cut, after: positions, archivedPolicy: archivedPolicy)
+        else { return }
         let reached = try await append(draft).keyspaces.map { Revision($0.revision) }
-        self.positions = reached
+        (self.positions, archivedPolicy) = (reached, draft.policy?.revision)
         nextSegment = hasMore ? .now : started + interval
         archived(draft.covered)
         await ArchiveHold.move(to: reached, covered: draft.covered, store, context)

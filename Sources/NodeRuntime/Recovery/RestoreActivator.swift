@@ -6,18 +6,21 @@ import RecordStore
 import StoreAPI
 import Synchronization
 
-/// Activates the keyspaces of an offline restore. The revision jump depends on the time, so it goes through the log:
-/// directories that were restored separately are identical.
+/// Activates the keyspaces of an offline restore, after storing its users and roles. The revision jump depends on the
+/// time and a password hash on its salt, so both go through the log: states that were restored separately are identical.
 final class RestoreActivator: NodeComponent {
     let context: NodeContext
     private let proposer: Proposer
     private let clock: ClusterClock
+    private let directory: DataDirectory
     private let isGivenUp = Atomic(false)
 
-    init(_ context: NodeContext, proposer: Proposer, clock: ClusterClock) {
+    init(_ context: NodeContext, proposer: Proposer, clock: ClusterClock, directory: DataDirectory)
+    {
         self.context = context
         self.proposer = proposer
         self.clock = clock
+        self.directory = directory
     }
 
     private var waiting: [RecordStore] {
@@ -28,10 +31,27 @@ final class RestoreActivator: NodeComponent {
         }
     }
 
-    /// Returns when no keyspace waits for its activation, or after `giveUp`.
+    /// nil while this member's replica of group 0 cannot be read.
+    private var hasPolicy: Bool? {
+        do {
+            return try stores[.system]?.makeReader().record(RestoredPolicy.recordKey) != nil
+        } catch {
+            return nil
+        }
+    }
+
+    /// Returns when no keyspace waits for its activation, or after `giveUp`. The client ports open afterwards.
     func run() async {
         if !waiting.isEmpty {
             logger.notice("restored data will be served once a majority of the members has started")
+        }
+        let isSecured = stores.values.contains {
+            $0.restoreProgress.restoreID.hasSuffix(RestoredPolicy.restoreIDSuffix)
+        }
+        do throws(ConfigurationError) {
+            if isSecured { try await storePolicy() }
+        } catch {
+            return context.fatal("\(error)")
         }
         while !waiting.isEmpty, !isGivenUp.load(ordering: .relaxed) {
             for store in waiting where board.status(of: store.group)?.role == .leader {
@@ -41,6 +61,22 @@ final class RestoreActivator: NodeComponent {
             }
             try? await Task.sleep(for: .milliseconds(10))
         }
+    }
+
+    /// Returns when this member has applied a policy, or after `giveUp`. Without the file, the policy is already in
+    /// the log.
+    private func storePolicy() async throws(ConfigurationError) {
+        let policy = try RestoredPolicy.read(in: directory.path, keys: directory.keys)
+        if policy == nil, hasPolicy != false, waiting.isEmpty { return }
+        while hasPolicy != true {
+            if isGivenUp.load(ordering: .relaxed) { return }
+            if let policy, board.status(of: .system)?.role == .leader {
+                _ = await proposer.submit(
+                    .operation(.txn(RestoredPolicy.creating(policy))), to: .system)
+            }
+            try? await Task.sleep(for: .milliseconds(10))
+        }
+        try RestoredPolicy.write(nil, in: directory.path, keys: directory.keys)
     }
 
     func giveUp() { isGivenUp.store(true, ordering: .relaxed) }

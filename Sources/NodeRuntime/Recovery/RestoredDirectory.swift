@@ -32,7 +32,7 @@ package final class RestoredDirectory {
     package let path: String
     private let lock: Int32
     private var record: Record
-    private let keys: DataKeys?
+    private var keys: DataKeys?
 
     /// Creates the directory, or takes one that is empty or holds an earlier attempt at the same restore.
     package init(path: String, restoreID: String, encryption: EncryptionSettings? = nil)
@@ -50,7 +50,8 @@ package final class RestoredDirectory {
         guard found?.restoreID ?? restoreID == restoreID else {
             throw ConfigurationError(
                 "--data-dir \(path) holds a restore of another backup or target; delete it, or "
-                    + "repeat that restore with the same --to-time")
+                    + "repeat that restore with the same --to-time and use of --admin-password-file"
+            )
         }
         self.path = path
         record = found ?? Record(restoreID: restoreID)
@@ -91,6 +92,12 @@ package final class RestoredDirectory {
     /// Takes over the data keys of a directory of the same restore, whose state is to be copied here.
     package func copyKeys(from other: RestoredDirectory) throws(ConfigurationError) {
         try other.keys?.copy(to: path)
+        keys = other.keys
+    }
+
+    /// Leaves an encoded policy for the cluster's first leader.
+    package func setPolicy(_ policy: Bytes) throws(ConfigurationError) {
+        try RestoredPolicy.write(policy, in: path, keys: keys)
     }
 
     private func checkpointFile(of keyspace: KeyspaceID) -> SensitiveFile {

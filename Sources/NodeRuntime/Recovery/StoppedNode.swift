@@ -122,6 +122,7 @@ package final class StoppedNode {
                     break
                 }
                 _ = try store.apply(entries)
+                guard store.keyspace != .system else { continue }
                 unconfirmedEntries += entries.count { entry in
                     if case .command = entry.payload { entry.index > committed } else { false }
                 }

@@ -1,3 +1,5 @@
+import AccessModel
+import BackupRepository
 import NodeRuntime
 import Primitives
 import RecordModel
@@ -19,6 +21,8 @@ package struct PointCreator {
     private let sink: any PointSink
     private let workspace: Workspace
     package private(set) var keyspaces: [Keyspace] = []
+    /// Without credentials; nil if authentication is off.
+    package private(set) var policy: Policy?
 
     package init(sink: any PointSink, workspace: Workspace) {
         self.sink = sink
@@ -34,11 +38,12 @@ package struct PointCreator {
         let (sink, workspace) = (sink, workspace)
         var copied: [Keyspace] = []
         var head: KeyspaceHead?
+        var users: Policy?
         var agreement = (agreeing: 0, voters: 0)
         try await client.createSnapshot(request) { failure in
             workspace.warn("the stream failed, starting over: \(failure)")
             try sink.restart()
-            (copied, head) = ([], nil)
+            (copied, head, users) = ([], nil, nil)
         } _: { event in
             if case .details(let metadata, let covered) = event {
                 head?.metadata = metadata
@@ -87,10 +92,11 @@ package struct PointCreator {
                     rowCount: count, digest: digest, agreeing: agreement.agreeing,
                     voters: agreement.voters)
                 copied[copied.count - 1].digest = digest
+            case .policy(let bytes): users = try Policy(archived: bytes, in: "the stream")
             case .details, .end: break
             }
         }
-        keyspaces = copied
+        (keyspaces, policy) = (copied, users)
     }
 
     /// - Returns: the number of log entries that are included although the node did not know them to be committed.
@@ -101,8 +107,7 @@ package struct PointCreator {
         return try await workspace.withDirectory { scratch in
             let node = try StoppedNode(path: path, scratch: scratch, encryption: encryption)
             defer { node.close() }
-            try await copy(
-                try node.readers(of: KeyspaceID.all.filter { $0 != .system }), of: node.cluster)
+            try await copy(try node.readers(of: KeyspaceID.all), of: node.cluster)
             node.warnings.forEach(workspace.warn)
             return node.unconfirmedEntries
         }
@@ -110,6 +115,13 @@ package struct PointCreator {
 
     private mutating func copy(_ readers: [RecordReader], of cluster: ClusterID) async throws {
         for reader in readers {
+            guard reader.keyspace != .system else {
+                let stored = try reader.record(ArchivedPolicy.recordKey).map {
+                    try Policy(archived: $0.value, in: "keyspace system")
+                }
+                policy = stored?.isEnabled == true ? stored?.withoutCredentials : nil
+                continue
+            }
             let newest = UTCTime(microseconds: reader.newestTimestamp.microseconds)
             var export = try reader.exportRows()
             try await sink.begin(

@@ -1,3 +1,4 @@
+import AccessModel
 import BackupRepository
 import Cryptography
 import ObjectStorage
@@ -23,8 +24,9 @@ package protocol PointSink: AnyObject {
     func begin(_ head: KeyspaceHead) async throws
     func append(_ rows: Bytes, count: UInt64) async throws
     func end(rowCount: UInt64, digest: LogicalDigest, agreeing: Int, voters: Int) async throws
+    /// - Parameter policy: without credentials; nil if authentication is off.
     /// - Returns: the manifest's SHA-256.
-    func finish() async throws -> String
+    func finish(policy: Policy?) async throws -> String
 }
 
 /// A clear-text directory of format version 1. It is made when the first rows arrive, so that an unreachable cluster
@@ -69,7 +71,9 @@ package final class DirectorySink: PointSink {
         try opened().endKeyspace(rowCount: rowCount, digest: digest)
     }
 
-    package func finish() throws -> String { "\(try opened().finish())" }
+    package func finish(policy: Policy?) throws -> String {
+        "\(try opened().finish(policy: policy?.encoded))"
+    }
 }
 
 /// A sealed and signed point at the end of a repository's chain.
@@ -122,11 +126,13 @@ package final class RepositorySink: PointSink {
             rowCount: rowCount, digest: digest, agreeing: agreeing, voters: voters)
     }
 
-    package func finish() async throws -> String {
-        guard let (opened, builder, head) = open else {
+    package func finish(policy users: Policy?) async throws -> String {
+        guard case (var chain, var builder, let head)? = open else {
             preconditionFailure("a point without a keyspace")
         }
-        var chain = opened
+        if let users {
+            builder.add(ArchivedPolicy(revision: users.revision, encoded: users.encoded))
+        }
         let draft = try builder.finish(
             cluster: head.cluster, covered: origin.isCurrent ? head.covered : nil, now: .now)
         let appended = try await chain.append(

@@ -9,8 +9,12 @@ final class DisposableNode {
     private var hasEnded = false
     let endpoint: String
     let fhirBase: String
+    let credentials: SpineClient.Credentials
 
-    init(program: String, dataDirectory: String, log: String) throws {
+    init(program: String, dataDirectory: String, log: String, credentials: SpineClient.Credentials)
+        throws
+    {
+        self.credentials = credentials
         let ports = try Self.freePorts(3)
         let urls = ports.map { "http://127.0.0.1:\($0)" }
         endpoint = "127.0.0.1:\(ports[0])"
@@ -54,7 +58,9 @@ final class DisposableNode {
 
     /// Returns when a linearizable read succeeds.
     func waitUntilServing() async throws {
-        let client = try SpineClient(endpoints: [endpoint])
+        var settings = SpineClient.Settings()
+        settings.credentials = credentials
+        let client = try SpineClient(endpoints: [endpoint], settings: settings)
         let deadline = ContinuousClock.now + .seconds(600)
         while (try? await client.retention()) == nil {
             hasEnded = waitpid(process, nil, WNOHANG) == process

@@ -1,3 +1,4 @@
+import AccessModel
 import Primitives
 import RecordModel
 import SpineClient
@@ -39,6 +40,7 @@ extension Drill {
             miscounted.isEmpty
                 ? "The node serves all \(total) records of the backup."
                 : miscounted.joined(separator: "; "))
+        try await using(node, .default) { try await checkUsers(of: source.policy, at: $0) }
         try await check(fhir, at: node)
     }
 
@@ -47,6 +49,7 @@ extension Drill {
     ) async throws -> Value {
         var settings = SpineClient.Settings()
         settings.timeout = .seconds(3_600)
+        settings.credentials = node.credentials
         let client = try SpineClient(
             endpoints: [node.endpoint], keyspace: keyspace.name, settings: settings)
         do {
@@ -100,7 +103,8 @@ extension Drill {
                 ? "All \(total) local references resolve."
                 : "\(dangling) of \(total) local references do not resolve.")
         let (requests, failures) = try await fhir.search(
-            at: node.fhirBase, deadline: .now + .seconds(max(settings.rtoSeconds, 600)))
+            at: node.fhirBase, token: try await using(node, .default) { try await $0.token() },
+            deadline: .now + .seconds(max(settings.rtoSeconds, 600)))
         record(
             "FHIR searches", failures.isEmpty && requests > 0 ? .pass : .fail, principle: 3,
             "\(requests - failures.count) of \(requests) sample reads, counts and searches gave the expected result."

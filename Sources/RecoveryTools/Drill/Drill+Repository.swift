@@ -112,9 +112,16 @@ extension Drill {
                 "No mass deletion or encryption was found since the point.")
         }
         let kinds = Set(timeline.outliers.map(\.kind.rawValue)).sorted().joined(separator: " and ")
+        var seen: Set<String> = [""]
+        let actors = timeline.outliers.flatMap(\.actors).filter { seen.insert($0).inserted }
+        report.outlierActors = actors.isEmpty ? nil : actors
+        let named =
+            actors.prefix(3).map(\.debugDescription)
+            + (actors.count > 3 ? ["\(actors.count - 3) more"] : [])
+        let authors = named.isEmpty ? "" : ", by \(named.joined(separator: ", "))"
         record(
             "Timeline", restored.time <= clean ? .pass : .warn, principle: 5,
-            "Found \(kinds) after \(clean). The restored state is from \(restored.time <= clean ? "before" : "after") that."
+            "Found \(kinds) after \(clean)\(authors). The restored state is from \(restored.time <= clean ? "before" : "after") that."
         )
     }
 }

@@ -1,3 +1,4 @@
+import AccessModel
 import BackupRepository
 import Cryptography
 import Foundation
@@ -105,10 +106,13 @@ package final class Drill {
             "Keys", .pass, principle: 4,
             "The offline identity opens the backups, which are sealed with age.")
         try await workspace.withDirectory { directory in
-            try await OfflineRestore(source, workspace: workspace).run(into: ["\(directory)/data"])
+            let root = try Administrator(password: Hex.encode(try Crypto.randomBytes(32)))
+            try await OfflineRestore(source, administrator: root, workspace: workspace).run(into: [
+                "\(directory)/data"
+            ])
             let node = try DisposableNode(
                 program: settings.server, dataDirectory: "\(directory)/data",
-                log: "\(directory)/log")
+                log: "\(directory)/log", credentials: root.credentials)
             defer { node.stop() }
             try await node.waitUntilServing()
             report.rto.achievedSeconds = ((.now - began) / .milliseconds(1)).rounded() / 1_000
@@ -148,6 +152,13 @@ private final class HeldSource: RestoreSource {
 
     var id: String { source.id }
     var cluster: ClusterID? { source.cluster }
+
+    /// Without the limits, which would throttle the checks.
+    var policy: Policy? {
+        var policy = source.policy
+        policy?.limits = [:]
+        return policy
+    }
 
     var keyspaces: [RestoredKeyspace] {
         let expiry = UTCTime(microseconds: .max).microseconds

@@ -36,6 +36,12 @@ package struct DrillPage {
             ("Repository", [report.repository]),
             ("Source cluster", [report.sourceCluster].compactMap(\.self)),
             ("Manifests used", report.manifests), ("Manifests signed by", report.manifestSigners),
+            (
+                "Users restored, locked",
+                (report.users ?? []).map { "\($0.name) (\($0.roles.joined(separator: ", ")))" }
+            ),
+            ("Roles restored", report.roles ?? []),
+            ("Authors of the outliers", report.outlierActors ?? []),
             ("Trusted before", [report.trustedBefore?.description].compactMap(\.self)),
             ("Report signed by", ["\(signer)"]),
         ]

@@ -28,6 +28,11 @@ package struct DrillReport: Codable, Sendable {
         package var digest: String
     }
 
+    package struct User: Codable, Sendable {
+        package var name: String
+        package var roles: [String]
+    }
+
     /// One interval of the timeline, over all keyspaces.
     package struct Interval: Codable, Sendable {
         package var start: UTCTime
@@ -59,12 +64,17 @@ package struct DrillReport: Codable, Sendable {
     package var manifests: [String] = []
     package var restoredTo: UTCTime?
     package var keyspaces: [Keyspace] = []
+    /// Without root, which a restore replaces. Both are nil if the backup has no users.
+    package var users: [User]?
+    package var roles: [String]?
     package var rto: Objective
     package var rpo: Objective
     package var checks: [Check] = []
     package var intervalSeconds: Int64?
     package var timeline: [Interval] = []
     package var lastClean: UTCTime?
+    /// The authors of the outliers' changes, in the order of the outliers; nil if there are none.
+    package var outlierActors: [String]?
     package var passed = false
     /// Of the HTML page that was written with this report.
     package var pageSha256 = ""

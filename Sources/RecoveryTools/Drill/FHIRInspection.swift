@@ -96,7 +96,7 @@ final class FHIRInspection {
     /// For the commonest types: a read, a count, and a search by patient or identifier.
     ///
     /// - Returns: the failures name only the type and the kind of request.
-    func search(at base: String, deadline: ContinuousClock.Instant) async throws -> (
+    func search(at base: String, token: String, deadline: ContinuousClock.Instant) async throws -> (
         requests: Int, failures: [String]
     ) {
         var (requests, failures) = (0, [String]())
@@ -119,7 +119,8 @@ final class FHIRInspection {
                     ))
             }
             for probe in probes {
-                let (status, body) = try await Self.get("\(base)/\(probe.path)", deadline: deadline)
+                let (status, body) = try await Self.get(
+                    "\(base)/\(probe.path)", token: token, deadline: deadline)
                 // The type lacks the parameter, or the server finds the search too costly at this size.
                 if status == 400, probe.name != "read" { continue }
                 requests += 1
@@ -132,11 +133,16 @@ final class FHIRInspection {
     }
 
     /// Waits while the server rebuilds its search index.
-    private static func get(_ url: String, deadline: ContinuousClock.Instant) async throws -> (
-        UInt, JSONValue?
-    ) {
+    private static func get(_ url: String, token: String, deadline: ContinuousClock.Instant)
+        async throws -> (
+            UInt, JSONValue?
+        )
+    {
         var request = HTTPClientRequest(url: url)
-        request.headers = ["accept": "application/fhir+json", "prefer": "handling=strict"]
+        request.headers = [
+            "accept": "application/fhir+json", "prefer": "handling=strict",
+            "authorization": "Bearer \(token)",
+        ]
         while true {
             let response = try await HTTPClient.shared.execute(request, timeout: .seconds(120))
             let body = try await response.body.collect(upTo: 64 << 20)

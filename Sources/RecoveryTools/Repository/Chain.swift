@@ -36,6 +36,7 @@ package struct Chain: Sendable {
         package var bytes: Int
         package var uncompressedBytes: Int
         package var isAgreed: Bool
+        package var policy: ArchivedPolicy.Summary?
         /// The manifest before it is missing or invalid.
         package var followsBreak = false
 
@@ -152,7 +153,7 @@ package struct Chain: Sendable {
             uncompressedBytes: packs.reduce(0) { $0 + $1.uncompressedBytes },
             isAgreed: manifest.keyspaces.allSatisfy {
                 $0.isAgreed || manifest.kind == .segment && $0.rowCount == 0
-            })
+            }, policy: manifest.policy)
         entry.followsBreak = !checkLink(manifest, key: key, all)
         entries.append(entry)
     }

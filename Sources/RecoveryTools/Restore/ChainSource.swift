@@ -1,3 +1,4 @@
+import AccessModel
 import BackupRepository
 import Cryptography
 import Primitives
@@ -39,6 +40,7 @@ package final class ChainSource: RestoreSource {
     private var expunged: [ExpungedKeys] = []
     package private(set) var id: String
     package let cluster: ClusterID?
+    package let policy: Policy?
     package private(set) var keyspaces: [RestoredKeyspace] = []
 
     package init(
@@ -49,6 +51,7 @@ package final class ChainSource: RestoreSource {
         plan.warnings.forEach(workspace.warn)
         manifest = try await chain.manifest(of: plan.point)
         details = try SealedDetails(opening: manifest, with: identities)
+        policy = try await plan.policy(in: chain, identities: identities)
         id = plan.point.sha256
         cluster = ClusterID(plan.point.cluster)
         var states = try zip(manifest.keyspaces, details.keyspaces).map { stated, sealed in

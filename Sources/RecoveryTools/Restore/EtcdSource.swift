@@ -1,3 +1,4 @@
+import AccessModel
 import BackupRepository
 import BoltFile
 import Cryptography
@@ -12,6 +13,7 @@ package final class EtcdSource: RestoreSource {
     private let rows: ExternalSorter
     package let id: String
     package let cluster: ClusterID? = nil
+    package let policy: Policy? = nil
     package let keyspaces: [RestoredKeyspace]
 
     /// Reads the whole file.

@@ -1,3 +1,4 @@
+import AccessModel
 import BackupRepository
 import Foundation
 import NodeRuntime
@@ -11,25 +12,40 @@ import StorageEngine
 /// Every directory gets the same state, also from separate runs. A node starts only from a directory that is complete.
 package struct OfflineRestore {
     private let source: any RestoreSource
+    private let administrator: Administrator?
     private let workspace: Workspace
     /// Bytes of rows between two checkpoints.
     private let batchBytes: Int
 
-    package init(_ source: any RestoreSource, workspace: Workspace, batchBytes: Int = 256 << 20) {
+    /// - Parameter administrator: turns authentication on. A backup with users needs one.
+    package init(
+        _ source: any RestoreSource, administrator: Administrator? = nil, workspace: Workspace,
+        batchBytes: Int = 256 << 20
+    ) {
         self.source = source
+        self.administrator = administrator
         self.workspace = workspace
         self.batchBytes = batchBytes
     }
 
-    private var id: String { ShardLoader.restoreIDPrefix + source.id }
+    private var id: String {
+        ShardLoader.restoreIDPrefix + source.id
+            + (administrator == nil ? "" : RestoredPolicy.restoreIDSuffix)
+    }
 
     package func run(into paths: [String], encryption: EncryptionSettings? = nil) async throws {
+        guard administrator != nil || source.policy == nil else { throw Administrator.missing }
+        let policy = try administrator?.policy(restoring: source.policy).encoded
         // RocksDB creates its files with 0644.
         umask(0o077)
         let directories = try paths.map {
             try RestoredDirectory(path: $0, restoreID: id, encryption: encryption)
         }
         guard let first = directories.first else { return }
+        // A repeated run may have another password, which then replaces the earlier one everywhere.
+        for directory in directories where directory === first || directory.isComplete {
+            if let policy { try directory.setPolicy(policy) }
+        }
         if !first.isComplete {
             let engine = try first.openEngine()
             do {
@@ -45,6 +61,7 @@ package struct OfflineRestore {
             workspace.note("copying to \(directory.path)")
             try directory.copyKeys(from: first)
             try Self.copy(try first.statePath(), to: try directory.statePath())
+            if let policy { try directory.setPolicy(policy) }
             try directory.complete()
         }
     }

@@ -1,3 +1,4 @@
+import AccessModel
 import BackupRepository
 import ObjectStorage
 import Primitives
@@ -8,25 +9,30 @@ import SpineClient
 ///
 /// No keyspace serves before all of them hold every row and the cluster's own count and digest equal the source's. An
 /// interrupted restore continues when it is run again. A refused one is rolled back in every keyspace.
-package struct OnlineRestore {
+/// Authentication is turned on after the keyspaces have proved to be empty and before the first row is sent.
+package final class OnlineRestore {
     private static let howToContinue =
         "the restore is not finished: run this command again, or `spinectl snapshot abort`"
 
     private let source: any RestoreSource
     private let name: String
-    private let client: SpineClient
+    private var client: SpineClient
+    private let root: (administrator: Administrator, client: SpineClient)?
     private let discardsInterrupted: Bool
     private let workspace: Workspace
     private var id: String { source.id }
 
     /// - Parameter name: of the source, for messages.
+    /// - Parameter root: the new administrator, and an unused client with those credentials.
     package init(
         _ source: any RestoreSource, named name: String, client: SpineClient,
-        discardsInterrupted: Bool, workspace: Workspace
+        root: (administrator: Administrator, client: SpineClient)? = nil, discardsInterrupted: Bool,
+        workspace: Workspace
     ) {
         self.source = source
         self.name = name
         self.client = client
+        self.root = root
         self.discardsInterrupted = discardsInterrupted
         self.workspace = workspace
     }
@@ -34,6 +40,7 @@ package struct OnlineRestore {
     /// - Parameter timeout: for the cluster to reach level 2.
     /// - Returns: the state of each keyspace of the source.
     package func run(timeout: Duration) async throws -> [RestoreState] {
+        let isSecured = try await checkAuthentication()
         try await refuseSource()
         try await requireRevisionJump(within: timeout)
         var pending: [(keyspace: RestoredKeyspace, state: RestoreState)] = []
@@ -62,7 +69,7 @@ package struct OnlineRestore {
                     "this cluster was restored from \(name) already and is not empty; nothing was done"
             )
         }
-        try await load(pending, untouched: untouched)
+        try await load(pending, untouched: untouched, isSecured: isSecured)
         var restored: [RestoreState] = []
         for keyspace in source.keyspaces {
             do {
@@ -85,6 +92,37 @@ package struct OnlineRestore {
             }
         }
         return restored
+    }
+
+    /// - Returns: whether authentication is on. With a password, an interrupted restore then continues as root.
+    private func checkAuthentication() async throws -> Bool {
+        guard try await client.isAuthenticationEnabled() == true else {
+            guard root != nil || source.policy == nil else { throw Administrator.missing }
+            return false
+        }
+        guard let root else { return true }
+        do throws(SpineError) { _ = try await root.client.token() } catch {
+            guard error.code == .refused else { throw error }
+            throw SpineError(
+                code: .refused,
+                message: "authentication is already on in this cluster, and root has another "
+                    + "password: replace --admin-password-file with --credentials of a user with "
+                    + "the role recovery; nothing was done")
+        }
+        client = root.client
+        return true
+    }
+
+    private func restorePolicy(isSecured: Bool) async throws {
+        if isSecured {
+            guard let policy = source.policy else { return }
+            try await client.restorePolicy(policy.encoded, rootPassword: nil)
+        } else if let root {
+            try await client.restorePolicy(
+                (source.policy ?? Policy()).encoded, rootPassword: root.administrator.password)
+            client = root.client
+            workspace.note("authentication is on; continuing as root")
+        }
     }
 
     /// The restored cluster has an identity of its own, so that nodes of the attacked one can never join it.
@@ -117,7 +155,8 @@ package struct OnlineRestore {
 
     /// Begins, loads and verifies the keyspaces. None of them serves afterwards.
     private func load(
-        _ pending: [(keyspace: RestoredKeyspace, state: RestoreState)], untouched: Set<KeyspaceID>
+        _ pending: [(keyspace: RestoredKeyspace, state: RestoreState)], untouched: Set<KeyspaceID>,
+        isSecured: Bool
     ) async throws {
         var begun: [KeyspaceID] = []
         var hasBegunAll = false
@@ -133,6 +172,7 @@ package struct OnlineRestore {
                 }
             }
             hasBegunAll = true
+            try await restorePolicy(isSecured: isSecured)
             for (keyspace, state) in pending {
                 if state.restoreID == id, try await send(keyspace, resuming: state) { continue }
                 if state.restoreID == id { try await begin(keyspace) }

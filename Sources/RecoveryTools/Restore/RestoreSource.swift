@@ -1,3 +1,4 @@
+import AccessModel
 import BackupRepository
 import Primitives
 import RecordModel
@@ -33,6 +34,8 @@ package protocol RestoreSource: AnyObject {
     /// nil if the source is no Spine cluster.
     var cluster: ClusterID? { get }
     var keyspaces: [RestoredKeyspace] { get }
+    /// Users and roles; nil if the source had no authentication.
+    var policy: Policy? { get }
 
     /// - Parameter key: the stream may leave out some rows of the keys up to this one.
     func rows(of keyspace: KeyspaceID, skippingThrough key: Bytes?) throws -> any RowStream
@@ -90,9 +93,13 @@ package final class DirectorySource: RestoreSource {
 
     private let reader: ArchiveReader
     package let keyspaces: [RestoredKeyspace]
+    package let policy: Policy?
 
     package init(_ reader: ArchiveReader) throws(BackupProblem) {
         self.reader = reader
+        policy = try reader.policy.map { bytes throws(BackupProblem) in
+            try Policy(archived: bytes, in: "the recovery point")
+        }
         keyspaces = try reader.manifest.keyspaces.map { keyspace throws(BackupProblem) in
             RestoredKeyspace(
                 id: try RestoredKeyspace.id(named: keyspace.name),

@@ -36,7 +36,7 @@ package nonisolated struct Spine_V1_CreateSnapshotRequest: Sendable {
   /// Fail unless a majority of the voters has the same rows.
   package var confirm: Bool = false
 
-  /// Set `metadata` in each KeyspaceStart.
+  /// Set `metadata` in each KeyspaceStart, and `policy` in End.
   package var withMetadata: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -197,6 +197,10 @@ package nonisolated struct Spine_V1_SnapshotChunk: Sendable {
     // SwiftProtobuf.Message conformance is added in an extension below. See the
     // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
     // methods supported on all messages.
+
+    /// Users and roles without their credentials (docs/formats/access.md). Set with `with_metadata`,
+    /// if authentication is on.
+    package var policy: Data = Data()
 
     package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -697,18 +701,29 @@ nonisolated extension Spine_V1_SnapshotChunk.KeyspaceEnd: SwiftProtobuf.Message,
 
 nonisolated extension Spine_V1_SnapshotChunk.End: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = Spine_V1_SnapshotChunk.protoMessageName + ".End"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap()
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}policy\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    // Load everything into unknown fields
-    while try decoder.nextFieldNumber() != nil {}
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBytesField(value: &self.policy) }()
+      default: break
+      }
+    }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.policy.isEmpty {
+      try visitor.visitSingularBytesField(value: self.policy, fieldNumber: 1)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_SnapshotChunk.End, rhs: Spine_V1_SnapshotChunk.End) -> Bool {
+    if lhs.policy != rhs.policy {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
