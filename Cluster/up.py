@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
 from lib.cluster import ClusterError, LocalCluster  # noqa: E402
+from lib.secured import EXAMPLE_USERS, SecuredCluster  # noqa: E402
 
 DEFAULT_DIR = Path(__file__).resolve().parent.parent / ".build" / "cluster"
 DEFAULT_NODES = 3
@@ -26,6 +27,7 @@ def main():
     up.add_argument("--dir", type=Path, default=DEFAULT_DIR)
     up.add_argument("--base-port", type=int)
     up.add_argument("--tls", action="store_true")
+    up.add_argument("--secure", action="store_true")
     down = verbs.add_parser("down")
     down.add_argument("--dir", type=Path, default=DEFAULT_DIR)
     down.add_argument("--delete", action="store_true")
@@ -49,6 +51,9 @@ def bring_up(options):
                            "another --dir")
     elif options.tls and not cluster.secure:
         raise ClusterError(f"{options.dir} holds a cluster without TLS: choose another --dir")
+    elif options.secure and not isinstance(cluster, SecuredCluster):
+        raise ClusterError(f"{options.dir} holds a cluster that was started without --secure: "
+                           "choose another --dir")
     with locked(options.dir):
         before = [n for n in cluster.nodes if n.running()]
         try:
@@ -57,6 +62,8 @@ def bring_up(options):
                 print("Starting " + ", ".join(n.name for n in started), flush=True)
             cluster.write_endpoints()
             cluster.wait_serving()
+            if isinstance(cluster, SecuredCluster):
+                cluster.enable_access_control()
         except BaseException:
             cluster.stop([n for n in cluster.nodes if n not in before])
             if any(n.folder.exists() for n in cluster.nodes):
@@ -65,10 +72,20 @@ def bring_up(options):
     for n in cluster.nodes:
         print(f"{n.name}  zone {n.zone}  client {n.client}  peer {n.peer}  FHIR {n.fhir}  "
               f"metrics {n.client}/metrics  pid {n.pid}")
-    if cluster.secure:
+    if isinstance(cluster, SecuredCluster):
+        describe_access(cluster)
+    elif cluster.secure:
         tls = cluster.certificates
         print(f"TLS: --cacert {tls}/ca.pem --cert {tls}/client.pem --key {tls}/client-key.pem")
     print(f"Serving. Also in {cluster.folder / 'endpoints.json'}")
+
+
+def describe_access(cluster):
+    print(f"\nUsers: root, {', '.join(EXAMPLE_USERS)}. Each has a file {cluster.credentials_file('USER')}")
+    print(f"Two-person rule: sign approvals with --signing-key {cluster.approver_key}")
+    for title, command in cluster.examples():
+        print(f"\n# {title}\n{command}")
+    print()
 
 
 def create(options):
@@ -81,8 +98,11 @@ def create(options):
     if options.dir.exists() and any(
             p.name not in ("lock", "token") for p in options.dir.iterdir()):
         raise ClusterError(f"{options.dir} is not empty and holds no cluster: choose another --dir")
-    cluster = LocalCluster(options.dir, options.bin / "spined", nodes, port, owned=False,
-                           secure=options.tls)
+    if options.secure:
+        cluster = SecuredCluster(options.dir, options.bin, nodes=nodes, base_port=port, owned=False)
+    else:
+        cluster = LocalCluster(options.dir, options.bin / "spined", nodes, port, owned=False,
+                               secure=options.tls)
     cluster.folder.mkdir(parents=True, exist_ok=True)
     (cluster.folder / "token").write_text(cluster.token + "\n")
     return cluster
@@ -99,8 +119,12 @@ def reopen(folder, server):
     except (ValueError, LookupError, OSError) as error:
         raise ClusterError(f"{folder}/endpoints.json cannot be read ({error}): "
                            "choose another --dir") from error
-    cluster = LocalCluster(folder, server, len(rows), first.port, token, owned=False,
-                           secure=first.scheme == "https")
+    if (folder / "secrets").exists():
+        cluster = SecuredCluster(folder, Path(server).parent, nodes=len(rows), base_port=first.port,
+                                 token=token, owned=False)
+    else:
+        cluster = LocalCluster(folder, server, len(rows), first.port, token, owned=False,
+                               secure=first.scheme == "https")
     for node in cluster.nodes:
         try:
             node.pid = int((node.folder / "pid").read_text())
@@ -124,6 +148,7 @@ def bring_down(options):
         if options.delete:
             cluster.delete()
             shutil.rmtree(cluster.certificates, ignore_errors=True)
+            shutil.rmtree(cluster.folder / "secrets", ignore_errors=True)
             for name in ("endpoints.json", "token", "lock"):
                 (cluster.folder / name).unlink(missing_ok=True)
             try:

@@ -137,6 +137,11 @@ class LocalCluster:
                 if not (self.certificates / f"{name}.pem").exists():
                     signer.issue(name)
 
+    def prepare(self):
+        """Makes the files that the nodes' flags name."""
+        if self.secure:
+            self.make_certificates()
+
     def get(self, url, timeout):
         return http_get(url, timeout, self.certificates if self.secure else None)
 
@@ -149,8 +154,7 @@ class LocalCluster:
                     raise ClusterError(
                         f"port {port} ({purpose} port of {node.name}) is in use: "
                         "stop what listens there or choose another --base-port")
-        if self.secure:
-            self.make_certificates()
+        self.prepare()
         for node in chosen:
             node.folder.mkdir(parents=True, exist_ok=True)
             log = node.folder / "log"

@@ -22,7 +22,8 @@ class Server:
     caller to find out. Errors are OSError.
     """
 
-    def __init__(self, base, timeout=60):
+    def __init__(self, base, timeout=60, token=None):
+        self.authorization = {"Authorization": f"Bearer {token}"} if token else {}
         parts = urlsplit(base)
         self.host, self.port, self.path, self.timeout = (
             parts.hostname, parts.port, parts.path.rstrip("/"), timeout)
@@ -31,7 +32,7 @@ class Server:
     def request(self, method, path, body=None, headers=None):
         if isinstance(body, (dict, list)):
             body = json.dumps(body).encode()
-        sent = {"Accept": MEDIA_TYPE, **(headers or {})}
+        sent = {"Accept": MEDIA_TYPE, **self.authorization, **(headers or {})}
         if body is not None:
             sent.setdefault("Content-Type", MEDIA_TYPE)
         if self.connection is None:

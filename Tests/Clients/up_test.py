@@ -16,6 +16,7 @@ sys.path.insert(0, str(ROOT / "Cluster"))
 from lib import etcd, processes  # noqa: E402
 from lib.checks import Checks  # noqa: E402
 from lib.cluster import LocalCluster, free_base_port, http_get  # noqa: E402
+from lib.secured import SecuredCluster  # noqa: E402
 
 KEYS = ["name", "zone", "client", "peer", "fhir", "metrics", "pid"]
 
@@ -60,7 +61,7 @@ def check_life(checks, binaries, folder):
         assert "Starting n2\n" in said and after["n2"] != before["n2"], (said, before, after)
         assert all(after[name] == before[name] for name in ("n1", "n3")), (before, after)
     with checks.check("up refuses other --nodes or --base-port for a directory in use"):
-        for words in (["--nodes", 5], ["--base-port", port + 1]):
+        for words in (["--nodes", 5], ["--base-port", port + 1], ["--secure"]):
             said = command("up", "--bin", binaries, "--dir", folder, *words, code=1)
             assert len(said.splitlines()) == 1 and words[0] in said, said
     with checks.check("a port in use is named in one line"):
@@ -90,6 +91,57 @@ def check_life(checks, binaries, folder):
         command("down", "--dir", folder, "--delete")
         assert not folder.exists()
         assert "nothing to stop" in command("down", "--dir", folder)
+
+
+def check_secure(checks, binaries, folder):
+    port = free_base_port(3)
+
+    def shell(line):
+        # A proxy in the environment is not for loopback.
+        return subprocess.run(["bash", "-o", "pipefail", "-c", line], capture_output=True, text=True, timeout=60,
+                              stdin=subprocess.DEVNULL, env=os.environ | {"no_proxy": "127.0.0.1"})
+
+    def run_examples(said):
+        lines = said.splitlines()
+        examples = [lines[i + 1] for i, line in enumerate(lines) if line.startswith("# ")]
+        assert len(examples) == 5, said
+        for line, expected in zip(examples, ("OK", "hello", "aGVsbG8=", "searchset", "service")):
+            result = shell(line)
+            assert result.returncode == 0 and expected in result.stdout, result
+
+    cluster = SecuredCluster(folder, binaries, base_port=port)
+    with checks.check("up --secure prints commands that work, and no secret"):
+        said = command("up", "--bin", binaries, "--dir", folder, "--base-port", port, "--secure")
+        run_examples(said)
+        private = [*cluster.secrets.glob("*.password"), cluster.encryption_key]
+        logs = said + "".join((node.folder / "log").read_text() for node in cluster.nodes)
+        assert len(private) == 6 and not any(file.read_text().strip() in logs for file in private)
+        for file in (*private, *cluster.secrets.glob("*.credentials"), *folder.rglob("*key.pem")):
+            assert file.stat().st_mode & 0o777 == 0o600, file
+    with checks.check("up --secure turns everything on"):
+        root, node = cluster.ctl("root"), cluster.nodes[1]
+        assert "401" in shell(f"curl -s -w '%{{http_code}}' --cacert '{folder}/tls/ca.pem' {node.fhir}/Patient").stdout[-3:]
+        assert "approval" in root.fails("auth", "disable", *cluster.connection)
+        audit = root.json("audit", "status", *cluster.connection)
+        assert audit["reads"] == audit["writes"] == ["default", "fhir"], audit
+        assert root.json("auth", "limit", *cluster.connection)[0]["rate"] > 0
+        assert b"spine_encryption_enabled 1" in cluster.get(f"{node.client}/metrics", 5)
+        assert "spine-peer://" in shell(f"openssl x509 -noout -text -in '{folder}/tls/peer-n2.pem'").stdout
+    with checks.check("the printed key approves a request"):
+        change = ["audit", "set", "writes", *cluster.connection]
+        request = root.fails(*change).split("--signing-key FILE ")[1].split()[0]
+        assert f"--signing-key {cluster.approver_key}" in said
+        approval = root.ok("approval", "sign", "--signing-key", cluster.approver_key, request).stdout.strip()
+        root.ok("approval", "submit", approval, *cluster.connection)
+        root.ok(*change)
+    with checks.check("a secured cluster comes back as it was, with or without --secure"):
+        for words in (["--secure"], []):
+            command("down", "--dir", folder)
+            run_examples(command("up", "--bin", binaries, "--dir", folder, *words))
+        assert root.json("audit", "status", *cluster.connection)["reads"] == ["fhir"]
+    with checks.check("down --delete removes the secrets"):
+        command("down", "--dir", folder, "--delete")
+        assert not folder.exists()
 
 
 def check_words(checks):
@@ -188,6 +240,11 @@ def main():
         finally:
             command("down", "--dir", local, "--delete")
             shutil.rmtree(local, ignore_errors=True)
+        secured = local.with_name("with space")
+        try:
+            check_secure(checks, binaries, secured)
+        finally:
+            command("down", "--dir", secured, "--delete")
         check_refusals(checks, binaries, Path(folder).resolve() / "alone")
     checks.finish()
 
