@@ -1,9 +1,9 @@
-"""The libFuzzer target for the parsers of backups, keys, times and etcd snapshots."""
+"""The libFuzzer target for the parsers of backups, keys, times, etcd snapshots and access control."""
 
 import json
 from pathlib import Path
 
-INSTRUMENTED = ("Primitives", "RecordModel", "BoltFile", "Cryptography", "BackupRepository")
+INSTRUMENTED = ("Primitives", "RecordModel", "AccessModel", "BoltFile", "Cryptography", "BackupRepository")
 HARNESS = ("Tests/FuzzRecovery/LibFuzzerEntry.swift", "Tests/RecoveryTests/FuzzRecovery.swift")
 
 TIME = "2024-02-29T23:30:00.25+01:00"
@@ -38,6 +38,7 @@ def write_seeds(corpus: Path) -> None:
         f"age-encryption.org/v1\n-> X25519 {'B' * 42}A\n{BASE64}\n--- {BASE64}\n{BASE64}".encode(),
         b"age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj", json.dumps(MANIFEST).encode(), TIME.encode(),
         bytes.fromhex("01020a010161030901fcffffffffffffff3c"), bytes.fromhex("110161000200140001010000057661" "6c7565"),
-        b"s3://bucket/a?endpoint=http://h:1&region=r", bolt_file()]
+        b"s3://bucket/a?endpoint=http://h:1&region=r", bolt_file(),
+        bytes.fromhex("0101000000000000008080808001000000")]
     for selector, seed in enumerate(seeds):
         (corpus / f"seed-{selector}").write_bytes(bytes([selector]) + seed)

@@ -77,9 +77,9 @@ final class Connection {
     /// Connects and says hello; the server's settings come with the first `receive`.
     ///
     /// - Parameter keyspace: of all calls; nil: the one that plain clients see.
-    init(to endpoint: Endpoint, keyspace: String?) throws {
+    init(to endpoint: Endpoint, keyspace: String?, token: String?) throws {
         self.endpoint = endpoint
-        requests = RequestHeaders(keyspace: keyspace)
+        requests = RequestHeaders(keyspace: keyspace, token: token)
         descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
         var address = sockaddr_in()
         address.sin_family = sa_family_t(AF_INET)

@@ -31,11 +31,15 @@ struct RequestHeaders {
 
     /// That all requests speak of; nil: the one that plain clients see.
     private let keyspace: String?
+    private let token: String?
     /// Name and value of what has been told, in order.
     private var known: [String] = []
     private var paths = [Int?](repeating: nil, count: Method.allCases.count)
 
-    init(keyspace: String?) { self.keyspace = keyspace }
+    init(keyspace: String?, token: String?) {
+        self.keyspace = keyspace
+        self.token = token
+    }
 
     mutating func append(_ method: Method, authority: String, to output: inout [UInt8]) {
         output.append(0x83)  // :method: POST
@@ -48,12 +52,15 @@ struct RequestHeaders {
         }
         if known.count > 1 {
             // Told after the first path, in this order.
-            for place in 1...(keyspace == nil ? 3 : 4) { output.append(index(of: place)) }
+            for place in 1...3 + (keyspace == nil ? 0 : 1) + (token == nil ? 0 : 1) {
+                output.append(index(of: place))
+            }
         } else {
             tell(":authority", authority, &output)
             tell("content-type", "application/grpc", &output)
             tell("te", "trailers", &output)
             if let keyspace { tell("spine-keyspace", keyspace, &output) }
+            if let token { tell("token", token, &output) }
         }
     }
 

@@ -11,6 +11,7 @@ final class Load {
         var endpoints: [Endpoint]
         /// That all requests speak of; nil: the one that plain clients see.
         var keyspace: String?
+        var token: String?
         var clients: Int
         var connections: Int
         /// Requests a second over all clients; 0: closed loop.
@@ -80,7 +81,7 @@ final class Load {
             connections.append(
                 try Connection(
                     to: settings.endpoints[number % settings.endpoints.count],
-                    keyspace: settings.keyspace))
+                    keyspace: settings.keyspace, token: settings.token))
         }
         try pass(until: { self.connections.allSatisfy { $0?.hasSettings ?? false } }) { _ in }
         let streams =

@@ -17,6 +17,8 @@ struct LoadGenerator: ParsableCommand {
     var endpoints: String
     @Option(help: "The keyspace that requests speak of; without it they name none.")
     var keyspace: String?
+    @Option(help: "A login token for all requests.")
+    var token: String?
     @Option(help: "What the clients do.")
     var operation: Operation
     @Option(
@@ -68,6 +70,7 @@ struct LoadGenerator: ParsableCommand {
         for (isRight, what) in [
             (parts.allSatisfy { Endpoint($0) != nil }, "--endpoints: HOST:PORT,…"),
             ((1...126).contains(keyspaceBytes), "--keyspace: 1 to 126 bytes"),
+            ((1...126).contains(token?.utf8.count ?? 1), "--token: 1 to 126 bytes"),
             ((1...100_000).contains(clients), "--clients: 1 to 100000"),
             ((1...1000).contains(connections), "--connections: 1 to 1000"),
             (connections <= clients, "--connections: no more than there are clients"),
@@ -95,7 +98,8 @@ struct LoadGenerator: ParsableCommand {
             Load.Settings(
                 operation: operation,
                 endpoints: endpoints.split(separator: ",").compactMap { Endpoint($0) },
-                keyspace: keyspace, clients: clients, connections: connections, rate: rate,
+                keyspace: keyspace, token: token, clients: clients, connections: connections,
+                rate: rate,
                 survives: survive),
             requests)
         if warmUp > 0 { _ = try load.run(nanoseconds: UInt64(warmUp * 1e9)) }

@@ -202,11 +202,13 @@ def disk_bytes(folder: Path) -> int:
 
 
 def h2load(options: argparse.Namespace, store: stores.Store, paths: Iterable[str], clients: int,
-           body: bytes | None = None) -> Figures:
+           body: bytes | None = None, token: str | None = None, base: str | None = None) -> Figures:
     """The rate of requests over HTTP/1.1, and the servers' CPU for each, including the compactions that follow."""
-    base, urls, content = base_url(store), store.cluster.folder / "urls", store.cluster.folder / "body"
+    base, urls, content = base or base_url(store), store.cluster.folder / "urls", store.cluster.folder / "body"
     urls.write_text("".join(f"{base}/{path}\n" for path in paths))
     command: list[Any] = ["h2load", "--h1", "-c", str(clients), "-i", urls, "-H", f"accept: {fhir.MEDIA_TYPE}"]
+    if token:
+        command += ["-H", f"authorization: Bearer {token}"]
     if body:
         content.write_bytes(body)
         command += ["-d", content, "-H", f"content-type: {fhir.MEDIA_TYPE}"]

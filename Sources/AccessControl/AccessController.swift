@@ -12,6 +12,8 @@ import WireProtocol
 /// point, and `SecuredStore` then checks what the request does.
 package final class AccessController: Sendable {
     private static let pollInterval: Duration = .milliseconds(200)
+    /// Longer than an election.
+    private static let unconfirmedStreamsMax: Duration = .seconds(10)
 
     package let audit: AuditWriter
     /// Without access control.
@@ -35,6 +37,11 @@ package final class AccessController: Sendable {
     }
 
     package var isEnabled: Bool { cache.isEnabled }
+    /// Authentication is off, as a quorum has confirmed, or as this member had applied before it lost the quorum.
+    var isKnownOpen: Bool {
+        !isEnabled
+            && (cache.wasConfirmed || cache.hasLoaded && store.status(of: .system)?.leader == nil)
+    }
     /// As this member has applied it.
     package var policy: Policy { cache.snapshot.policy }
     var nowSeconds: UInt64 { store.clockMicroseconds / 1_000_000 }
@@ -66,6 +73,7 @@ package final class AccessController: Sendable {
         while (try? await Task.sleep(for: Self.pollInterval)) != nil {
             let revision = store.revision(of: .system)
             if revision != seen, await cache.reload() { seen = revision }
+            if isEnabled { renewLeaseOfStreams() }
             let isOpen = cache.wasConfirmed && !cache.isEnabled
             if isOpen, !hasWarned {
                 logger.warning(
@@ -92,6 +100,16 @@ package final class AccessController: Sendable {
 
     func closed(_ admission: Admission) {
         streams.withLock { $0[ObjectIdentifier(admission)] = nil }
+    }
+
+    /// A watch or feed sends without being asked, so it must not outlast the lease for long either.
+    private func renewLeaseOfStreams() {
+        guard streams.withLock({ !$0.isEmpty }) else { return }
+        if !cache.current().isLeased { cache.confirmUnlessInFlight() }
+        guard cache.age > Self.unconfirmedStreamsMax else { return }
+        for admission in streams.withLock({ Array($0.values) }) {
+            admission.stream.withLock(\.end)?(RPCStatus(EtcdError.noLeader))
+        }
     }
 
     private func review(under snapshot: PolicySnapshot) {

@@ -7,8 +7,11 @@ struct AuditQueue {
     /// Above it, requests that must be audited are refused.
     static let bytesMax = 16 << 20
     private static let blockBytes = 512 << 10
-    /// Denials per block that get an entry each. Further ones are counted by actor, operation and outcome.
-    static let denialsListedMax = 100
+    /// An entry with more keys or patients is split, so that every block fits in a log command.
+    private static let namesMax = 500
+    /// Logins and denials of one actor that get an entry each. Further ones are counted by actor and outcome.
+    private static let listed = (burst: 100.0, perSecond: 1.0)
+    private static let actorsMax = 10_000
     private static let denialsCountedMax = 100
 
     struct Batch {
@@ -20,7 +23,7 @@ struct AuditQueue {
 
     private var closed: [Batch] = []
     private var open = Batch()
-    private var denialsListed = 0
+    private var listing: [[String]: TokenBucket] = [:]
     private var denialsCounted: [[String]: AuditEntry] = [:]
     /// Including the batch that is being written.
     private(set) var bytes = 0
@@ -32,6 +35,17 @@ struct AuditQueue {
     var hasFullBlock: Bool { !closed.isEmpty }
 
     mutating func append(_ entry: AuditEntry) {
+        let names = max(entry.keys.count, entry.patients.count)
+        guard names > Self.namesMax else { return encode(entry) }
+        for start in stride(from: 0, to: names, by: Self.namesMax) {
+            var part = entry
+            part.keys = Array(entry.keys.dropFirst(start).prefix(Self.namesMax))
+            part.patients = Array(entry.patients.dropFirst(start).prefix(Self.namesMax))
+            encode(part)
+        }
+    }
+
+    private mutating func encode(_ entry: AuditEntry) {
         let before = open.writer.count
         entry.encode(into: &open.writer)
         bytes += open.writer.count - before
@@ -42,17 +56,17 @@ struct AuditQueue {
 
     /// Anybody can cause these, so they take bounded space.
     mutating func append(denial entry: AuditEntry) {
-        if denialsListed < Self.denialsListedMax, !isFull {
-            denialsListed += 1
-            return append(entry)
-        }
-        var key = [entry.actor, entry.operation, entry.outcome]
+        var key = [entry.actor, entry.outcome]
+        if listing.count >= Self.actorsMax { listing = [:] }
+        let isListed = listing[key, default: TokenBucket()].take(
+            perSecond: Self.listed.perSecond, burst: Self.listed.burst,
+            nowNanoseconds: entry.time.microseconds &* 1_000)
+        if isListed, !isFull { return append(entry) }
         var counted = AuditEntry(
-            entry.kind, actor: entry.actor, operation: entry.operation, keyspace: entry.keyspace)
+            entry.kind, actor: entry.actor, operation: "various", keyspace: entry.keyspace)
         (counted.outcome, counted.address) = (entry.outcome, entry.address)
         if denialsCounted[key] == nil, denialsCounted.count >= Self.denialsCountedMax {
-            key = []
-            counted = AuditEntry(.denied, actor: "", operation: "various", keyspace: .system)
+            (key, counted.actor, counted.address) = (["", entry.outcome, ""], "", "")
         }
         (counted.time, counted.count) = (entry.time, 0)
         denialsCounted[key, default: counted].count += 1
@@ -61,7 +75,7 @@ struct AuditQueue {
     mutating func take() -> Batch? {
         if closed.isEmpty {
             for entry in denialsCounted.values.sorted(by: { $0.time < $1.time }) { append(entry) }
-            (denialsListed, denialsCounted) = (0, [:])
+            denialsCounted = [:]
             close()
         }
         return closed.isEmpty ? nil : closed.removeFirst()

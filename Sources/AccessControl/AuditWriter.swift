@@ -41,7 +41,7 @@ package final class AuditWriter: Sendable {
     func append(denial entry: AuditEntry) { enqueue(entry) { $0.append(denial: $1) } }
 
     /// Returns true once a quorum has the entry. After false it is still queued.
-    func appendDurably(_ entry: AuditEntry) async -> Bool {
+    package func appendDurably(_ entry: AuditEntry) async -> Bool {
         append(entry)
         return await flush(within: Self.durableTimeout)
     }

@@ -42,7 +42,7 @@ extension EntryPoint {
             EntryPoint(.keys, Etcdserverpb_DeleteRangeRequest.self, .none)
                 .refined(Etcdserverpb_DeleteRangeRequest.self) { entry, request, _ in
                     let range = KeyRange(key: Bytes(request.key), rangeEnd: Bytes(request.rangeEnd))
-                    if KeySet([range]).isEverything {
+                    if range.isWholeKeyspace {
                         (entry.auditing, entry.needsApproval) = (.durable, true)
                     }
                 }

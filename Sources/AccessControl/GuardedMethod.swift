@@ -64,7 +64,8 @@ private struct GuardedMethod: Sendable {
             }
         case .bidirectional(let start):
             return .bidirectional { call, writer in
-                let stream = GuardedStream(writer: writer)
+                let stream = GuardedStream(
+                    controller: controller, writer: writer, eventLoop: call.eventLoop)
                 admit(ByteBuffer(), call, isStream: true) { result in
                     let isOpen = open(result, writer) { status in
                         writer.finish(status)
@@ -72,7 +73,7 @@ private struct GuardedMethod: Sendable {
                     }
                     stream.admitted(isOpen ? start(call, writer) : nil)
                 }
-                stream.pauseUntilAdmitted()
+                stream.holdUntilAdmitted()
                 return stream
             }
         }
@@ -98,7 +99,7 @@ private struct GuardedMethod: Sendable {
         _ message: ByteBuffer, _ call: RPCCallContext, isStream: Bool,
         _ completion: @escaping Completion
     ) {
-        if let snapshot = isStream && !controller.isEnabled
+        if let snapshot = controller.isKnownOpen
             ? controller.cache.snapshot : controller.snapshot(for: entry)
         {
             return admit(message, call, isStream: isStream, under: snapshot, completion)
@@ -141,38 +142,5 @@ private struct GuardedMethod: Sendable {
                 completion(prepared.map { _ in admission })
             }
         }
-    }
-}
-
-/// Stands in for a stream's handler until the call is admitted, and forwards to it afterwards. Event loop only.
-private final class GuardedStream: RPCStreamHandler, @unchecked Sendable {
-    private let writer: RPCStreamWriter
-    private var handler: (any RPCStreamHandler)?
-    private var isDecided = false
-    private var isPaused = false
-    private var isHalfClosed = false
-
-    init(writer: RPCStreamWriter) { self.writer = writer }
-
-    func pauseUntilAdmitted() {
-        guard !isDecided else { return }
-        isPaused = true
-        writer.pauseReading()
-    }
-
-    /// - Parameter handler: nil if the call was denied.
-    func admitted(_ handler: (any RPCStreamHandler)?) {
-        (self.handler, isDecided) = (handler, true)
-        if isHalfClosed { handler?.receivedHalfClose() }
-        if isPaused { writer.resumeReading() }
-    }
-
-    func received(message: ByteBuffer) { handler?.received(message: message) }
-    func becameWritable() { handler?.becameWritable() }
-    func cancelled() { handler.take()?.cancelled() }
-
-    func receivedHalfClose() {
-        isHalfClosed = true
-        handler?.receivedHalfClose()
     }
 }

@@ -59,6 +59,14 @@ final class PolicyCache: Sendable {
         return (snapshot, isLeased)
     }
 
+    /// Since the last confirmation began.
+    var age: Duration {
+        let confirmedAt = state.withLock(\.confirmedAt) ?? 0
+        return .nanoseconds(enduringNanoseconds() - confirmedAt)
+    }
+
+    func confirmUnlessInFlight() { if !state.withLock(\.isConfirming) { confirm { _ in } } }
+
     /// Completes with a policy that was current at some moment after this call.
     func confirm(_ completion: @escaping Completion) {
         let mustStart = state.withLock { state in
@@ -96,6 +104,11 @@ final class PolicyCache: Sendable {
             self.load($0, confirmedAt: nil)
         }
         return (try? result.get().get()) != nil
+    }
+
+    /// Whether authentication is on in the very state that the reader sees.
+    func isEnabled(asSeenBy reader: RecordReader) -> Bool {
+        (try? load(reader, confirmedAt: nil).get().isEnabled) ?? true
     }
 
     private func load(_ reader: RecordReader, confirmedAt: UInt64?) -> Result<

@@ -33,8 +33,9 @@ extension SecuredStore {
         } catch {
             throw .denied(error)
         }
+        // Authentication may have been disabled since the first line, and then nothing was checked.
         var authorized = context
-        authorized.isReadAuthorized = true
+        authorized.isReadAuthorized = controller.isEnabled
         return authorized
     }
 
@@ -45,8 +46,15 @@ extension SecuredStore {
         throws(AccessDenial) -> Tenants.Reservation?
     {
         do throws(AccessDenial) {
-            guard case .keys(let principal, let admission, let snapshot) = try authority(context)
-            else { return nil }
+            let authority = try authority(context)
+            if case .method = authority, context.keyspace == .system,
+                ranges.contains(where: Privileges.secretSystemKeys.intersects)
+            {
+                throw .secretKeys
+            }
+            guard case .keys(let principal, let admission, let snapshot) = authority else {
+                return nil
+            }
             let (privileges, keyspace) = (principal.privileges, context.keyspace)
             if admission.isStream { _ = try controller.tenants.request(by: principal, bytes: 0) }
             guard !ranges.isEmpty else {
@@ -91,9 +99,7 @@ extension SecuredStore {
             case .open, .method: break
             case .unconfirmed:
                 // A member without a quorum serves what it had applied while authentication was off.
-                let isCutOff =
-                    controller.cache.hasLoaded && store.status(of: .system)?.leader == nil
-                if needsQuorum || !isCutOff { return whenConfirmedOpen(completion) }
+                if needsQuorum || !controller.isKnownOpen { return whenConfirmedOpen(completion) }
             case .keys(let principal, let admission, _):
                 if context.isReadAuthorized { break }
                 if let denial = principal.privileges.denial(
@@ -113,16 +119,29 @@ extension SecuredStore {
 
     private var isOpen: Bool { controller.cache.wasConfirmed && !controller.isEnabled }
 
+    /// While authentication is off, anybody may read keyspace `system`. The write that enables it holds the token key,
+    /// and may be applied before this member's copy of the policy follows.
+    private func exposesSecrets(_ context: RequestContext) -> Bool {
+        context.keyspace == .system && !context.isReadAuthorized && !isForDuty(context)
+    }
+
+    private func whileOpen(_ reader: RecordReader) -> Result<RecordReader, NodeError> {
+        controller.cache.isEnabled(asSeenBy: reader)
+            ? .failure(.denied(.secretKeys)) : .success(reader)
+    }
+
     package func read(_ mode: ReadMode, _ context: RequestContext, run: @escaping ReadCompletion) {
-        if isOpen { return store.read(mode, context, run: run) }
+        var checked = run
+        if exposesSecrets(context) { checked = { [self] in run($0.flatMap(whileOpen)) } }
+        if isOpen { return store.read(mode, context, run: checked) }
         let needsQuorum =
             switch mode {
             case .linearizable, .reaching, .probe(linearizable: true): true
             case .serializable, .feed, .probe(linearizable: false): false
             }
-        whenReadable(context, needsQuorum: needsQuorum) { [store] error in
+        whenReadable(context, needsQuorum: needsQuorum) { [store, checked] error in
             if let error { return run(.failure(error)) }
-            store.read(mode, context, run: run)
+            store.read(mode, context, run: checked)
         }
     }
 
@@ -130,10 +149,16 @@ extension SecuredStore {
         consistency: ReadConsistency, _ context: RequestContext,
         run: @escaping @Sendable (Result<(RecordReader, staleness: Duration?), NodeError>) -> Void
     ) {
-        if isOpen { return store.read(consistency: consistency, context, run: run) }
-        whenReadable(context, needsQuorum: consistency != .applied) { [store] error in
+        var checked = run
+        if exposesSecrets(context) {
+            checked = { [self] found in
+                run(found.flatMap { read in whileOpen(read.0).map { _ in read } })
+            }
+        }
+        if isOpen { return store.read(consistency: consistency, context, run: checked) }
+        whenReadable(context, needsQuorum: consistency != .applied) { [store, checked] error in
             if let error { return run(.failure(error)) }
-            store.read(consistency: consistency, context, run: run)
+            store.read(consistency: consistency, context, run: checked)
         }
     }
 

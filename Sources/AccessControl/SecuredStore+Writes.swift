@@ -28,6 +28,18 @@ extension SecuredStore {
                 }
             case .method(let actor):
                 authored.actor = actor
+                // An administrative method's own entry does not name the records that it writes.
+                if context.keyspace != .system, isForDuty(context), let access = KeyAccess(body),
+                    !access.writes.isEmpty
+                {
+                    let entry = AuditEntry(
+                        .write, actor: actor,
+                        operation: (context.ticket as? Admission)?.entry.name ?? "", context)
+                    return store.submit(body, authored) { [controller] result in
+                        controller.audit.append(entry.completed(access, result))
+                        completion(result)
+                    }
+                }
                 store.submit(body, authored, completion: completion)
             case .keys(let principal, let admission, let snapshot):
                 authored.actor = principal.name

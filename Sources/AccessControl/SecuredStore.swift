@@ -53,6 +53,13 @@ package final class SecuredStore: Store {
         }
     }
 
+    /// An authenticated request whose method has the authority.
+    func isForDuty(_ context: RequestContext) -> Bool {
+        guard let admission = context.ticket as? Admission, case .duty = admission.entry.requirement
+        else { return false }
+        return admission.principal != nil
+    }
+
     /// Audits the denial.
     func denied(_ denial: AccessDenial, _ keys: [KeyRange] = [], _ context: RequestContext)
         -> NodeError
@@ -122,12 +129,15 @@ package final class SecuredStore: Store {
     ) -> any WatchSession {
         let admission = context.ticket as? Admission
         // The controller ends such a stream when authentication is enabled.
-        if admission != nil, admission?.principal == nil {
+        if admission != nil, admission?.principal == nil, context.keyspace != .system {
             return store.watch(subscriber, needsLeader: needsLeader, context)
         }
-        let watch = SecuredWatch(subscriber, keyspace: context.keyspace) { [self] range in
+        let watch = SecuredWatch(subscriber, keyspace: context.keyspace, cache: controller.cache) {
+            [self] range in
             Result { () throws(AccessDenial) in try check(reading: [range], isWatch: true, context)
             }
+        } policyChanged: { [controller] in
+            if let admission { controller.review(admission, under: controller.cache.snapshot) }
         }
         watch.attach(store.watch(watch, needsLeader: needsLeader, context))
         admission?.stream.withLock { $0.watchers = watch }

@@ -27,12 +27,18 @@ final class SecuredWatch: WatchSession, WatchSubscriber {
     private let subscriber: any WatchSubscriber
     private let keyspace: KeyspaceID
     private let authorize: @Sendable (KeyRange) -> Result<Tenants.Reservation?, AccessDenial>
+    private let cache: PolicyCache
+    /// Has this stream reviewed.
+    private let policyChanged: @Sendable () -> Void
     private let state = Mutex(State())
 
     init(
-        _ subscriber: any WatchSubscriber, keyspace: KeyspaceID,
-        authorize: @escaping @Sendable (KeyRange) -> Result<Tenants.Reservation?, AccessDenial>
+        _ subscriber: any WatchSubscriber, keyspace: KeyspaceID, cache: PolicyCache,
+        authorize: @escaping @Sendable (KeyRange) -> Result<Tenants.Reservation?, AccessDenial>,
+        policyChanged: @escaping @Sendable () -> Void
     ) {
+        self.cache = cache
+        self.policyChanged = policyChanged
         self.subscriber = subscriber
         self.keyspace = keyspace
         self.authorize = authorize
@@ -73,8 +79,11 @@ final class SecuredWatch: WatchSession, WatchSubscriber {
             session?.send(request)
             return
         }
+        let policy = cache.snapshot
         let decision = authorize(create.range).map { Watcher(range: create.range, reservation: $0) }
         state.withLock { $0.creating.append(decision) }
+        // A review in between has missed this watcher.
+        if cache.snapshot !== policy { policyChanged() }
         // The store refuses a negative start, so a denial takes its place in the order of the responses.
         let refused = WatchRequest(range: .key([0]), start: Revision(-1))
         session?.send((try? decision.get()) == nil ? .create(refused) : request)
@@ -97,11 +106,10 @@ final class SecuredWatch: WatchSession, WatchSubscriber {
     func deliver(_ effect: WatchEffect, term: Term) {
         switch effect {
         case .created(_, let id, _):
-            guard case .success(let watcher)? = nextCreated() else { return }
-            state.withLock { $0.watchers[id] = watcher }
+            guard case .success(let watcher)? = nextCreated(id) else { return }
             if watcher.isRevoked { cancel(id) }
         case .refused(_, _, let revision):
-            if case .failure(let denial)? = nextCreated() {
+            if case .failure(let denial)? = nextCreated(nil) {
                 return subscriber.deny(nil, denial, revision: revision, term: term)
             }
         case .cancelled(_, let id, let revision):
@@ -109,17 +117,27 @@ final class SecuredWatch: WatchSession, WatchSubscriber {
                 return subscriber.deny(id, .permissionDenied, revision: revision, term: term)
             }
         case .compacted(_, let id, _): state.withLock { $0.watchers[id] = nil }
-        case .events(let delivery):
+        case .events(var delivery):
             guard state.withLock({ $0.watchers[delivery.watch]?.isRevoked }) == false else {
                 return
             }
+            guard keyspace == .system else { break }
+            // While authentication is off, a watcher would otherwise receive the token key that enables it.
+            delivery.events.removeAll { Privileges.secretSystemKeys.intersects(.key($0.key)) }
+            if !delivery.events.isEmpty { subscriber.deliver(.events(delivery), term: term) }
+            return
         case .progress: break
         }
         subscriber.deliver(effect, term: term)
     }
 
-    private func nextCreated() -> Result<Watcher, AccessDenial>? {
-        state.withLock { $0.creating.isEmpty ? nil : $0.creating.removeFirst() }
+    /// - Parameter id: nil if the store refused the watcher.
+    private func nextCreated(_ id: Int64?) -> Result<Watcher, AccessDenial>? {
+        state.withLock { state in
+            let next = state.creating.isEmpty ? nil : state.creating.removeFirst()
+            if let id { state.watchers[id] = try? next?.get() }
+            return next
+        }
     }
 
     func deny(_ watch: Int64?, _ denial: AccessDenial, revision: Revision, term: Term) {

@@ -34,7 +34,7 @@ package struct KeyAccess: Hashable, Sendable {
         case .deleteRange(let request):
             writes.append(request.range)
             if request.wantsPrevious { reads.append(request.range) }
-            if request.range.end == .unbounded, KeySet([request.range]).isEverything {
+            if request.range.isWholeKeyspace {
                 deletesEverything = true
             }
         case .txn(let txn):
@@ -54,5 +54,12 @@ package struct KeyAccess: Hashable, Sendable {
             case .termUnused, .termHeldByThisOnly: reads.append(.everything)
             }
         }
+    }
+}
+
+extension KeyRange {
+    /// It holds at least every key that starts with a visible ASCII character.
+    package var isWholeKeyspace: Bool {
+        end != .single && KeySet([self]).covers(KeyRange(lower: [0x21], end: .before([0x7F])))
     }
 }

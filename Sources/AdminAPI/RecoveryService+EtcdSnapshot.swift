@@ -23,7 +23,9 @@ extension RecoveryService {
 
     func saveSnapshot(_ call: RPCCallContext, _ writer: RPCStreamWriter) {
         let context: RequestContext
-        do throws(EtcdError) { context = try call.request() } catch {
+        do throws(EtcdError) {
+            context = try store.authorize(reading: [.everything], try call.request())
+        } catch {
             return writer.finish(Self.status(error))
         }
         begin(writer) {

@@ -1,11 +1,14 @@
 import AccessModel
 import Cryptography
 import Primitives
+import RecordModel
 
 /// Checks blocks in the order of the log, and collects what is wrong with them.
 package struct AuditVerifier {
     package struct Problem: Hashable, Sendable, CustomStringConvertible {
-        package enum Kind: String, Sendable { case altered, removed, truncated, untrusted }
+        package enum Kind: String, Sendable {
+            case altered, removed, truncated, untrusted, unchecked
+        }
 
         package var kind: Kind
         package var detail: String
@@ -23,6 +26,8 @@ package struct AuditVerifier {
     private var expected: [UInt64: [Bytes]] = [:]
     /// Of the blocks so far, because a repository may hold a block twice.
     private var hashes: [UInt64: Bytes] = [:]
+    /// Any block's header can pass for a floor, so a signed entry must record the trim.
+    private var unexplainedFloor: UInt64?
     private let mayStartAnywhere: Bool
 
     /// - Parameter mayStartAnywhere: the oldest blocks may be absent, as in a repository that was enabled later.
@@ -49,7 +54,14 @@ package struct AuditVerifier {
     package mutating func skip(through floor: AuditCheckpoint) throws(CryptoError) {
         guard isTrusted(floor) else { return }
         check(try floor.hash(), of: floor.sequence)
-        expected = expected.filter { $0.key > floor.sequence }
+        for sequence in expected.keys.sorted() where sequence < floor.sequence {
+            expected[sequence] = nil
+            report(
+                .unchecked,
+                "block \(sequence), which a checkpoint names, has been trimmed; check it with --repository"
+            )
+        }
+        if last == nil { unexplainedFloor = floor.sequence }
         last = floor
     }
 
@@ -90,11 +102,22 @@ package struct AuditVerifier {
             return nil
         }
         entryCount += entries.count
+        if let floor = unexplainedFloor,
+            entries.contains(where: { $0.trimmedThrough ?? 0 >= floor })
+        {
+            unexplainedFloor = nil
+        }
         return (checkpoint, entries)
     }
 
     /// Call it after the last block.
     package mutating func finish() {
+        if let floor = unexplainedFloor.take() {
+            report(
+                .removed,
+                "blocks 1 to \(floor) are missing, and the log does not record that they were trimmed"
+            )
+        }
         for sequence in expected.keys.sorted() {
             let end = last?.sequence ?? 0
             if sequence > end {
@@ -144,5 +167,18 @@ package struct AuditVerifier {
             .untrusted,
             "block \(checkpoint.sequence) is signed by another key, \(checkpoint.signer)")
         return false
+    }
+}
+
+extension AuditEntry {
+    private static let trim = (operation: "Audit/Trim", prefix: "through block ")
+
+    package init(trimmingThrough sequence: UInt64) {
+        self.init(.request, actor: "", operation: Self.trim.operation, keyspace: .system)
+        detail = "\(Self.trim.prefix)\(sequence)"
+    }
+
+    fileprivate var trimmedThrough: UInt64? {
+        operation == Self.trim.operation ? UInt64(detail.dropFirst(Self.trim.prefix.count)) : nil
     }
 }

@@ -54,7 +54,10 @@ package final class RPCCallContext: @unchecked Sendable {
     var contentLeft: Int?
     var writer: RPCStreamWriter?
     var handler: (any RPCStreamHandler)?
-    var readingPaused = false
+    var isPausedByHandler = false
+    /// By a wrapper of the handler, independently of it.
+    var isHeld = false
+    var readingPaused: Bool { isPausedByHandler || isHeld }
     /// Set while messages are passed to the method, which may resume reading from within.
     var isDelivering = false
     /// The method has been notified of the request's end.

@@ -133,6 +133,9 @@ package final class RPCStreamWriter: Sendable {
         call.outbox.submit(.setReadingPaused(call, false))
     }
 
+    /// A pause that is independent of the handler's own, for a wrapper of the handler. Event loop only.
+    package func holdReading(_ isHeld: Bool) { call.outbox.connection?.setHeld(call, isHeld) }
+
     /// `timedOut` here means: not now.
     private var readiness: Readiness {
         let blocked = call.outbox.isBlocked.load(ordering: .acquiring)

@@ -181,9 +181,15 @@ extension ServerConnection {
     }
 
     func setReadingPaused(_ call: RPCCallContext, _ paused: Bool) {
-        guard !call.finished, call.readingPaused != paused else { return }
-        call.readingPaused = paused
-        if !paused { resumeDelivery(of: call) }
+        guard !call.finished, call.isPausedByHandler != paused else { return }
+        call.isPausedByHandler = paused
+        if !call.readingPaused { resumeDelivery(of: call) }
+    }
+
+    func setHeld(_ call: RPCCallContext, _ isHeld: Bool) {
+        guard !call.finished, call.isHeld != isHeld else { return }
+        call.isHeld = isHeld
+        if !call.readingPaused { resumeDelivery(of: call) }
     }
 
     func resumeDelivery(of call: RPCCallContext) {

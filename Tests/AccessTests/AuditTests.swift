@@ -78,6 +78,33 @@ import Testing
         #expect(try problems(try chain(1, key: try .generate()).map(\.encoded)) == [.untrusted])
     }
 
+    @Test func aFloorNeedsARecordedTrim() throws {
+        var blocks = try chain(3)
+        func problems() throws -> [AuditVerifier.Problem.Kind] {
+            var verifier = AuditVerifier(signers: [key.signer], mayStartAnywhere: false)
+            try verifier.skip(through: blocks[1].checkpoint)
+            for block in blocks[2...] { _ = try verifier.add(block.encoded) }
+            verifier.finish()
+            return verifier.problems.map(\.kind)
+        }
+        #expect(try problems() == [.removed])
+        var writer = ByteWriter()
+        AuditEntry(trimmingThrough: 2).encode(into: &writer)
+        blocks.append(
+            try AuditBlock(
+                entries: writer.bytes, count: 1, after: blocks[2].checkpoint, cluster: 1, member: 2,
+                key: key))
+        #expect(try problems() == [])
+    }
+
+    @Test func anEntryWithManyKeysIsSplitIntoSmallBlocks() {
+        var (queue, entry) = (AuditQueue(), Self.entry(1))
+        entry.keys = Array(repeating: .key(Bytes(repeating: 1, count: 1_000)), count: 40_000)
+        queue.append(entry)
+        let sizes = Array(AnyIterator { queue.take() }).map(\.writer.count)
+        #expect(sizes.reduce(0, +) > 40_000_000 && sizes.allSatisfy { $0 < 2 << 20 })
+    }
+
     @Test func aSearchFindsAKeyThatWasTooLongToLog() throws {
         var (entry, writer, filter) = (Self.entry(1), ByteWriter(), AuditFilter())
         filter.key = Bytes(repeating: 65, count: 5_000)
@@ -92,7 +119,7 @@ import Testing
         for number in 0..<50_000 {
             queue.append(
                 denial: AuditEntry(
-                    .denied, actor: "a\(number % 500)", operation: "KV/Put", keyspace: .default))
+                    .denied, actor: "a\(number % 5)", operation: "KV/Put", keyspace: .default))
         }
         let taken = queue.take()
         let batch = try #require(taken)
@@ -100,7 +127,7 @@ import Testing
             entries: batch.writer.bytes, count: batch.count, after: nil, cluster: 1, member: 1,
             key: key
         ).entries()
-        #expect(entries.count <= 201 && entries.map(\.count).reduce(0, +) == 50_000)
+        #expect(entries.count <= 601 && entries.map(\.count).reduce(0, +) == 50_000)
         #expect(queue.isEmpty)
     }
 

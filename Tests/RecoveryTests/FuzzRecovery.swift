@@ -1,3 +1,4 @@
+import AccessModel
 import BackupRepository
 import BoltFile
 import Cryptography
@@ -11,7 +12,7 @@ import RecordModel
 func fuzzRecovery(_ input: [UInt8]) -> Bool {
     let bytes = Array(input.dropFirst())
     let text = String(decoding: bytes, as: UTF8.self)
-    switch (input.first ?? 0) % 8 {
+    switch (input.first ?? 0) % 9 {
     case 0:
         guard let identity = try? AgeIdentity(secret: Bytes(repeating: 1, count: 32)) else {
             return false
@@ -47,6 +48,16 @@ func fuzzRecovery(_ input: [UInt8]) -> Bool {
         }
     case 6:
         _ = try? RepositoryLocation(parsing: text)
+    case 8:
+        var reader = ByteReader(bytes)
+        _ = (
+            try? AuditEntry(decoding: &reader), try? Approval(decoding: bytes),
+            try? ApprovalRequest(decoding: bytes), Base64URL.decode(text)
+        )
+        if let policy = try? Policy(decoding: bytes) {
+            _ = Privileges(roles: Set(policy.roles.keys), in: policy)
+            return (try? Policy(decoding: policy.encoded)) == policy
+        }
     default:
         let file = try? BoltReader(fileBytes: bytes.count) { Array(bytes[$0..<$0 + $1]) }
         try? file?.forEach(in: "key") { _, _ in }

@@ -1,3 +1,4 @@
+import AccessModel
 import BackupRepository
 import BoltFile
 import Cryptography
@@ -137,6 +138,7 @@ import Testing
             Bytes("2024-02-29T23:30:00.25+01:00".utf8), metadata.encoded,
             try archive.shard.store.makeReader().exportChanges(after: .initial).chunks[0],
             Bytes("s3://bucket/a?endpoint=http://h:1&region=r".utf8), boltFile(keys: 30),
+            Policy().encoded,
         ]
         var random = SeededGenerator(seed: 3)
         for (selector, seed) in seeds.enumerated() {

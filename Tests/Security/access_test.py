@@ -33,6 +33,15 @@ class Watch:
         self.requests.put(None)
 
 
+def first_read(node):
+    """The status of an anonymous read, once the member gives a definite one."""
+    try:
+        status = http("POST", f"{node.client}/v3/kv/range", {"key": "YQ=="})[0]
+    except OSError:
+        return None
+    return status != 503 and status
+
+
 def enabling(checks, cluster, binaries):
     anonymous, users = auth.connect(cluster.nodes[1].endpoint, None), None
     with checks.check("an open cluster warns in its log and in spinectl status"):
@@ -43,13 +52,21 @@ def enabling(checks, cluster, binaries):
         watch = Watch(anonymous)
         watch.create(b"a/")
         processes.wait_until("level 2", lambda: Spinectl(binaries).json("upgrade", "status", *endpoints(cluster))["level"] == 2, 60)
+        spy = auth.connect(cluster.nodes[1].endpoint, None, "system")
+        spy_watch, spy_feed = Watch(spy), spy.feed(key=b"auth/policy", timeout=120)
+        spy_watch.create(b"auth/")
+        next(spy_feed)
         cluster.stop([cluster.nodes[2]])
         users = auth.Users(cluster, binaries)
         assert failure(anonymous.get, b"a/before") == ANONYMOUS
         assert "no longer valid" in failure(next, watch.call)[1]
+        # The policy's third byte says that authentication is on, and the token key follows it.
+        assert "no longer valid" in failure(next, spy_watch.call)[1]
+        seen = []
+        failure(lambda: seen.extend(change["record"]["value"][2] for message in spy_feed for change in message["changes"]))
+        assert not any(seen), seen
         cluster.start()
-        late = auth.connect(cluster.nodes[2].endpoint, None)
-        processes.wait_until("a denial", lambda: failure(late.get, b"a/before") == ANONYMOUS, 60, pause=0.01)
+        assert processes.wait_until("a response", lambda: first_read(cluster.nodes[2]), 60, pause=0.005) == 400
         cluster.wait_serving()
         assert "authentication is off" not in users.ctl("root").ok("status", *endpoints(cluster)).stderr
     return users
@@ -92,6 +109,8 @@ def revoking(checks, cluster, users):
         assert system.get(b"member/", range_end=b"member0")["count"] == 3
         assert failure(system.get, b"auth/policy")[0] == failure(system.records, "History", {"key": b"auth/policy"})[0] == DENIED[0]
         assert failure(next, system.feed())[0] == DENIED[0] and Watch(system).create(b"au")["canceled"]
+        snapshot = system.channel.unary_stream("/etcdserverpb.Maintenance/Snapshot")(b"", metadata=system.metadata, timeout=60)
+        assert failure(next, snapshot)[0] == DENIED[0]
 
     with checks.check("revoking a role ends the watchers and feeds that relied on it, and only those"):
         watch = Watch(members[2])
@@ -183,11 +202,16 @@ def credentials(checks, folder, cluster, users):
         assert "--credentials" in ctl.fails("status", *endpoints(cluster))
     with checks.check("an operator sees the status without a quorum, and nobody reads"):
         reader = users.client("root")
+        pipeline, watch = reader.pipeline(), Watch(reader)
+        pipeline.send({1: {"get": {"key": b"a/k", "serializable": 1}}})
+        assert pipeline.results(1)[1]["get"] and not watch.create(b"a/")["canceled"]
         cluster.stop(cluster.nodes[1:])
         one = ["--endpoints", cluster.nodes[0].endpoint]
         processes.wait_until("no leader", lambda: not reader.status()["leader"], 60)
         assert "no leader" in users.ctl("root").fails("status", *one)
         assert failure(reader.get, b"a/k", serializable=1, timeout=60) == ("UNAVAILABLE", "etcdserver: no leader")
+        pipeline.send({2: {"get": {"key": b"a/k", "serializable": 1}}})
+        assert failure(pipeline.results, 1) == failure(next, watch.call) == ("UNAVAILABLE", "etcdserver: no leader")
     with checks.check("no password or token is in a log or a metric"):
         text = "".join((node.folder / "log").read_text() for node in cluster.nodes) + http_get(f"{cluster.nodes[0].client}/metrics", 10).decode()
         assert 'spine_auth_denials_total{reason="throttled"}' in text

@@ -128,7 +128,7 @@ def copying(checks, site):
         assert not any(b"service" in file.read_bytes() for file in (site.repository / "audit").iterdir())
         backups.make_identity(site.folder / "other.txt")
         assert "wrong key" in site.offline.fails("audit", "verify", "--repository", site.repository, "--identity", site.folder / "other.txt")
-        site.offline.ok("backup", "audit", "--repository", site.repository, "--identity", site.identity)
+        site.offline.ok("snapshot", "verify", site.repository, "--identity", site.identity)
     for problem, damage in (("altered", flip), ("removed", lambda files: files[1].unlink()),
                             ("truncated", lambda files: [file.unlink() for file in files[1:]])):
         with checks.check(f"a copy that was {problem} is named so"):
@@ -173,6 +173,7 @@ def two_people(checks, site):
         root = site.users.client("root")
         assert "approval" in failure(root.call, "Compact", {"revision": 2}, 30)[1]
         assert failure(root.txn, success=[{"request_delete_range": {"key": b"\0", "range_end": b"\0"}}])[0] == "PERMISSION_DENIED"
+        assert "approval" in failure(root.delete, b"\1", range_end=b"\xff", timeout=30)[1]
         assert root.get(b"a/k")["count"] == 1
     change = ["audit", "set", *site.at, "writes"]
     with checks.check("an approval needs an enrolled key of another person, and time"):

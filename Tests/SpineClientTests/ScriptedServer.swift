@@ -59,7 +59,7 @@ final class ScriptedServer: Sendable {
             MethodPath.Records.get, MethodPath.Records.write, MethodPath.Records.openSession,
             MethodPath.Records.closeSession, MethodPath.Records.query,
             MethodPath.Records.retention, MethodPath.Records.hold, MethodPath.Lease.grant,
-            MethodPath.Lease.revoke,
+            MethodPath.Lease.revoke, MethodPath.Auth.authenticate,
         ]
         let server = RPCServer(
             methods: Dictionary(uniqueKeysWithValues: paths.map { ($0, .unary(handler)) }),

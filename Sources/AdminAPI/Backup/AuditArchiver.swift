@@ -126,10 +126,11 @@ package final class AuditArchiver: Sendable {
             let last = candidates.first(where: { $0.storedBytes + kept / 8 * 7 >= head.storedBytes }
             ) ?? candidates.last
         else { return false }
+        // Recorded first: a verifier accepts a floor only if the signed log vouches for it.
+        guard await access.audit.appendDurably(AuditEntry(trimmingThrough: last.sequence)) else {
+            return false
+        }
         try await page.records.trim(through: last, in: store)
-        var entry = AuditEntry(.result, actor: "", operation: "Audit/Trim", keyspace: .system)
-        (entry.outcome, entry.detail) = ("ok", "through block \(last.sequence)")
-        access.audit.append(entry)
         return true
     }
 
