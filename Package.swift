@@ -83,6 +83,8 @@ let package = Package(
         .package(url: "https://github.com/swift-server/async-http-client", from: "1.37.0"),
         .package(url: "https://github.com/vapor/jwt-kit", from: "5.7.1"),
         .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),
+        .package(url: "https://github.com/apple/swift-crypto", from: "4.5.2"),
+        .package(url: "https://github.com/apple/swift-asn1", from: "1.7.4"),
         .package(url: "https://github.com/apple/swift-metrics", from: "2.13.0"),
         .package(url: "https://github.com/apple/swift-distributed-tracing", from: "1.7.3"),
     ],
@@ -173,9 +175,15 @@ let package = Package(
             name: "BearerTokens",
             dependencies: [
                 "AccessModel", "JSON", "TransportSecurity", httpClient, jwtKit, log, nioCore,
+                nioHTTP1,
             ],
             swiftSettings: strict),
-        .target(name: "CertificateTools", dependencies: [x509], swiftSettings: strict),
+        .target(
+            name: "CertificateTools",
+            dependencies: [
+                x509, .product(name: "Crypto", package: "swift-crypto"),
+                .product(name: "SwiftASN1", package: "swift-asn1"),
+            ], swiftSettings: strict),
         .target(name: "Threading", swiftSettings: strict),
         .target(
             name: "TransportSecurity", dependencies: [nioCore, nioPosix, nioSSL, log],
@@ -204,7 +212,7 @@ let package = Package(
             [
                 "Consensus", "MultiRaft", "Primitives", "RPC", "RecordModel", "RecordStore",
                 "ResourceLimits", "ServiceSupport", "Threading", "TransportSecurity",
-                "WireProtocol", nioCore, nioHTTP1, nioPosix, protobuf,
+                "WireProtocol", nioCore, nioHTTP1, nioPosix, protobuf, "AccessModel",
             ]),
         api(
             "RecordsAPI",
@@ -233,7 +241,8 @@ let package = Package(
             "FHIRAPI",
             [
                 "AccessControl", "AccessModel", "BearerTokens", "Consensus", "FHIRServer",
-                "Primitives", "RecordModel", "RecordStore", "ResourceLimits",
+                "Primitives", "RecordModel", "RecordStore", "ResourceLimits", "WireProtocol",
+                nioCore,
             ]),
 
         // Shell ring: threads, clocks, files, sockets.
@@ -318,7 +327,7 @@ let package = Package(
                 "RecordStore", "Primitives", "ResourceLimits", "CJemalloc", "StoreAPI",
                 "ServiceSupport", "EtcdAPI", "RecordsAPI", "AdminAPI", "FHIRAPI", "AccessControl",
                 "AccessModel", "AuditTrail", "BearerTokens", nioCore, nioPosix,
-                arguments, log, unixSignals,
+                arguments, log, unixSignals, "Threading",
             ],
             swiftSettings: strict),
         .executableTarget(
@@ -327,7 +336,7 @@ let package = Package(
                 "SpineClient", "SnapshotArchive", "RecordModel", "Primitives", "WireProtocol",
                 "FHIRTools", "Threading", "BackupRepository", "Cryptography", "ObjectStorage",
                 "RecoveryTools", "AccessModel", "AuditTrail", "BearerTokens", "CertificateTools",
-                arguments, unixSignals,
+                arguments, unixSignals, "FHIRCore", "NodeRuntime",
             ],
             swiftSettings: strict),
 
@@ -383,7 +392,7 @@ let package = Package(
             "AccessTests",
             [
                 "AccessControl", "AccessModel", "AuditTrail", "BearerTokens", "Cryptography",
-                "JSON", "Primitives", "RecordModel",
+                "JSON", "Primitives", "RecordModel", "RPC", log,
             ]),
         test(
             "TransportSecurityTests",
@@ -424,7 +433,7 @@ let package = Package(
                 "FHIRXML", "FHIRServer", "FHIRCore", "FHIRSearch", "FHIRSchema", "FHIRValidation",
                 "JSON",
                 "RecordModel", "RecordStore", "StorageEngine",
-                "Primitives", hummingbirdTesting,
+                "Primitives", hummingbirdTesting, "AccessModel", nioCore, nioPosix, log,
             ]),
         test("SnapshotArchiveTests", ["SnapshotArchive", "RecordModel", "Primitives"]),
         test(
@@ -432,6 +441,7 @@ let package = Package(
             [
                 "BackupRepository", "BoltFile", "Cryptography", "ObjectStorage", "Primitives",
                 "RecordModel", "RecordStore", "RecoveryTools", "SnapshotArchive", "StorageEngine",
+                "AccessModel",
             ]),
         test("WireProtocolTests", ["WireProtocol", "RecordModel", "Primitives", protobuf]),
         test(
@@ -441,7 +451,7 @@ let package = Package(
             "RPCTests",
             [
                 "RPC", "ResourceLimits", "Gzip", "CZlib", nioCore, nioPosix, nioEmbedded, nioHTTP1,
-                nioHTTP2, nioHPACK, log,
+                nioHTTP2, nioHPACK, log, "TransportSecurity",
             ]),
         test("ResourceLimitsTests", ["ResourceLimits", nioCore, nioEmbedded, log]),
         test(
@@ -452,7 +462,7 @@ let package = Package(
                 "StorageEngine", "RocksDBEngine", "WireProtocol", "RPC", "SpineClient",
                 "SnapshotArchive", "Primitives", "PeerProtocol", "Threading", "StoreAPI",
                 "ServiceSupport", "EtcdAPI", "RecordsAPI", "AdminAPI", nioCore, nioPosix, protobuf,
-                log,
+                log, "BackupRepository", "Cryptography", "TransportSecurity",
             ]),
         test(
             "SpineClientTests",
