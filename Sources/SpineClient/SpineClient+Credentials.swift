@@ -81,7 +81,7 @@ extension SpineClient {
             )
         }
 
-        /// The only line of a file. Spaces are kept, since a password may have them.
+        /// The only line of a file, without the white space around it, which editors add unseen.
         package static func secretLine(in path: String) throws(SpineError) -> String {
             func refusal(_ reason: String) -> SpineError {
                 SpineError(code: .invalidArgument, message: "\(path) \(reason)")
@@ -105,7 +105,7 @@ extension SpineClient {
                 !$0.allSatisfy { $0.isWhitespace || $0 == "\u{1A}" }
             }
             guard lines.count == 1 else { throw refusal("must hold exactly one line") }
-            return String(lines[0])
+            return lines[0].trimmingCharacters(in: .whitespaces)
         }
 
         private static func text(of bytes: [UInt8]) -> String? {

@@ -190,7 +190,7 @@ def credentials(checks, folder, cluster, users):
     ctl, password = Spinectl(users.binaries), users.passwords["root"]
     line = f"root:{password}"
     with checks.check("a credentials file may be saved in any usual way"):
-        for number, content in enumerate((line.encode(), f"{line}\r\n\r\n".encode("utf-8-sig"), f"{line}\r\n".encode("utf-16"))):
+        for number, content in enumerate((line.encode(), f"{line} \r\n\r\n".encode("utf-8-sig"), f"{line}\r\n".encode("utf-16"))):
             (folder / f"login-{number}").write_bytes(content)
             assert "w" in ctl.ok("--credentials", folder / f"login-{number}", "get", *endpoints(cluster), "a/k").stdout
     with checks.check("bad credentials are named, and never printed"):

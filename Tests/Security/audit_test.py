@@ -140,6 +140,8 @@ def copying(checks, site):
             service.put(b"a/%d" % number + b"k" * 1000, b"")
         site.root.ok("audit", "set", *site.at, "--keep-bytes", 65536)
         processes.wait_until("a trim", lambda: site.auditor.json("audit", "status", *site.at)["trimmed_through"], 60, pause=0.5)
+        system = site.users.client("root", keyspace="system")
+        processes.wait_until("erased history", lambda: system.records("Retention", {}, 30)["history_floor"] > 1, 60, pause=0.5)
         assert site.auditor.json("audit", "verify", *site.at)["first_block"] > 1 and not site.search(0, "--record", "b/k")
         assert len(site.offline.json("audit", "search", "--repository", site.repository, "--identity", site.identity, "--record", "b/k")) == 1
 

@@ -19,27 +19,27 @@ EVERYONE = USERS | {"anonymous", "forged"}
 READS, WRITES, MONITORS = {"reader", "writer"}, {"writer"}, {"operator", "backup", "recovery", "auditor"}
 GROUPS = [
     (EVERYONE, "Auth/Authenticate Auth/AuthStatus"),
-    (USERS, "Cluster/MemberList Maintenance/Status Maintenance/Alarm Zones/Get Clocks/Get Upgrade/Status "
-            "Access/SubmitApproval"),
-    (READS, "KV/Range Watch/Watch Lease/LeaseGrant Lease/LeaseRevoke Election/Leader Election/Observe Records/Get "
-            "Records/History Records/Feed Records/OpenSession Records/CloseSession"),
+    (USERS, ("Cluster/MemberList Maintenance/Status Maintenance/Alarm Zones/Get Clocks/Get Upgrade/Status "
+            "Access/SubmitApproval")),
+    (READS, ("KV/Range Watch/Watch Lease/LeaseGrant Lease/LeaseRevoke Election/Leader Election/Observe Records/Get "
+            "Records/History Records/Feed Records/OpenSession Records/CloseSession")),
     (READS | MONITORS, "Lease/LeaseKeepAlive Lease/LeaseTimeToLive Lease/LeaseLeases Records/KeepSession Records/Retention"),
-    (WRITES, "KV/Put KV/DeleteRange KV/Txn Lock/Lock Lock/Unlock Election/Campaign Election/Proclaim Election/Resign "
-             "Records/Write Records/Pipeline"),
+    (WRITES, ("KV/Put KV/DeleteRange KV/Txn Lock/Lock Lock/Unlock Election/Campaign Election/Proclaim Election/Resign "
+             "Records/Write Records/Pipeline")),
     ({"reader"}, "Records/Query Records/Hold Records/ReleaseHold"),
-    ({"operator"}, "Cluster/MemberAdd Cluster/MemberRemove Cluster/MemberUpdate Cluster/MemberPromote Maintenance/Defragment "
+    ({"operator"}, ("Cluster/MemberAdd Cluster/MemberRemove Cluster/MemberUpdate Cluster/MemberPromote Maintenance/Defragment "
                    "Maintenance/Hash Maintenance/HashKV Maintenance/MoveLeader Zones/Require Zones/Prefer Zones/Override "
-                   "Upgrade/Hold Upgrade/Finalize"),
+                   "Upgrade/Hold Upgrade/Finalize")),
     (MONITORS, "Backup/Status Recovery/Status"),
     ({"backup", "recovery"}, "Backup/TakePoint"),
-    ({"recovery"}, "Backup/Enable Backup/Disable Backup/Sign Backup/Release Backup/Reinstate Maintenance/Snapshot "
+    ({"recovery"}, ("Backup/Enable Backup/Disable Backup/Sign Backup/Release Backup/Reinstate Maintenance/Snapshot "
                    "Recovery/CreateSnapshot Recovery/BeginRestore Recovery/ApplyRestoreRows Recovery/FinishRestore "
-                   "Recovery/ActivateRestore Recovery/AbortRestore Access/RestorePolicy"),
+                   "Recovery/ActivateRestore Recovery/AbortRestore Access/RestorePolicy")),
     ({"auditor"}, "Auth/UserGet Auth/UserList Auth/RoleGet Auth/RoleList Access/GetPolicy Access/ReadAudit"),
-    (set(), "KV/Compact Records/SetRetention Auth/AuthEnable Auth/AuthDisable Auth/UserAdd Auth/UserDelete "
+    (set(), ("KV/Compact Records/SetRetention Auth/AuthEnable Auth/AuthDisable Auth/UserAdd Auth/UserDelete "
             "Auth/UserChangePassword Auth/UserGrantRole Auth/UserRevokeRole Auth/RoleAdd Auth/RoleDelete "
             "Auth/RoleGrantPermission Auth/RoleRevokePermission Access/UnlockUser Access/SetLimits Access/SetAuditing "
-            "Access/SetTwoPersonRule Access/SetApprover"),
+            "Access/SetTwoPersonRule Access/SetApprover")),
 ]
 ALLOWED = {method: callers | {"root"} for callers, methods in GROUPS for method in methods.split()}
 UNIMPLEMENTED = {"Maintenance/Downgrade"}

@@ -16,8 +16,9 @@ import Threading
 /// policy's size. While backups are enabled, a block is trimmed only after it has been copied.
 package final class AuditArchiver: Sendable {
     private static let pollInterval: Duration = .seconds(1)
-    /// The `system` keyspace would otherwise keep every trimmed block in its history.
-    private static let systemRevisionsKept: Int64 = 1_000
+    /// The history of the `system` keyspace is erased after each trim, and when it is this long. It would otherwise keep
+    /// every trimmed block and every earlier head.
+    private static let systemRevisionsMax: Int64 = 10_000
 
     private let store: any Store
     private let access: AccessController
@@ -79,8 +80,9 @@ package final class AuditArchiver: Sendable {
             }
         }
         uncopied.store(head.sequence - min(copied, head.sequence), ordering: .relaxed)
-        while try await trim(through: copied) {}
-        try await eraseHistory()
+        var hasTrimmed = false
+        while try await trim(through: copied) { hasTrimmed = true }
+        try await eraseHistory(hasTrimmed: hasTrimmed)
         return copied >= head.sequence
     }
 
@@ -134,13 +136,13 @@ package final class AuditArchiver: Sendable {
         return true
     }
 
-    private func eraseHistory() async throws {
+    private func eraseHistory(hasTrimmed: Bool) async throws {
         let (revision, floor) = try await store.reading(.serializable, .system) {
             ($0.revision, $0.historyFloor)
         }
-        guard revision.rawValue - floor.rawValue > 10 * Self.systemRevisionsKept else { return }
+        guard hasTrimmed || revision.rawValue - floor.rawValue > Self.systemRevisionsMax else { return }
         let command = RetentionCommand.set(
-            .revisions(Self.systemRevisionsKept), erasesHistory: true)
+            .revisions(1), erasesHistory: true)
         _ = try await store.submit(.retention(command), .system).get()
     }
 }
