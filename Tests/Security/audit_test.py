@@ -128,7 +128,7 @@ def copying(checks, site):
         assert not any(b"service" in file.read_bytes() for file in (site.repository / "audit").iterdir())
         backups.make_identity(site.folder / "other.txt")
         assert "wrong key" in site.offline.fails("audit", "verify", "--repository", site.repository, "--identity", site.folder / "other.txt")
-        site.offline.ok("backup", "audit", "--repository", site.repository, "--identity", site.identity)
+        site.offline.ok("snapshot", "verify", site.repository, "--identity", site.identity)
     for problem, damage in (("altered", flip), ("removed", lambda files: files[1].unlink()),
                             ("truncated", lambda files: [file.unlink() for file in files[1:]])):
         with checks.check(f"a copy that was {problem} is named so"):
@@ -140,6 +140,8 @@ def copying(checks, site):
             service.put(b"a/%d" % number + b"k" * 1000, b"")
         site.root.ok("audit", "set", *site.at, "--keep-bytes", 65536)
         processes.wait_until("a trim", lambda: site.auditor.json("audit", "status", *site.at)["trimmed_through"], 60, pause=0.5)
+        system = site.users.client("root", keyspace="system")
+        processes.wait_until("erased history", lambda: system.records("Retention", {}, 30)["history_floor"] > 1, 60, pause=0.5)
         assert site.auditor.json("audit", "verify", *site.at)["first_block"] > 1 and not site.search(0, "--record", "b/k")
         assert len(site.offline.json("audit", "search", "--repository", site.repository, "--identity", site.identity, "--record", "b/k")) == 1
 
@@ -173,6 +175,7 @@ def two_people(checks, site):
         root = site.users.client("root")
         assert "approval" in failure(root.call, "Compact", {"revision": 2}, 30)[1]
         assert failure(root.txn, success=[{"request_delete_range": {"key": b"\0", "range_end": b"\0"}}])[0] == "PERMISSION_DENIED"
+        assert "approval" in failure(root.delete, b"\1", range_end=b"\xff", timeout=30)[1]
         assert root.get(b"a/k")["count"] == 1
     change = ["audit", "set", *site.at, "writes"]
     with checks.check("an approval needs an enrolled key of another person, and time"):
