@@ -234,7 +234,7 @@ extension SpineClient {
     package func restorePolicy(_ policy: [UInt8], rootPassword: String?) async throws(SpineError) {
         var request = Spine_V1_RestorePolicyRequest()
         (request.policy, request.rootPassword) = (Data(policy), rootPassword ?? "")
-        _ = try await call(
+        _ = try await callWithinLimits(
             MethodPath.Access.restorePolicy, request, Spine_V1_AccessResponse.self,
             repetition: rootPassword == nil ? .harmless : .harmful)
     }
@@ -245,11 +245,28 @@ extension SpineClient {
         return try await restoreStep(MethodPath.Recovery.status, request)
     }
 
+    /// Waits out the user's rate limit, for up to the timeout. A restore brings the backup's default limits with it.
+    private func callWithinLimits<Response: SwiftProtobuf.Message>(
+        _ path: String, _ request: some SwiftProtobuf.Message, _ type: Response.Type,
+        repetition: Repetition
+    ) async throws(SpineError) -> Response {
+        let deadline = ContinuousClock.now + timeout
+        while true {
+            do throws(SpineError) {
+                return try await call(path, request, type, repetition: repetition)
+            } catch {
+                guard error.grpcStatus == 8, error.message.hasPrefix(EtcdError.notAppliedText),
+                    .now < deadline, (try? await Task.sleep(for: .milliseconds(100))) != nil
+                else { throw error }
+            }
+        }
+    }
+
     private func restoreStep(
         _ path: String, _ request: some SwiftProtobuf.Message,
         repetition: Repetition = .harmless
     ) async throws(SpineError) -> RestoreState {
-        let wire = try await call(
+        let wire = try await callWithinLimits(
             path, request, Spine_V1_RestoreStatus.self, repetition: repetition)
         return RestoreState(
             phase: wire.state, restoreID: wire.restoreID, nextSequence: wire.nextSequence,

@@ -93,10 +93,13 @@ struct SnapshotCreateCommand: AsyncParsableCommand {
                         try await creator.copy(
                             from: client, isStale: stale, isConfirmed: isSealed && !stale)
                     } catch let error as SpineError
-                        where error.code == .unavailable && error.grpcStatus == 14 && !stale
+                        where error.code == .unavailable && error.grpcStatus == 14
                     {
                         if error.message.hasPrefix("etcdserver") {
-                            complain("if the quorum is lost for good, add --stale")
+                            complain(
+                                stale
+                                    ? "with authentication on, --stale needs a quorum too: stop a member and use --data-dir"
+                                    : "if the quorum is lost for good, add --stale")
                         }
                         throw error
                     }
