@@ -1,0 +1,310 @@
+"""Backups of a secured cluster: its users in every kind of backup, both kinds of restore, and the recovery verbs."""
+
+import json
+import os
+import shutil
+import subprocess
+import threading
+import time
+
+import harness
+from harness import failure, http
+
+# isort: split
+import grpc
+from lib import auth, backups, processes
+from lib.backups import Spinectl, endpoints, now
+from lib.secured import SecuredCluster
+
+USERS = {"service": ["records"], "thief": ["records"], "team": ["recovery"], "reverter": ["recovery", "records"]}
+MISFILED = "misfiled-diagnosis"
+
+
+class Site:
+    def __init__(self, folder, binaries):
+        self.folder, self.binaries, self.count = folder, binaries, 0
+        self.anonymous = Spinectl(binaries)
+        self.source = self.cluster(3)
+        self.source.enable_access_control(USERS, limits=False, two_person=False)
+        self.at, self.root, self.team = endpoints(self.source), self.source.ctl("root"), self.source.ctl("team")
+        self.recipient = ["--recipient", backups.make_identity(folder / "identity.txt")]
+        self.identity = ["--identity", folder / "identity.txt"]
+        self.repository = folder / "repository"
+        self.archive = ["--repository", self.repository, *self.identity]
+
+    def path(self, name):
+        self.count += 1
+        return self.folder / f"{name}-{self.count}"
+
+    def cluster(self, nodes=1, start=True):
+        cluster = SecuredCluster(self.path("cluster"), self.binaries, tls=False, nodes=nodes)
+        cluster.prepare()
+        if start:
+            cluster.start()
+            cluster.wait_serving()
+        return cluster
+
+    def offline(self, source, *words, nodes=1):
+        """Each member's directory comes from a run of its own."""
+        cluster = self.cluster(nodes, start=False)
+        for node in cluster.nodes:
+            self.anonymous.ok("snapshot", "restore", source, *words, *new_root(cluster), "--data-dir", node.data,
+                              "--encryption-key-file", cluster.encryption_key)
+        cluster.start()
+        cluster.wait_serving()
+        return cluster
+
+    def assert_secured(self, cluster, names=USERS):
+        """Authentication is on at every member, the users are there, and no old password works."""
+        for node in cluster.nodes:
+            assert failure(auth.connect(node.endpoint, None).get, b"a/0")[1] == "etcdserver: user name is empty"
+            assert http("GET", f"{node.fhir}/Patient")[0] == 401
+        assert users(cluster) == {"root": "password"} | dict.fromkeys(names, "locked"), users(cluster)
+        for name in ("root", "service"):
+            assert "authentication failed" in self.source.ctl(name).fails("auth", "token", *endpoints(cluster))
+        assert client(cluster, "root").get(b"a/0")["kvs"][0]["value"] == b"good"
+
+
+def new_root(cluster):
+    return ["--admin-password-file", cluster.password_file("root")]
+
+
+def users(cluster):
+    return {user["name"]: user["login"] for user in cluster.ctl("root").json("user", "list", *endpoints(cluster))}
+
+
+def client(cluster, user):
+    return auth.connect(cluster.nodes[0].endpoint, cluster.login(user))
+
+
+def is_open(site, cluster):
+    return not site.anonymous.json("auth", "status", *endpoints(cluster))["enabled"]
+
+
+def fhir(cluster, method, path, body=None):
+    return http(method, f"{cluster.nodes[0].fhir}/{path}", body, cluster.login("root"), "application/fhir+json")
+
+
+def archive(checks, site):
+    source, service = site.source, client(site.source, "service")
+    for number in range(30):
+        service.put(b"a/%d" % number, b"good")
+    for name in ("misfiled", "kept"):
+        resource = {"resourceType": "Observation", "id": name, "status": "final", "code": {"text": f"{name}-diagnosis"}}
+        assert fhir(source, "PUT", f"Observation/{name}", resource)[0] == 201
+    with checks.check("the role recovery enables backups and takes a point"):
+        site.team.ok("backup", "enable", *site.at, "--repository", site.repository, *site.recipient, "--archive-interval", "1s")
+        site.team.wait_archived(source)
+        site.team.ok("backup", "now", *site.at)
+        site.team.wait_archived(source)
+        site.team.ok("backup", "list", *site.at)
+    clean = now()
+    source.make_password("backdoor")
+    site.root.ok("user", "add", "backdoor", "--password-file", source.password_file("backdoor"), *site.at)
+    thief = client(source, "thief")
+    thief.delete(b"a/1", range_end=b"a/3")
+    service.put(b"a/3", b"newer")
+    end = now()
+    assert fhir(source, "POST", "Observation/misfiled/$expunge")[0] == 200
+    site.team.wait_archived(source)
+
+    with checks.check("only changed users are repeated in a segment, and none is in clear text"):
+        texts = [file.read_text() for file in sorted((site.repository / "manifests").glob("*.json"))]
+        segments = [m["policy"] for m in (json.loads(text)["content"] for text in texts) if m["kind"] == "segment"]
+        included = [policy["revision"] for policy in segments if policy["isIncluded"]]
+        assert len(set(included)) == 2 and len(included) < len(segments) - 1, segments
+        assert not any("backdoor" in text for text in texts)
+    with checks.check("timeline and diff name the actor, and select by it"):
+        outliers = site.team.json("backup", "timeline", *site.at, *site.identity)["outliers"]
+        assert outliers and all(outlier["actors"] == ["thief"] for outlier in outliers), outliers
+        assert not site.team.json("backup", "timeline", *site.archive, "--actor", "service")["outliers"]
+        for actor, counts in (("thief", (22, 0)), ("service", (0, 1))):
+            diff = site.team.json("backup", "diff", *site.archive, clean, end, "--actor", actor, "--records")
+            assert (diff["removed"], diff["changed"]) == counts and all(r["actors"] == [actor] for r in diff["records"]), diff
+    with checks.check("a revert needs permissions on the keys, and undoes only the actor's changes"):
+        revert = ["backup", "revert", *site.at, *site.archive, "--from", clean, "--to", end, "--actor", "thief"]
+        assert "permission denied" in site.team.fails(*revert)
+        assert source.ctl("reverter").json(*revert)["restored"] == 22
+        assert [service.get(key)["kvs"][0]["value"] for key in (b"a/1", b"a/3")] == [b"good", b"newer"]
+        assert "reverter" in site.root.ok("history", "a/1", *site.at).stdout
+    with checks.check("a revert reinstates a FHIR resource"):
+        start = now()
+        assert http("DELETE", f"{source.nodes[0].fhir}/Observation/kept", token=source.login("thief"))[0] in (200, 204)
+        stop = now()
+        site.team.wait_archived(source)
+        assert source.ctl("reverter").json("backup", "revert", *site.at, *site.archive, "--from", start, "--to", stop)["restored"] == 1
+        assert fhir(source, "GET", "Observation/kept")[0] == 200
+        site.team.wait_archived(source)
+    return clean, end
+
+
+def offline(checks, site, clean, end):
+    with checks.check("an offline restore without a usable password creates nothing"):
+        target = site.path("data")
+        restore = ["snapshot", "restore", site.repository, *site.identity, "--latest", "--data-dir", target]
+        assert "give --admin-password-file" in site.anonymous.fails(*restore)
+        for text, cause in (("\n", "exactly one line"), ("x" * 2000, "1 to 1024 bytes")):
+            (site.folder / "bad").write_text(text)
+            assert cause in site.anonymous.fails(*restore, "--admin-password-file", site.folder / "bad")
+        assert not target.exists()
+    with checks.check("three directories start secured, with the users as of the target"):
+        cluster = site.offline(site.repository, *site.identity, "--to-time", clean, nodes=3)
+        site.assert_secured(cluster)
+        assert cluster.ctl("root").json("audit", "status", *endpoints(cluster))["writes"] == ["default", "fhir"]
+        assert not any((node.data / "restored-policy").exists() for node in cluster.nodes)
+    with checks.check("a new password gives a user the old roles, also after a crash of every member"):
+        cluster.make_password("service")
+        cluster.ctl("root").ok("user", "passwd", "service", "--password-file", cluster.password_file("service"), *endpoints(cluster))
+        cluster.kill()
+        cluster.start()
+        cluster.wait_serving()
+        assert client(cluster, "service").get(b"a/1")["count"] == 1 and users(cluster)["thief"] == "locked"
+        cluster.kill()
+    with checks.check("one run fills several directories, and a repeated run replaces the password"):
+        cluster = site.cluster(2, start=False)
+        restore = ["snapshot", "restore", site.repository, *site.identity, "--to-time", end, "--encryption-key-file", cluster.encryption_key]
+        first, second = (["--data-dir", node.data] for node in cluster.nodes)
+        site.anonymous.ok(*restore, *first, *new_root(site.source))
+        site.anonymous.ok(*restore, *first, *second, *new_root(cluster))
+        cluster.start()
+        cluster.wait_serving()
+        site.assert_secured(cluster, [*USERS, "backdoor"])
+        assert MISFILED in fhir(cluster, "GET", "Observation/misfiled")[1]
+        cluster.kill()
+    with checks.check("a restore to after a $expunge has no version of the resource"):
+        cluster = site.offline(site.repository, *site.identity, "--latest")
+        assert fhir(cluster, "GET", "Observation/kept")[0] == 200
+        assert fhir(cluster, "GET", "Observation/misfiled")[0] in (404, 410)
+        assert MISFILED not in fhir(cluster, "GET", "Observation/misfiled/_history")[1]
+        assert MISFILED not in cluster.ctl("root").ok("history", "--keyspace", "fhir", "Observation/misfiled", *endpoints(cluster)).stdout
+        cluster.kill()
+    with checks.check("a drill reports the users, the roles and the author of the damage"):
+        folder = site.path("report")
+        report = site.team.json("drill", "run", *site.archive, "--point", 1, "--to-time", clean, "--report-dir", folder)
+        statuses = {check["name"]: check["status"] for check in report["checks"]}
+        assert statuses["Users"] == statuses["FHIR searches"] == "pass", report["checks"]
+        assert {user["name"]: user["roles"] for user in report["users"]} == {name: sorted(roles) for name, roles in USERS.items()}
+        assert (report["roles"], report["outlierActors"]) == (["records"], ["thief"]) and "thief" in (folder / "report.html").read_text()
+
+
+def online(checks, site, clean):
+    restore = ["snapshot", "restore", site.repository, *site.identity, "--to-time", clean]
+    with checks.check("a refused online restore leaves authentication off"):
+        cluster = site.cluster()
+        assert "give --admin-password-file" in site.anonymous.fails(*restore, *endpoints(cluster))
+        site.anonymous.ok("put", "k", "v", *endpoints(cluster))
+        assert "not empty" in site.anonymous.fails(*restore, *endpoints(cluster), *new_root(cluster))
+        assert is_open(site, cluster)
+        cluster.kill()
+    with checks.check("no member shows a record to an anonymous reader during an online restore"):
+        cluster, seen, done = site.cluster(3), [], threading.Event()
+
+        def read():
+            readers = [auth.connect(node.endpoint, None) for node in cluster.nodes]
+            while not done.wait(0.005):
+                for reader in readers:
+                    try:
+                        seen.append(reader.get(b"a/0", serializable=1)["count"])
+                    except grpc.RpcError as error:
+                        seen.append(error.details())
+        thread = threading.Thread(target=read)
+        thread.start()
+        try:
+            site.anonymous.ok(*restore, *endpoints(cluster), *new_root(cluster))
+        finally:
+            done.set()
+            thread.join()
+        assert 0 in seen and "etcdserver: user name is empty" in seen and 1 not in seen, set(seen)
+        site.assert_secured(cluster)
+        cluster.kill()
+    with checks.check("the role recovery restores into a secured cluster, whose users stay"):
+        cluster = site.cluster()
+        cluster.enable_access_control({"team": ["recovery"]}, two_person=False)
+        team = cluster.ctl("team")
+        assert "already on" in team.fails(*restore, *endpoints(cluster), *new_root(site.source))
+        assert "needs a user" in site.anonymous.fails(*restore, *endpoints(cluster))
+        team.ok("snapshot", "abort", *endpoints(cluster))
+        team.ok(*restore, *endpoints(cluster))
+        team.ok("snapshot", "release", *endpoints(cluster))
+        assert users(cluster) == dict.fromkeys(USERS, "locked") | {"root": "password", "team": "password"}
+        cluster.kill()
+
+
+def points(checks, site):
+    names = [*USERS, "backdoor"]
+    service = client(site.source, "service")
+    for number in range(8):
+        service.put(b"large/%d" % number, os.urandom(1 << 20), timeout=60)
+    # The limit applies to root as soon as it is restored, which leaves time to interrupt the restore.
+    site.root.ok("auth", "limit", "--default", "--rate", 4, *site.at)
+    point = site.path("point")
+    site.team.ok("snapshot", "create", point, *site.at)
+    site.root.ok("auth", "limit", "--default", "--remove", *site.at)
+    with checks.check("an interrupted online restore continues with the same command"):
+        cluster = site.cluster()
+        restore = ["snapshot", "restore", point, *endpoints(cluster), *new_root(cluster)]
+        process = subprocess.Popen([site.binaries / "spinectl", *restore], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
+        assert "authentication is on" in process.stderr.readline()
+        processes.end(process)
+        assert not is_open(site, cluster) and "restore" in failure(client(cluster, "root").get, b"a/0")[1]
+        site.anonymous.ok(*restore)
+        processes.wait_until("the limit's removal", lambda: cluster.ctl("root").run(
+            "auth", "limit", "--default", "--remove", *endpoints(cluster)).returncode == 0, 30)
+        site.assert_secured(cluster, names)
+        cluster.kill()
+    with checks.check("a clear-text point is refused if its users are missing or altered"):
+        assert not site.anonymous.json("snapshot", "verify", point).get("warnings")
+        for damage, cause in ((os.unlink, "hidden files"), (lambda file: file.write_bytes(file.read_bytes().replace(b"thief", b"chief")), "hash")):
+            copy = site.path("copy")
+            shutil.copytree(point, copy)
+            damage(copy / ".policy")
+            assert cause in site.anonymous.fails("snapshot", "restore", copy, "--data-dir", site.path("data"), *new_root(site.source))
+    service.delete(b"large/", range_end=b"large0")
+
+    def restores(*words, ctl=site.team):
+        backup = site.path("backup")
+        ctl.ok("snapshot", "create", backup, *words)
+        cluster = site.offline(backup, *(site.identity if "--recipient" in words else []))
+        site.assert_secured(cluster, names)
+        cluster.kill()
+
+    with checks.check("a sealed point and a --stale point have the users"):
+        restores(*site.at, *site.recipient)
+        restores(*site.at, "--stale")
+        site.team.ok("backup", "disable", *site.at)
+    site.source.kill(site.source.nodes[1:])
+    with checks.check("without a quorum to confirm the caller's role, --stale points to --data-dir"):
+        time.sleep(1)
+        survivor = ["--endpoints", site.source.nodes[0].endpoint, "--timeout", 2]
+        assert "use --data-dir" in site.team.fails("snapshot", "create", site.path("backup"), *survivor, "--stale")
+    site.source.kill()
+    with checks.check("a point of a stopped node has the users"):
+        restores("--data-dir", site.source.nodes[0].data, "--encryption-key-file", site.source.encryption_key, *site.recipient, ctl=site.anonymous)
+
+
+def without_users(checks, site):
+    with checks.check("a password secures the restore of a backup without users, and of an etcd snapshot"):
+        source, point, database = site.cluster(), site.path("point"), site.path("etcd")
+        site.anonymous.ok("put", "a/0", "good", *endpoints(source))
+        site.anonymous.ok("snapshot", "create", point, *endpoints(source))
+        subprocess.run(["etcdctl", *endpoints(source), "snapshot", "save", database], check=True, capture_output=True, timeout=60)
+        source.kill()
+        assert sorted(file.name for file in point.iterdir()) == ["manifest.json", "manifest.sha256", "packs"]
+        imported = site.cluster()
+        site.anonymous.ok("snapshot", "restore", database, *endpoints(imported), *new_root(imported))
+        for cluster in (imported, site.offline(point), site.offline(database)):
+            site.assert_secured(cluster, [])
+            cluster.kill()
+
+
+def run(checks, folder, binaries):
+    site = Site(folder, binaries)
+    clean, end = archive(checks, site)
+    offline(checks, site, clean, end)
+    online(checks, site, clean)
+    points(checks, site)
+    without_users(checks, site)
+
+
+if __name__ == "__main__":
+    harness.main("Backups and restores of a secured cluster", run)
