@@ -1,4 +1,4 @@
-"""`Cluster/run drill`: an attack on a loaded cluster and on its backups, and the recovery from it."""
+"""`Cluster/run drill`: an attack on a loaded, secured cluster and on its backups, and the recovery from it."""
 
 import argparse
 import base64
@@ -14,12 +14,16 @@ from pathlib import Path
 from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
-from lib import backups, etcd, fhir, patients, processes, s3
+from lib import auth, backups, fhir, patients, processes, s3
 from lib.backups import Spinectl, endpoints, now
-from lib.cluster import ClusterError, LocalCluster
+from lib.cluster import ClusterError
+from lib.secured import SecuredCluster
 
 BUCKET, PREFIX = "spine-backups", "production"
 IMPORTED_SEEDS = 1_000_000
+# The attacker steals the password of one of these. The recovery team is not told which.
+INTEGRATIONS = ["lab-feed", "pharmacy-feed", "referrals"]
+USERS = {name: ["records"] for name in ["clinic", *INTEGRATIONS]} | {"recovery-team": ["recovery", "auditor"]}
 REQUIRED_ELEMENTS: dict[str, dict[str, Any]] = {
     "Observation": {"status": "final", "code": {"text": "locked"}}, "Organization": {"name": "locked"}}
 
@@ -48,9 +52,9 @@ def expect(response: fhir.Answer, *statuses: int) -> fhir.Answer:
 class Clinic(threading.Thread):
     """Registers patients with their observations, corrects some and withdraws a few, and records every write."""
 
-    def __init__(self, base: str) -> None:
+    def __init__(self, base: str, token: str) -> None:
         super().__init__(daemon=True)
-        self.server = fhir.Server(base)
+        self.server = fhir.Server(base, token=token)
         self.writes: list[Write] = []
         self.closing = threading.Event()
         self.failure: Exception | None = None
@@ -84,17 +88,18 @@ class Clinic(threading.Thread):
             self.writes.append(Write(observation, 0, True, sent, now()))
 
 
-def import_patients(spinectl: Spinectl, cluster: LocalCluster, folder: Path, count: int, data: Path | None) -> None:
+def import_patients(cluster: SecuredCluster, folder: Path, count: int, data: Path | None) -> None:
     folder.mkdir()
     for seed in range(IMPORTED_SEEDS, IMPORTED_SEEDS + count):
         text = patients.bundle(seed)
         (folder / f"{seed}.json").write_bytes(text if isinstance(text, bytes) else text.encode())
+    spinectl = Spinectl(cluster.binaries, {"SPINE_FHIR_TOKEN": cluster.fhir_token(subject="importer")})
     spinectl.ok("fhir", "import", "--url", cluster.nodes[0].fhir, folder, *([data] if data else []))
 
 
-def attack_records(cluster: LocalCluster, victims: list[str]) -> list[Write]:
+def attack_records(cluster: SecuredCluster, token: str, victims: list[str]) -> list[Write]:
     """Replaces half of the resources with valid ones that hold only ciphertext, and deletes the rest."""
-    server, writes = fhir.Server(cluster.nodes[1].fhir), []
+    server, writes = fhir.Server(cluster.nodes[1].fhir, token=token), []
     for index, key in enumerate(victims):
         kind, identifier = key.split("/")
         sent, revision = now(), 0
@@ -132,9 +137,9 @@ def attack_repository(server: s3.Server, credentials: dict[str, str]) -> str:
     return f"{refused} deletions and unlocks were refused; {len(versions)} objects were overwritten with new versions"
 
 
-def compare(restored: LocalCluster, writes: list[Write], moment: str) -> tuple[int, int]:
+def compare(restored: SecuredCluster, writes: list[Write], moment: str) -> tuple[int, int]:
     """Every write acknowledged before the moment is present, and none that was sent after it."""
-    client = etcd.Client(restored.nodes[0].endpoint, "fhir")
+    client = auth.connect(restored.nodes[0].endpoint, restored.login("root"), "fhir")
     found = {kv["key"].decode(): kv["mod_revision"] for kv in client.all()}
     client.close()
     allowed: dict[str, set[int]] = {}
@@ -159,36 +164,45 @@ class Story:
         self.server: s3.Server | None = None
         self.cluster_role: dict[str, str] = {}
         self.repository = str(folder / "repository")
-        self.operator = self.team = Spinectl(options.bin)
+        self.production = SecuredCluster(folder / "production", options.bin, tls=False, wrap=self.with_role)
+        self.stolen = random.choice(INTEGRATIONS)
+        self.team = self.production.ctl("recovery-team")
         self.trust: list[object] = []
+        self.audit_trust: list[object] = []
 
-    def prepare(self) -> LocalCluster:
+    def with_role(self, _: object) -> list[str]:
+        return ["env", *(f"{name}={value}" for name, value in self.cluster_role.items())]
+
+    def prepare(self) -> SecuredCluster:
         if s3.program() and not self.options.directory:
             self.server = s3.Server(self.folder / "s3")
             self.server.create_bucket(BUCKET)
             self.repository = self.server.url(BUCKET, PREFIX)
             self.cluster_role = self.server.role("cluster", BUCKET, PREFIX)
-            self.team = Spinectl(self.options.bin, self.server.role("recovery", BUCKET, PREFIX))
+            self.team = self.production.ctl("recovery-team", self.server.role("recovery", BUCKET, PREFIX))
         else:
             say("No S3 server is used, so the repository is a directory. That leaves unproved: Object Lock, the "
                 "roles' permissions, and that overwriting an object hides nothing.")
         recipient = backups.make_identity(self.folder / "identity.txt")
         backups.make_signing_key(self.folder / "report-key.pem")
-        variables = [f"{name}={value}" for name, value in self.cluster_role.items()]
-        cluster = LocalCluster(self.folder / "production", self.options.bin / "spined", wrap=lambda _: ["env", *variables])
+        cluster = self.production
         cluster.start()
         cluster.wait_serving()
-        status = self.operator.json("backup", "enable", *endpoints(cluster), "--repository", self.repository,
+        cluster.enable_access_control(USERS, auditing="writes", limits=False, two_person=False)
+        status = self.team.json("backup", "enable", *endpoints(cluster), "--repository", self.repository,
                                     "--recipient", recipient, "--archive-interval", "1s", "--keep", "1h")
         self.trust = ["--identity", self.folder / "identity.txt", "--signer", status["signer"]]
-        self.operator.wait_archived(cluster)
-        say(f"1. Three nodes archive to {self.repository}. The recovery team keeps the identity and the signer.")
+        audit = self.team.json("audit", "status", *endpoints(cluster))
+        self.audit_trust = ["--identity", self.folder / "identity.txt", "--signer", audit["signer"], "--checkpoint", audit["checkpoint"]]
+        self.team.wait_archived(cluster)
+        say(f"1. Three encrypted nodes authenticate their clients, audit writes and archive to {self.repository}. "
+            "The recovery team keeps the identity and the signers.")
         return cluster
 
-    def load_and_attack(self, cluster: LocalCluster) -> tuple[list[Write], list[Write]]:
-        clinic = Clinic(cluster.nodes[0].fhir)
+    def load_and_attack(self, cluster: SecuredCluster) -> tuple[list[Write], list[Write]]:
+        clinic = Clinic(cluster.nodes[0].fhir, cluster.login("clinic"))
         clinic.start()
-        import_patients(self.operator, cluster, self.folder / "import", 10 if self.options.short else 500, self.options.data)
+        import_patients(cluster, self.folder / "import", 10 if self.options.short else 500, self.options.data)
         time.sleep(self.options.seconds)
         processes.wait_until("the load", lambda: clinic.failure or len(clinic.writes) >= 100, 300)
         say(f"2. A bulk import is done, and a clinic has made {len(clinic.writes)} writes. It keeps working.")
@@ -197,24 +211,34 @@ class Story:
         victims = sorted({write.key for write in settled} - {write.key for write in clinic.writes if write.is_deletion}
                          - {write.key for write in clinic.writes[len(settled):]})
         random.Random(1).shuffle(victims)
-        damage = attack_records(cluster, victims)
+        token = cluster.login(self.stolen)
+        damage = attack_records(cluster, token, victims)
         # A second attack, all at once, as `etcdctl del --prefix` does it.
-        client = etcd.Client(cluster.nodes[1].endpoint, "fhir")
+        client = auth.connect(cluster.nodes[1].endpoint, token, "fhir")
         clinic.closing.set()
         clinic.join()
         deleted = client.delete(b"Observation/", range_end=b"Observation0", timeout=120)["deleted"]
         client.close()
         if clinic.failure:
             raise ClusterError(f"the clinic's load failed: {clinic.failure}")
-        say(f"3. An attacker encrypts {len(damage) // 2} resources and deletes {len(damage) - len(damage) // 2 + deleted}.")
-        self.operator.wait_archived(cluster)
-        self.operator.ok("backup", "disable", *endpoints(cluster))
+        say(f"3. With a stolen password, an attacker encrypts {len(damage) // 2} resources and deletes {len(damage) - len(damage) // 2 + deleted}.")
+        if "permission denied" not in cluster.ctl(self.stolen).fails("backup", "disable", *endpoints(cluster)):
+            raise ClusterError("the attacker's `backup disable` failed, but not for lack of a permission")
+        self.team.wait_archived(cluster)
+        self.wait_audit_copied()
         cluster.kill()
         cluster.delete()
-        say("4. The attacker disables the backups and destroys the cluster.")
+        say("4. The attacker is not allowed to disable the backups, but breaks into the machines and destroys the cluster.")
         if self.server:
             say(f"   With the cluster's credentials, {attack_repository(self.server, self.cluster_role)}.")
         return clinic.writes, damage
+
+    def wait_audit_copied(self) -> None:
+        def status() -> Any:
+            return self.team.json("audit", "status", *endpoints(self.production))
+
+        newest = int(status()["checkpoint"].split(":")[0])
+        processes.wait_until("the copy of the audit log", lambda: status()["copied_through"] >= newest, 120, pause=0.3)
 
     def find(self, damage: list[Write]) -> Any:
         timeline = self.team.json("backup", "timeline", "--repository", self.repository, *self.trust)
@@ -227,11 +251,43 @@ class Story:
             f"The last clean moment is {clean}.")
         return timeline
 
-    def restore(self, moment: str) -> tuple[LocalCluster, float]:
-        clean = LocalCluster(self.folder / "clean", self.options.bin / "spined")
+    def identify(self, timeline: Any, damage: list[Write]) -> str:
+        """The author of the outliers, by the repository alone."""
+        actors = sorted({actor for outlier in timeline["outliers"] for actor in outlier["actors"][:1]})
+        if len(actors) != 1:
+            raise ClusterError(f"the timeline names {actors} as the main authors of its outliers")
+        search = self.team.run("audit", "search", "--repository", self.repository, *self.audit_trust, "--actor", actors[0], "--output", "json")
+        # The search reports the versions that the attacker laid over the log's objects, and reads the locked originals.
+        problems = [line for line in search.stderr.splitlines() if not (self.server and "not a valid age file" in line)]
+        if not search.stdout or (search.returncode and problems):
+            raise ClusterError(f"the search of the audit log failed: {problems[:5]}")
+        entries = json.loads(search.stdout)
+        writes = [entry for entry in entries if entry["kind"] == "write"]
+        denied = [entry["operation"] for entry in entries if entry["kind"] == "denied"]
+        unrecorded = {write.key for write in damage} - {key for entry in writes for key in entry["keys"]}
+        if unrecorded or denied != ["Backup/Disable"]:
+            raise ClusterError(f"for {actors[0]}, the audit log lacks {len(unrecorded)} damaged records and has the denials {denied}")
+        hosts = sorted({entry["address"].rpartition(":")[0] for entry in writes})
+        say(f"6. The attacker is the user {actors[0]}. The sealed audit log confirms it: {len(writes)} writes from "
+            f"{', '.join(hosts)}, and a denied {denied[0]}.")
+        return str(actors[0])
+
+    def check_locked_out(self, clean: SecuredCluster, attacker: str) -> None:
+        for user in (attacker, "root"):
+            if "authentication failed" not in self.production.ctl(user).fails("auth", "token", *endpoints(clean)):
+                raise ClusterError(f"the login with the old password of {user} failed for another reason")
+        users = [user["name"] for user in clean.ctl("root").json("user", "list", *endpoints(clean))]
+        if sorted(users) != sorted([*USERS, "root"]):
+            raise ClusterError(f"the restored cluster has the users {users}")
+        say(f"   It has all {len(users)} users, and refuses the old passwords of {attacker} and root.")
+
+    def restore(self, moment: str) -> tuple[SecuredCluster, float]:
+        clean = SecuredCluster(self.folder / "clean", self.options.bin, tls=False)
+        clean.prepare()
         began = time.monotonic()
         directories = [word for node in clean.nodes for word in ("--data-dir", node.data)]
-        self.team.ok("snapshot", "restore", self.repository, *self.trust, "--to-time", moment, *directories)
+        self.team.ok("snapshot", "restore", self.repository, *self.trust, "--to-time", moment, *directories,
+                     "--admin-password-file", clean.password_file("root"), "--encryption-key-file", clean.encryption_key)
         clean.start()
         clean.wait_serving()
         return clean, time.monotonic() - began
@@ -250,15 +306,19 @@ class Story:
 def play(options: argparse.Namespace, folder: Path) -> str:
     story = Story(options, folder)
     writes, damage = story.load_and_attack(story.prepare())
-    moment = story.find(damage)["last_clean"]
+    timeline = story.find(damage)
+    moment, attacker = timeline["last_clean"], story.identify(timeline, damage)
     clean, seconds = story.restore(moment)
     present, absent = compare(clean, writes + damage, moment)
-    clean.kill()
-    say(f"6. A new cluster of three serves that moment after {seconds:.1f} s. All {present} writes acknowledged "
+    say(f"7. A new cluster of three serves that moment after {seconds:.1f} s. All {present} writes acknowledged "
         f"before it are present, and all {absent} sent after it are absent.")
-    say(f"7. spinectl drill run writes {options.report_dir / 'report.html'} and the signed report.json:")
+    story.check_locked_out(clean, attacker)
+    clean.kill()
+    say(f"8. spinectl drill run writes {options.report_dir / 'report.html'} and the signed report.json:")
     report = story.report(moment, damage[0].acknowledged)
-    return (f"drill: ok  records {sum(keyspace['records'] for keyspace in report['keyspaces'])}, writes kept {present}, "
+    if attacker != story.stolen or report["outlierActors"] != [story.stolen]:
+        raise ClusterError(f"{story.stolen} was stolen, but the timeline names {attacker} and the report {report['outlierActors']}")
+    return (f"drill: ok  attacker {attacker}, records {sum(keyspace['records'] for keyspace in report['keyspaces'])}, writes kept {present}, "
             f"writes undone {absent}, RTO {seconds:.1f} s, RPO {report['rpo']['achievedSeconds']:.3f} s, "
             f"repository {'S3 with Object Lock' if story.server else 'directory'}")
 

@@ -113,7 +113,10 @@ extension Drill {
         }
         let kinds = Set(timeline.outliers.map(\.kind.rawValue)).sorted().joined(separator: " and ")
         var seen: Set<String> = [""]
-        let actors = timeline.outliers.flatMap(\.actors).filter { seen.insert($0).inserted }
+        // Only the main author: an ordinary deletion may share the interval.
+        let actors = timeline.outliers.compactMap(\.actors.first).filter {
+            seen.insert($0).inserted
+        }
         report.outlierActors = actors.isEmpty ? nil : actors
         let named =
             actors.prefix(3).map(\.debugDescription)

@@ -73,7 +73,7 @@ package struct DrillReport: Codable, Sendable {
     package var intervalSeconds: Int64?
     package var timeline: [Interval] = []
     package var lastClean: UTCTime?
-    /// The authors of the outliers' changes, in the order of the outliers; nil if there are none.
+    /// The author of the most changes in each outlier, without repeats; nil if there are none.
     package var outlierActors: [String]?
     package var passed = false
     /// Of the HTML page that was written with this report.
