@@ -5,7 +5,6 @@ import os
 import shutil
 import subprocess
 import threading
-import time
 
 import harness
 from harness import failure, http
@@ -274,9 +273,11 @@ def points(checks, site):
         site.team.ok("backup", "disable", *site.at)
     site.source.kill(site.source.nodes[1:])
     with checks.check("without a quorum to confirm the caller's role, --stale points to --data-dir"):
-        time.sleep(1)
-        survivor = ["--endpoints", site.source.nodes[0].endpoint, "--timeout", 2]
-        assert "use --data-dir" in site.team.fails("snapshot", "create", site.path("backup"), *survivor, "--stale")
+        survivor = site.source.nodes[0]
+        # Until then, the login waits for the quorum too.
+        processes.wait_until("the loss of the leader", lambda: b'has_leader{keyspace="system"} 0' in site.source.get(f"{survivor.client}/metrics", 5), 60)
+        text = site.team.fails("snapshot", "create", site.path("backup"), "--endpoints", survivor.endpoint, "--stale")
+        assert "use --data-dir" in text, text
     site.source.kill()
     with checks.check("a point of a stopped node has the users"):
         restores("--data-dir", site.source.nodes[0].data, "--encryption-key-file", site.source.encryption_key, *site.recipient, ctl=site.anonymous)
