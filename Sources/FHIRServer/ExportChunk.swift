@@ -56,23 +56,33 @@ final class ExportChunk {
         append(subset.map { Schema.r4.subset(whole, $0) } ?? whole)
     }
 
-    /// Adds a transaction Bundle if the change is a deletion that still holds at the view's revision.
+    /// Adds a transaction Bundle if the change is a deletion or an expunge that still holds at the view's revision.
     /// `_typeFilter` does not apply, since the client may have an earlier version that matched.
     func addIfDeleted(_ change: LoggedChange) throws {
-        guard change.previousRevision > .none, let key = ResourceKey(change.key),
-            types.contains(key.type)
-        else { return }
+        guard let key = ResourceKey(change.key), types.contains(key.type) else { return }
+        // A change without a previous version is a creation or an expunge marker.
+        guard change.previousRevision > .none || isSelectedWithoutContent(key) else { return }
         rows += SearchLimits.resourceWork
         let last = try view.reader.history(of: change.key, limit: 1, before: view.revision.next)
             .first
-        guard let last, last.kind == .deletion, last.position == change.position,
-            let deleted = try view.resource(
-                change.key, at: Revision(change.position.revision.rawValue - 1)),
-            try isInCompartment(deleted)
-        else { return }
-        audit?.noteRead(deleted)
+        guard let last, last.kind == .deletion, last.position == change.position else { return }
+        if last.isExpunge {
+            audit?.noteRead(change.key, nil)
+        } else {
+            let before = Revision(change.position.revision.rawValue - 1)
+            guard let deleted = try view.resource(change.key, at: before),
+                try isInCompartment(deleted)
+            else { return }
+            audit?.noteRead(deleted)
+        }
         let request: JSONValue = ["method": "DELETE", "url": .string("\(key.type)/\(key.id)")]
         append(["resourceType": "Bundle", "type": "transaction", "entry": [["request": request]]])
+    }
+
+    /// An expunge leaves no content to test against the caller's scopes or a list of patients.
+    private func isSelectedWithoutContent(_ key: ResourceKey) -> Bool {
+        guard !view.isConfined(key.type) else { return false }
+        return selection.patients.map { key.type == "Patient" && $0.contains(key.id) } ?? true
     }
 
     private func isInCompartment(_ resource: Resource) throws -> Bool {

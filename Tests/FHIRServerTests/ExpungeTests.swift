@@ -1,5 +1,6 @@
 import FHIRServer
 import JSON
+import RecordModel
 import Synchronization
 import Testing
 
@@ -26,6 +27,37 @@ import Testing
                 gatekeeper.state.withLock { $0.expunges } == ["Observation/a1", "Observation/a1"])
             try await admin.expect("404 GET Observation/a1\n404 GET Observation/a1/_history")
             try await eraser.expect("404 \(line)")
+        }
+    }
+
+    @Test func anIncrementalExportListsExpungedResources() async throws {
+        try await withAccess { admin, _ in
+            func deleted(_ client: FHIRClient, _ path: String) async throws -> String {
+                try await client.lines(client.kickOff(path), "deleted")
+                    .compactMap { $0["entry"]?.array?[0]["request"]?["url"]?.string }
+                    .joined(separator: " ")
+            }
+            try await admin.expect("204 DELETE Observation/b1")
+            for key in ["Observation/a1", "Observation/b1", "Observation/b2", "Patient/ben"] {
+                try admin.service.apply(.expunge(key: Array(key.utf8)), nil)
+            }
+            try await admin.store("Observation/b2")
+            let observations = "Observation/a1 Observation/b1"
+            for (path, expected) in [
+                ("$export?_since=2000", "\(observations) Patient/ben"),
+                ("Patient/$export?_since=2000", "\(observations) Patient/ben"),
+                (
+                    "$export?_since=2000&_type=Observation&_typeFilter=Observation%3Fcode%3DK",
+                    observations
+                ),
+                ("Patient/$export?_since=2000&patient=Patient/ada", ""),
+                ("Group/b8/$export?_since=2000", "Patient/ben"),
+            ] {
+                #expect(try await deleted(admin, path) == expected, "\(path)")
+            }
+            #expect(try await deleted(admin.ada, "$export?_since=2000") == "")
+            let partial = admin.with("system/Patient.rs system/Observation.rs?code=K")
+            #expect(try await deleted(partial, "$export?_since=2000") == "Patient/ben")
         }
     }
 
