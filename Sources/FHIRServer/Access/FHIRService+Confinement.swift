@@ -39,12 +39,15 @@ extension FHIRService {
         return try await withView { view in
             var checked = writes
             for key in deleted where isConfined(.delete, key.type) {
-                checked.compares += try checkReplaced(
-                    KeptResource.key(key.type, key.id), .delete, in: view)
+                let key = KeptResource.key(key.type, key.id)
+                checked.compares += Self.unchanged(
+                    key, try checkReplaced(key, .delete, in: view).live?.record)
             }
+            var targets = LinkTargets(
+                accepted: Set(writes.resources.map(\.key)), deleted: Set(writes.deletions))
             for (number, resource) in writes.resources.enumerated() {
                 do {
-                    checked.compares += try check(&checked.resources[number], in: view)
+                    checked.compares += try check(&checked.resources[number], &targets, in: view)
                 } catch let failure as FHIRFailure {
                     throw resource.located(failure)
                 }
@@ -53,55 +56,118 @@ extension FHIRService {
         }
     }
 
-    private func check(_ resource: inout KeptResource, in view: SearchView) throws -> [Compare] {
+    /// The keys that the references in one `WriteSet` may and may not name.
+    private struct LinkTargets {
+        /// Written by the set, or checked already.
+        var accepted: Set<Bytes>
+        let deleted: Set<Bytes>
+    }
+
+    private struct Replaced {
+        /// nil if the resource is new or deleted.
+        var live: (record: Record, tree: JSONObject)?
+        var needsPatientScope = false
+    }
+
+    private var ownership: PatientOwnership? {
+        access.grant.patient.map { PatientOwnership(patient: $0, base: settings.baseURL) }
+    }
+
+    private func check(
+        _ resource: inout KeptResource, _ targets: inout LinkTargets, in view: SearchView
+    ) throws -> [Compare] {
         var compares: [Compare] = []
+        var replaced = Replaced()
         let (key, permission) = (resource.key, resource.permission)
         if isConfined(permission, resource.type), !resource.hasNewID {
-            compares = try checkReplaced(key, permission, in: view)
+            replaced = try checkReplaced(key, permission, in: view)
+            compares = Self.unchanged(key, replaced.live?.record)
         }
         if resource.type == "Subscription" {
             let stored = try view.reader.record(key)
             try resource.addGrants(of: access, replacing: stored)
             compares += Self.unchanged(key, stored)
         }
-        if isConfined(permission, resource.type) {
-            try checkContent(resource.tree, resource.terms, key, permission, in: view)
+        guard isConfined(permission, resource.type) else { return compares }
+        let needsPatientScope = try checkContent(
+            resource.tree, resource.terms, key, permission, in: view)
+        if needsPatientScope || replaced.needsPatientScope, let ownership {
+            compares += try checkLinks(
+                in: resource.tree, replacing: replaced.live?.tree, ownership, &targets, in: view)
         }
         return compares
     }
 
-    /// A confined caller cannot create a resource under an id of its choice: success would show that the id was free.
+    /// Checks the resource's last content, also if it has been deleted since. A confined caller cannot create a resource
+    /// under an id of its choice: success would show that the id was free.
     private func checkReplaced(_ key: Bytes, _ permission: SMARTPermissions, in view: SearchView)
-        throws -> [Compare]
+        throws -> Replaced
     {
         let confinement = access.confinement(permission, base: settings.baseURL)
         let newest = try view.confined(to: confinement) { try view.newestVersion(key) }
-        guard case .put(let record) = newest.kind else { return Self.unchanged(key, nil) }
+        let isDeleted = newest.kind == .deletion
+        let lastPut =
+            isDeleted
+            ? try view.reader.history(of: key, limit: 1, before: newest.modRevision).first : newest
+        guard case .put(let record)? = lastPut?.kind else { throw FHIRFailure.concealed(key) }
         let tree = try KeptResource.rendered(record).object ?? JSONObject()
-        try checkContent(tree, record.terms, key, permission, in: view)
-        return Self.unchanged(key, record)
+        return Replaced(
+            live: isDeleted ? nil : (record, tree),
+            needsPatientScope: try checkContent(tree, record.terms, key, permission, in: view))
     }
 
-    /// A resource can be in several compartments. A `patient/` scope does not allow a write to one that refers to
-    /// another patient, which would change that patient's record.
+    /// A resource can be in several compartments. A `patient/` scope does not allow a write to one that has another
+    /// subject or refers to another patient, which would change someone else's record.
+    ///
+    /// - Returns: whether only a `patient/` scope allows the content.
     private func checkContent(
         _ tree: JSONObject, _ terms: [IndexTerm], _ key: Bytes, _ permission: SMARTPermissions,
         in view: SearchView
-    ) throws {
-        let confinement = access.confinement(
-            permission, base: settings.baseURL,
-            usesPatientScopes: PatientReferences.ids(in: tree).allSatisfy {
-                $0 == access.grant.patient
-            })
-        guard try !view.confined(to: confinement, { try view.wouldShow(tree, terms: terms) }) else {
-            return
+    ) throws -> Bool {
+        func isAllowed(usingPatientScopes: Bool) throws -> Bool {
+            let confinement = access.confinement(
+                permission, base: settings.baseURL, usesPatientScopes: usingPatientScopes)
+            return try view.confined(to: confinement) { try view.wouldShow(tree, terms: terms) }
         }
+        if try isAllowed(usingPatientScopes: false) { return false }
+        if ownership?.owns(tree) == true, try isAllowed(usingPatientScopes: true) { return true }
         var failure = FHIRFailure.insufficientScope(
             "The resource is outside the scopes with the permission .\(permission). Before and after the write it must "
-                + "match a scope's filters and, under patient/, refer to that patient and to no other"
+                + "match a scope's filters and, under patient/, refer to that patient and to no other patient or subject"
         )
         if permission != .create { failure.deniedResource = String(decoding: key, as: UTF8.self) }
         throw failure
+    }
+
+    /// A new reference to another patient's resource would add to that patient's record: to an Encounter's contents, say.
+    /// Missing and hidden targets fail alike.
+    ///
+    /// - Returns: compares that the targets are unchanged.
+    private func checkLinks(
+        in tree: JSONObject, replacing old: JSONObject?, _ ownership: PatientOwnership,
+        _ targets: inout LinkTargets, in view: SearchView
+    ) throws -> [Compare] {
+        let existing = Set(old.map { CompartmentLink.all(in: $0, base: ownership.base) } ?? [])
+        let ownPatient = KeptResource.key("Patient", ownership.patient)
+        let compartment = Confinement(base: ownership.base) { _ in
+            [[Confinement.Rule(.patient(ownership.patient))]]
+        }
+        var compares: [Compare] = []
+        for link in CompartmentLink.all(in: tree, base: ownership.base)
+        where !existing.contains(link) && link.target != ownPatient {
+            guard targets.accepted.insert(link.target).inserted else { continue }
+            guard !targets.deleted.contains(link.target),
+                let target = try view.confined(to: compartment, { try view.resource(link.target) }),
+                ownership.isSubject(of: target.tree)
+            else {
+                throw FHIRFailure(
+                    422, .notFound,
+                    "The resource refers to \(String(decoding: link.target, as: UTF8.self)), which does not exist or is "
+                        + "outside the patient's record")
+            }
+            compares += Self.unchanged(link.target, target.record)
+        }
+        return compares
     }
 
     private static func unchanged(_ key: Bytes, _ record: Record?) -> [Compare] {
