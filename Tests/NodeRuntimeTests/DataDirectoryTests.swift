@@ -34,6 +34,24 @@ import Testing
         }
     }
 
+    @Test(arguments: [true, false])
+    func checkpointsOfACompletedRestoreAreRemoved(wasStartedBefore: Bool) throws {
+        try withTemporaryDirectory { path in
+            func open() throws {
+                _ = try DataDirectory.open(
+                    path: path, cluster: Self.cluster, node: Self.node, isRestored: true)
+            }
+            try RestoredDirectory(path: path, restoreID: "offline:1").complete()
+            if wasStartedBefore { try open() }
+            for name in ["restoring-default", "restoring-fhir.new"] {
+                try DataDirectory.replace(name, in: path, with: "6b6579\n")
+            }
+            try open()
+            #expect(
+                try DataLayout.names(in: path).filter { $0.hasPrefix("restor") } == ["restored"])
+        }
+    }
+
     @Test func eachStartDrawsANumberAndNamesThoseBefore() throws {
         try withTemporaryDirectory { path in
             var drawn: [UInt64] = []

@@ -152,6 +152,8 @@ final class DataDirectory: Sendable {
     func holds(_ device: FileLogDevice) { log.withLock { $0 = device } }
 
     /// Opens the directory, or makes it when it is not there; counts the start.
+    ///
+    /// - Parameter isRestored: an offline restore has filled the directory, and is complete.
     static func open(
         path: String, cluster: ClusterID, node: NodeID, isRestored: Bool = false,
         encryption: EncryptionSettings? = nil
@@ -190,6 +192,7 @@ final class DataDirectory: Sendable {
                 in: path, encryption, isEncrypted: identity.isEncrypted,
                 hasData: identity.incarnation > 1 || isRestored)
             identity.isEncrypted = keys != nil
+            if isRestored { try removeRestoreCheckpoints(in: path) }
             let numbers = try StartNumbers.count(identity.incarnation, path: path)
             try writeIdentity(identity, path: path)
             try makeDirectory("\(path)/log")
@@ -202,6 +205,14 @@ final class DataDirectory: Sendable {
         } catch {
             Glibc.close(lock)
             throw error
+        }
+    }
+
+    /// A restore that crashed just after completing leaves its `restoring-KEYSPACE` files, and possibly their `.new`
+    /// copies. Each holds a record's key, which no expunge or encryption would reach.
+    private static func removeRestoreCheckpoints(in path: String) throws(ConfigurationError) {
+        for name in try DataLayout.names(in: path) where name.hasPrefix("restoring-") {
+            try remove(name, in: path)
         }
     }
 
