@@ -53,12 +53,22 @@ extension Policy {
     /// Follows etcd's `auth/store.go`.
     package mutating func apply(_ change: PolicyChange) throws(PolicyRefusal) {
         var next = self
-        next.revision += 1
+        if raisesRevision(change) { next.revision += 1 }
         try next.perform(change)
         guard next.encoded.count <= Self.encodedBytesMax else {
             throw .invalid("users and roles would take more than \(Self.encodedBytesMax) bytes")
         }
         self = next
+    }
+
+    /// As in etcd, whose clients see the revision in AuthStatus.
+    private func raisesRevision(_ change: PolicyChange) -> Bool {
+        switch change {
+        case .enable: false
+        case .disable: isEnabled
+        case .grantRole(let user, let role): users[user]?.roles.contains(role) != true
+        default: true
+        }
     }
 
     private mutating func perform(_ change: PolicyChange) throws(PolicyRefusal) {
@@ -156,9 +166,10 @@ extension Policy {
     private mutating func grant(_ permission: Permission, to role: String) throws(PolicyRefusal) {
         try Self.refuseBuiltIn(role)
         guard var granted = roles[role] else { throw .roleNotFound }
-        guard !KeySet([permission.range]).isEmpty,
-            !permission.key.isEmpty || !permission.rangeEnd.isEmpty
-        else { throw .invalidManagement }
+        // etcd's `isValidPermissionRange`. In older etcd, a range from the empty key permits nothing.
+        guard !permission.key.isEmpty, !KeySet([permission.range]).isEmpty else {
+            throw .invalidManagement
+        }
         let same = granted.firstIndex {
             ($0.keyspace, $0.key, $0.rangeEnd)
                 == (permission.keyspace, permission.key, permission.rangeEnd)
