@@ -13,6 +13,7 @@ NOT_COMPARED = {
     ("StatusResponse", "raftIndex"): "what else is in the log is the server's own affair",
     ("StatusResponse", "raftTerm"): "terms count elections",
     ("StatusResponse", "raftAppliedIndex"): "what else is in the log is the server's own affair",
+    ("AuthenticateResponse", "token"): "each server has its own format",
     ("Member", "ID"): "an identity of the member",
     ("Member", "peerURLs"): "each server listens on ports of its own",
     ("Member", "clientURLs"): "each server listens on ports of its own",

@@ -19,6 +19,8 @@ from lib.checks import Checks  # noqa: E402
 import divergences  # noqa: E402
 import program as programs  # noqa: E402
 import references  # noqa: E402
+from auth_kind import Auth  # noqa: E402
+from auth_scripts import AUTH_SCRIPTS  # noqa: E402
 from bad_kind import Bad  # noqa: E402
 from kv_kind import KV  # noqa: E402
 from lease_kind import Lease  # noqa: E402
@@ -30,24 +32,36 @@ from status_kind import Status  # noqa: E402
 from watch_kind import Watch  # noqa: E402
 
 # What is served, and so compared when nothing else is said; --kinds switches others on.
-SERVED = "kv,lease,watch,bad,status"
-SHARES = {"kv": 100, "bad": 12, "status": 5, "lease": 30, "watch": 25}
+SERVED = "kv,lease,watch,bad,status,auth"
+SHARES = {"kv": 100, "bad": 12, "status": 5, "lease": 30, "watch": 25, "auth": 1}
 
 SEEDS = [1, 2, 3, 4]  # beside Debian's etcd
 NEW_SEEDS = [1]  # beside PyPI's
+AUTH_SEEDS = [1]  # beside Debian's
 FRESH = 1  # beside each
 OPERATIONS = 1000
+AUTH_OPERATIONS = 300  # fewer, because passwords are slow
 SHRINK_SECONDS = 60
 
 
 def kinds_of(names):
     """The kinds of operation of a list of names, each with its share."""
     made = {"kv": lambda: KV(leases="lease" in names), "bad": Bad, "status": Status,
-            "lease": Lease, "watch": Watch}
+            "lease": Lease, "watch": Watch, "auth": Auth}
     unknown = [name for name in names if name not in made]
     if unknown:
         sys.exit(f"unknown kind {unknown[0]}: choose from {', '.join(made)}")
     return [(made[name](), SHARES[name]) for name in names]
+
+
+def groups_of(options):
+    """The options once for each group of kinds that share programs: `auth` has its own."""
+    names = options.kinds.split(",")
+    groups = [([name for name in names if name != "auth"], OPERATIONS),
+              ([name for name in names if name == "auth"], AUTH_OPERATIONS)]
+    return [argparse.Namespace(**vars(options) | {"kinds": ",".join(kinds),
+                                                  "operations": options.operations or operations})
+            for kinds, operations in groups if kinds]
 
 
 class Run:
@@ -94,12 +108,12 @@ class Run:
 def compare(checks, options, folder, version, reference, seeds):
     """The written-out programs and the drawn ones beside one reference."""
     run = Run(options, folder, reference, version)
-    for title, kind, program in SCRIPTS:
+    for title, kind, program in [*SCRIPTS, *((title, "auth", program) for title, program in AUTH_SCRIPTS)]:
         if kind in options.kinds.split(","):
             with checks.check(f"{title}, as etcd {version}"):
                 run.check(program, f"{run.command()} ({title})")
     for seed in seeds:
-        with checks.check(f"seed {seed}: {options.operations} operations as etcd {version}"):
+        with checks.check(f"seed {seed}: {options.operations} operations ({options.kinds}) as etcd {version}"):
             run.seed(seed, options.operations)
     run.pair.stop()
 
@@ -107,8 +121,8 @@ def compare(checks, options, folder, version, reference, seeds):
 def check_itself(checks, options, folder, version, reference):
     """etcd beside itself does not differ, and each planted difference is found."""
     run = Run(options, folder, reference, version, ours=reference)
-    with checks.check(f"etcd {version} beside itself does not differ"):
-        run.seed(secrets.randbelow(1 << 32), 400)
+    with checks.check(f"etcd {version} beside itself does not differ ({options.kinds})"):
+        run.seed(secrets.randbelow(1 << 32), min(400, options.operations))
     for title, (plant, kind) in PLANTS.items():
         if kind not in options.kinds.split(","):
             continue
@@ -128,7 +142,7 @@ def check_divergences(checks, versions, kinds):
     rows = divergences.rows()
     for known in divergences.KNOWN:
         for version in known.versions:
-            if version not in versions or known.kind and known.kind not in kinds:
+            if version not in versions or (known.kind or "kv") not in kinds:
                 continue
             met = known.met.get(version)
             name = f"known beside etcd {version}: {known.title} ({met or 'not'} met)"
@@ -145,7 +159,7 @@ def main():
     parser.add_argument("--kinds", default=SERVED, help=f"kinds of operation (default: {SERVED})")
     parser.add_argument("--beside", default="", help="only beside etcd 3.4 or 3.5")
     parser.add_argument("--seed", type=int, help="one program only")
-    parser.add_argument("--operations", type=int, default=OPERATIONS, help="in each program")
+    parser.add_argument("--operations", type=int, help="in each program")
     parser.add_argument("--program", type=Path, help="one program only, as it was written")
     parser.add_argument("--fresh", type=int, default=FRESH, help="seeds that are new each time")
     parser.add_argument("--shrink-seconds", type=int, default=SHRINK_SECONDS)
@@ -160,21 +174,25 @@ def main():
     with processes.scratch() as folder:
         for version, reference in found.items():
             if single:
-                run = Run(options, folder, reference, version)
+                group = groups_of(options)[0]
+                run = Run(group, folder, reference, version)
                 with checks.check(f"as etcd {version}"):
                     if options.program:
                         run.check(programs.read(options.program.read_text()), run.command())
                     else:
-                        run.seed(options.seed, options.operations)
+                        run.seed(options.seed, group.operations)
                 run.pair.stop()
                 continue
             fresh = [secrets.randbelow(1 << 32) for _ in range(options.fresh)]
-            seeds = (SEEDS if version == divergences.OLD else NEW_SEEDS) + fresh
-            compare(checks, options, folder, version, reference, seeds)
+            for group in groups_of(options):
+                old, new = (AUTH_SEEDS, []) if group.kinds == "auth" else (SEEDS, NEW_SEEDS)
+                seeds = (old if version == divergences.OLD else new) + fresh
+                compare(checks, group, folder, version, reference, seeds)
         if not single:
             for version, reference in list(found.items())[:1]:
-                check_itself(checks, options, folder, version, reference)
-            if not options.beside and options.kinds == SERVED:
+                for group in groups_of(options):
+                    check_itself(checks, group, folder, version, reference)
+            if not options.beside and options.kinds in (SERVED, "auth"):
                 check_divergences(checks, list(found), options.kinds.split(","))
     checks.finish()
 

@@ -10,6 +10,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
 from lib import etcd  # noqa: E402
+from auth_divergences import AUTH_KNOWN  # noqa: E402
 from ties import only_ties_differ  # noqa: E402
 
 DOCUMENT = Path(__file__).resolve().parent.parent.parent / "docs" / "divergence.md"
@@ -185,6 +186,7 @@ KNOWN = [
     # Transactions that are drawn with such a compare change nothing; altered bytes may.
     Divergence("Unknown `compare.result` or `compare.target`", compare_taken,
                ends=lambda name: name == "Raw"),
+    *(Divergence(*known, kind="auth") for known in AUTH_KNOWN),
 ]
 
 
@@ -192,6 +194,11 @@ def rows():
     """The first cells of the tables of docs/divergence.md."""
     return {line.split("|")[1].strip() for line in DOCUMENT.read_text().splitlines()
             if line.startswith("|")}
+
+
+def is_due(version, fields):
+    """Whether a script says that this operation differs from that version of etcd."""
+    return any(known.title == fields.get("differs") and version in known.versions for known in KNOWN)
 
 
 def find(version, name, fields, expected, found):

@@ -66,6 +66,8 @@ class Pair:
         self.kinds = {name: kind for kind in kinds for name in kind.runs}
         self.closers = [kind for kind in kinds if hasattr(kind, "close")]
         self.collects = ("WatchCollect", {"stream": 0}) if "WatchCollect" in self.kinds else None
+        self.etcd_flags = [flag for kind in kinds for flag in getattr(kind, "etcd_flags", ())]
+        self.can_reset = not any(getattr(kind, "needs_new_servers", False) for kind in kinds)
         self.plant = plant
         self.clusters = self.sessions = ()
 
@@ -73,7 +75,8 @@ class Pair:
         """New, empty servers."""
         self.stop()
         self.clusters = [
-            LocalCluster(tempfile.mkdtemp(dir=self.folder), server, nodes=1)
+            LocalCluster(tempfile.mkdtemp(dir=self.folder), server, nodes=1,
+                         flags=self.etcd_flags if server.name == "etcd" else ())
             for server in self.servers]
         for cluster in self.clusters:
             cluster.start()
@@ -117,7 +120,7 @@ class Pair:
     def begin(self):
         """Reset, or started anew when that fails."""
         try:
-            if self.sessions and all(c.nodes[0].running() for c in self.clusters):
+            if self.can_reset and self.sessions and all(c.nodes[0].running() for c in self.clusters):
                 return self.reset()
         except etcd.grpc.RpcError:
             pass
@@ -140,6 +143,9 @@ class Pair:
                 for observation, session in zip((expected, found), self.sessions))
             what = difference(expected, found)
             if what is None:
+                if self.servers[1].name != "etcd" and divergences.is_due(self.version, fields):
+                    what = "no field, although docs/divergence.md lists a difference"
+                    return Difference(at, (name, fields), what, expected, found)
                 if "crashed" in expected:  # etcd beside itself
                     self.begin()
                 continue

@@ -104,6 +104,24 @@ def alarm_forgotten(name, observation):
     return True
 
 
+def write_allowed(name, observation):
+    if name != "Put" or observation.get("code") != "PERMISSION_DENIED":
+        return False
+    del observation["code"], observation["text"]
+    observation |= {"message": "PutResponse", "answer": {"header": None, "prev_kv": None}}
+    return True
+
+
+def lease_denied(name, observation):
+    """It resembles a known difference, which must not hide it."""
+    if not name.startswith("Lease") or observation.get("caller") != "has permissions":
+        return False
+    observation.clear()
+    observation |= {"code": "PERMISSION_DENIED", "text": "etcdserver: permission denied",
+                    "caller": "has permissions"}
+    return True
+
+
 # name -> (which observations it changes, the kind of operation that has to be on)
 PLANTS = {
     "a version one too high": (once_in(20, version_off), "kv"),
@@ -117,4 +135,6 @@ PLANTS = {
     "a key of a lease lost": (once_in(2, lease_key_lost), "lease"),
     "HashKV's compact_revision one too low": (once_in(2, floor_of_hash_off), "status"),
     "an alarm that is not listed": (once_in(2, alarm_forgotten), "status"),
+    "a put without permission allowed": (once_in(2, write_allowed), "auth"),
+    "a lease denied to a user with permissions": (once_in(1, lease_denied), "auth"),
 }

@@ -11,7 +11,7 @@ def draw(seed, count, kinds):
     chance = random.Random(seed)
     space = Space(chance)
     shares = [share for _, share in kinds]
-    program = []
+    program = [step for kind, _ in kinds for step in getattr(kind, "prologue", ())]
     for _ in range(count):
         (kind, _), = chance.choices(kinds, shares)
         name, = chance.choices(list(kind.weights), list(kind.weights.values()))

@@ -6,7 +6,7 @@ from space import is_symbol
 
 
 # Fields that an operation cannot be run without.
-NEEDED = ("stream", "watch_id", "path", "message", "body")
+NEEDED = ("stream", "watch_id", "path", "message", "body", "force", "undo", "differs", "between")
 
 
 class Shrinker:
