@@ -45,6 +45,7 @@ gateway          full  first   Tests/Clients/gateway_test.py
 etcd-snapshot    full  first   Tests/Clients/etcd_snapshot_test.py
 tls              full  first   Tests/Clients/tls_test.py
 peers            full  first   Tests/Security/peers_test.py
+etcd-auth        full  first   Tests/Security/etcd_clients_test.py
 restore          full  first   Tests/Clients/restore_test.py
 damaged-scans    full  first   Tests/Durability/damaged_scan_test.py
 data-directory   full  first   Tests/Durability/data_directory_test.py

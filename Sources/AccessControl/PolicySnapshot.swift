@@ -45,7 +45,10 @@ final class PolicySnapshot: Sendable {
 
     var isEnabled: Bool { policy.isEnabled }
 
-    func principal(named name: String) -> Principal? { principals[name] }
+    /// Compares bytes: a certificate's name must not match by Unicode equivalence, as the Kelvin sign does with K.
+    func principal(named name: String) -> Principal? {
+        principals[name].flatMap { $0.name.utf8.elementsEqual(name.utf8) ? $0 : nil }
+    }
 
     /// nil if the user's credentials have changed since that generation.
     func principal(named name: String, generation: UInt64) -> Principal? {

@@ -25,6 +25,13 @@ import Testing
         #expect(here.verify(token, under: PolicySnapshot(policy), nowSeconds: 1_000) == nil)
     }
 
+    @Test func aLookalikeNameIsNotTheUser() throws {
+        var policy = try Policy.example()
+        try policy.apply(.addUser("Kiosk", passwordHash: nil))
+        let snapshot = PolicySnapshot(policy)
+        #expect(snapshot.principal(named: "Kiosk") != nil && snapshot.principal(named: "\u{212A}iosk") == nil)
+    }
+
     @Test func noChangedTokenIsAccepted() throws {
         let snapshot = PolicySnapshot(try .example())
         let tokens = Tokens(idleSeconds: 300)
