@@ -20,6 +20,8 @@ package enum SnapshotEvent: Sendable {
     /// Whole rows, as `VersionRow` encodes them, one after another.
     case rows(bytes: [UInt8], count: UInt64)
     case keyspaceEnd(rowCount: UInt64, digest: [UInt8])
+    /// Users and roles. Precedes `end` if metadata was asked for and authentication is on.
+    case policy([UInt8])
     /// Nothing follows; a stream that ends without it was cut off.
     case end
 }
@@ -132,6 +134,7 @@ extension SpineClient {
             return [
                 .confirmed(agreeing: Int(end.agreeing), voters: Int(end.voters)), try event(chunk),
             ]
+        case .end(let end) where !end.policy.isEmpty: return [.policy([UInt8](end.policy)), .end]
         default: return [try event(chunk)]
         }
     }
@@ -225,17 +228,45 @@ extension SpineClient {
         return try await restoreStep(MethodPath.Recovery.abortRestore, request)
     }
 
+    /// Adds a backup's users, locked, and its roles.
+    ///
+    /// - Parameter rootPassword: turns authentication on; nil if it is on already.
+    package func restorePolicy(_ policy: [UInt8], rootPassword: String?) async throws(SpineError) {
+        var request = Spine_V1_RestorePolicyRequest()
+        (request.policy, request.rootPassword) = (Data(policy), rootPassword ?? "")
+        _ = try await callWithinLimits(
+            MethodPath.Access.restorePolicy, request, Spine_V1_AccessResponse.self,
+            repetition: rootPassword == nil ? .harmless : .harmful)
+    }
+
     package func restoreState(keyspace: String) async throws(SpineError) -> RestoreState {
         var request = Spine_V1_RestoreStatusRequest()
         request.keyspace = keyspace
         return try await restoreStep(MethodPath.Recovery.status, request)
     }
 
+    /// Waits out the user's rate limit, for up to the timeout. A restore brings the backup's default limits with it.
+    private func callWithinLimits<Response: SwiftProtobuf.Message>(
+        _ path: String, _ request: some SwiftProtobuf.Message, _ type: Response.Type,
+        repetition: Repetition
+    ) async throws(SpineError) -> Response {
+        let deadline = ContinuousClock.now + timeout
+        while true {
+            do throws(SpineError) {
+                return try await call(path, request, type, repetition: repetition)
+            } catch {
+                guard error.grpcStatus == 8, error.message.hasPrefix(EtcdError.notAppliedText),
+                    .now < deadline, (try? await Task.sleep(for: .milliseconds(100))) != nil
+                else { throw error }
+            }
+        }
+    }
+
     private func restoreStep(
         _ path: String, _ request: some SwiftProtobuf.Message,
         repetition: Repetition = .harmless
     ) async throws(SpineError) -> RestoreState {
-        let wire = try await call(
+        let wire = try await callWithinLimits(
             path, request, Spine_V1_RestoreStatus.self, repetition: repetition)
         return RestoreState(
             phase: wire.state, restoreID: wire.restoreID, nextSequence: wire.nextSequence,

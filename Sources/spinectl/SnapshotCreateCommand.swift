@@ -93,10 +93,13 @@ struct SnapshotCreateCommand: AsyncParsableCommand {
                         try await creator.copy(
                             from: client, isStale: stale, isConfirmed: isSealed && !stale)
                     } catch let error as SpineError
-                        where error.code == .unavailable && error.grpcStatus == 14 && !stale
+                        where error.code == .unavailable && error.grpcStatus == 14
                     {
                         if error.message.hasPrefix("etcdserver") {
-                            complain("if the quorum is lost for good, add --stale")
+                            complain(
+                                stale
+                                    ? "with authentication on, --stale needs a quorum too: stop a member and use --data-dir"
+                                    : "if the quorum is lost for good, add --stale")
                         }
                         throw error
                     }
@@ -150,7 +153,7 @@ struct SnapshotCreateCommand: AsyncParsableCommand {
     private func finish(_ sink: any PointSink, _ creator: PointCreator, missing: String?)
         async throws
     {
-        let manifest = try await sink.finish()
+        let manifest = try await sink.finish(policy: creator.policy)
         let stored = (sink as? RepositorySink)?.stored
         if let missing { workspace.warn(missing) }
         if missing == nil, stored?.manifest.keyspaces.allSatisfy(\.isAgreed) == false {

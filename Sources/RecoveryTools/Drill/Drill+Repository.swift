@@ -112,9 +112,19 @@ extension Drill {
                 "No mass deletion or encryption was found since the point.")
         }
         let kinds = Set(timeline.outliers.map(\.kind.rawValue)).sorted().joined(separator: " and ")
+        var seen: Set<String> = [""]
+        // Only the main author: an ordinary deletion may share the interval.
+        let actors = timeline.outliers.compactMap(\.actors.first).filter {
+            seen.insert($0).inserted
+        }
+        report.outlierActors = actors.isEmpty ? nil : actors
+        let named =
+            actors.prefix(3).map(\.debugDescription)
+            + (actors.count > 3 ? ["\(actors.count - 3) more"] : [])
+        let authors = named.isEmpty ? "" : ", by \(named.joined(separator: ", "))"
         record(
             "Timeline", restored.time <= clean ? .pass : .warn, principle: 5,
-            "Found \(kinds) after \(clean). The restored state is from \(restored.time <= clean ? "before" : "after") that."
+            "Found \(kinds) after \(clean)\(authors). The restored state is from \(restored.time <= clean ? "before" : "after") that."
         )
     }
 }
