@@ -61,6 +61,7 @@ watches          full  first   Tests/Clients/watch_test.py
 fhir-export      full  first   Tests/FHIR/export_test.py
 fhir-reindex     full  first   Tests/FHIR/reindex_test.py
 fhir-hooks       full  second  Tests/FHIR/subscriptions_test.py
+secure-restore   full  second  Tests/Security/restore_test.py
 members          full  second  Tests/Clients/member_test.py
 replacement      full  second  Tests/Durability/replacement_test.py
 failures         full  second  Tests/Durability/failures_test.py

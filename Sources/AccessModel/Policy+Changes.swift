@@ -194,6 +194,8 @@ extension Policy {
         }
         for name in Array(backup.users.keys) + backup.roles.keys { try Self.check(name: name) }
         for name in backup.roles.keys { try Self.refuseBuiltIn(name) }
+        // Anybody could have added users to a cluster without authentication.
+        if !isEnabled { self = withoutCredentials }
         for (name, var user) in backup.users where users[name] == nil {
             user.generation = revision
             users[name] = user

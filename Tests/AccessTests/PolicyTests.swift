@@ -140,6 +140,7 @@ extension Policy {
 
     @Test func aRestoreKeepsRolesAndNoCredential() throws {
         var restored = Policy()
+        try restored.apply(.addUser("intruder", passwordHash: [8]))
         #expect(throws: PolicyRefusal.self) {
             try restored.apply(.restore(Policy(), rootPasswordHash: nil, tokenKey: [9]))
         }
@@ -149,6 +150,7 @@ extension Policy {
         #expect(
             restored.users["root"]?.passwordHash == [3] && restored.users["root"]?.isLocked == false
         )
+        #expect(restored.users["intruder"]?.isLocked == true)
         let user = try #require(restored.users["pharmacy"])
         #expect(user.isLocked && user.passwordHash.isEmpty && user.roles == ["dispense"])
         #expect(try restored.roles == Policy.example().roles && restored.auditedReads == [.fhir])
