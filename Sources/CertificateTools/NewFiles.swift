@@ -10,8 +10,7 @@ enum NewFiles {
 
     /// True for a dangling symbolic link too.
     static func exists(_ path: String) -> Bool {
-        var status = stat()
-        return lstat(path, &status) == 0
+        (try? FileManager.default.attributesOfItem(atPath: path)) != nil
     }
 
     /// Blocks. A missing `directory` is created with mode 0700, and its parents with the default.

@@ -28,9 +28,10 @@ package enum AccessToken: Sendable {
     /// A pipe, as from `--token-file <(command)`, can be read only once, so its token is kept.
     func checked() throws -> AccessToken {
         let header = try header()
-        var status = stat()
-        guard case .file(let path) = self, stat(path, &status) == 0,
-            status.st_mode & S_IFMT == S_IFREG
+        guard case .file(let path) = self,
+            (try? URL(filePath: path).resolvingSymlinksInPath().resourceValues(forKeys: [
+                .isRegularFileKey
+            ]))?.isRegularFile == true
         else { return .text(header) }
         return self
     }

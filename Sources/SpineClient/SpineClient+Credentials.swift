@@ -23,8 +23,9 @@ extension SpineClient {
         public init(file path: String) throws(SpineError) {
             let (user, password) = try Self.read(path)
             // A pipe, such as `<(pass show spine)`, can be read only once.
-            var status = stat()
-            let isRegular = stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFREG
+            let values = try? URL(filePath: path).resolvingSymlinksInPath().resourceValues(
+                forKeys: [.isRegularFileKey])
+            let isRegular = values?.isRegularFile == true
             source = isRegular ? .file(path) : .given(user: user, password: password)
         }
 

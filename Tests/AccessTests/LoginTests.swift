@@ -29,7 +29,9 @@ import Testing
         var policy = try Policy.example()
         try policy.apply(.addUser("Kiosk", passwordHash: nil))
         let snapshot = PolicySnapshot(policy)
-        #expect(snapshot.principal(named: "Kiosk") != nil && snapshot.principal(named: "\u{212A}iosk") == nil)
+        #expect(
+            snapshot.principal(named: "Kiosk") != nil
+                && snapshot.principal(named: "\u{212A}iosk") == nil)
     }
 
     @Test func noChangedTokenIsAccepted() throws {

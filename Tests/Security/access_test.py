@@ -193,6 +193,9 @@ def credentials(checks, folder, cluster, users):
         for number, content in enumerate((line.encode(), f"{line} \r\n\r\n".encode("utf-8-sig"), f"{line}\r\n".encode("utf-16"))):
             (folder / f"login-{number}").write_bytes(content)
             assert "w" in ctl.ok("--credentials", folder / f"login-{number}", "get", *endpoints(cluster), "a/k").stdout
+        piped = subprocess.run([ctl.program, "get", *endpoints(cluster), "--credentials", "/dev/stdin", "a/k"], input=line, text=True,
+                               capture_output=True, check=False)
+        assert "w" in piped.stdout, piped.stderr
     with checks.check("bad credentials are named, and never printed"):
         for content, cause in ((password, "user:password"), (f"{line}\n{line}\n", "one line"), (f"{line}x", "authentication failed")):
             (folder / "login").write_text(content)

@@ -140,7 +140,9 @@ package final class AuditArchiver: Sendable {
         let (revision, floor) = try await store.reading(.serializable, .system) {
             ($0.revision, $0.historyFloor)
         }
-        guard hasTrimmed || revision.rawValue - floor.rawValue > Self.systemRevisionsMax else { return }
+        guard hasTrimmed || revision.rawValue - floor.rawValue > Self.systemRevisionsMax else {
+            return
+        }
         let command = RetentionCommand.set(
             .revisions(1), erasesHistory: true)
         _ = try await store.submit(.retention(command), .system).get()
