@@ -80,6 +80,7 @@ extension AccessController {
         guard let actor = admission.principal?.name else { return .success(nil) }
         var record = AuditEntry(.request, actor: actor, operation: entry.name, context)
         record.detail = summary
+        if entry.requirement == .fhir { record.keys = [.key(content)] }
         do throws(AccessDenial) {
             guard !audit.isFull || entry.worksWithoutQuorum else { throw .auditUnavailable }
             if entry.needsApproval, admission.snapshot.policy.twoPerson.isEnabled {
@@ -109,7 +110,8 @@ extension AccessController {
         do {
             let request = ApprovalRequest(
                 cluster: store.cluster.rawValue, actor: record.actor, operation: record.operation,
-                keyspace: record.keyspace.name,
+                keyspace: Self.perKeyspace.contains(where: record.operation.hasPrefix)
+                    ? record.keyspace.name : "all",
                 summary: String(
                     decoding: record.detail.utf8.prefix(Self.summaryBytesMax), as: UTF8.self),
                 contentDigest: try Crypto.sha256(content))
@@ -136,6 +138,8 @@ extension AccessController {
         }
     }
 
+    /// The other requests that need an approval concern the whole cluster, whatever their metadata says.
+    private static let perKeyspace = ["KV/", "Records/", "Maintenance/Snapshot", "FHIR/"]
     /// The error that carries it must fit in gRPC's usual 8 KiB of trailers.
     private static let summaryBytesMax = 4_096
 

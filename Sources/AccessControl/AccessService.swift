@@ -23,8 +23,13 @@ package struct AccessService: PolicyService {
                 let policy = try await policy(for: context).withoutSecrets
                 return Spine_V1_AccessPolicy.with { $0.policy = Data(policy.encoded) }
             },
-            MethodPath.Access.unlockUser: change(Spine_V1_UnlockUserRequest.self) {
-                [.unlockUser($0.name)]
+            MethodPath.Access.unlockUser: change(Spine_V1_UnlockUserRequest.self) { request in
+                guard controller.policy.users[request.name]?.usesCertificateOnly != false else {
+                    throw EtcdError.precondition(
+                        "this user logs in with a password; set a new one, which unlocks them (spinectl user passwd)"
+                    )
+                }
+                return [.unlockUser(request.name)]
             },
             MethodPath.Access.setLimits: change(Spine_V1_SetLimitsRequest.self) { request in
                 let limits = TenantLimits(

@@ -252,6 +252,16 @@ extension EntryPoint {
         (
             MethodPath.Access.setAuditing,
             EntryPoint(administer, Spine_V1_SetAuditingRequest.self, approved: true)
+                .described(Spine_V1_SetAuditingRequest.self) { request in
+                    let size = request.keepBytes == 0 ? [] : ["keep \(request.keepBytes) bytes"]
+                    let (reads, writes) = (
+                        request.reads ? "on" : "off", request.writes ? "on" : "off"
+                    )
+                    let levels =
+                        "keyspace \(request.keyspace.debugDescription): reads \(reads), writes \(writes)"
+                    return (size + (request.keyspace.isEmpty ? [] : [levels])).joined(
+                        separator: "; ")
+                }
                 .refined(Spine_V1_SetAuditingRequest.self) { entry, request, policy in
                     entry.needsApproval = reduces(request, policy)
                 }
@@ -259,10 +269,19 @@ extension EntryPoint {
         (
             MethodPath.Access.setTwoPersonRule,
             EntryPoint(administer, Spine_V1_SetTwoPersonRuleRequest.self, approved: true)
+                .described(Spine_V1_SetTwoPersonRuleRequest.self) {
+                    "turn the rule \($0.enabled ? "on" : "off")"
+                }
         ),
         (
             MethodPath.Access.setApprover,
             EntryPoint(administer, Spine_V1_SetApproverRequest.self, approved: true)
+                .described(Spine_V1_SetApproverRequest.self) { request in
+                    let name = request.name.debugDescription
+                    return request.publicKey.isEmpty
+                        ? "remove \(name)"
+                        : "enrol \(name) with \(request.publicKey.debugDescription)"
+                }
         ),
         // The signature is the authority.
         (

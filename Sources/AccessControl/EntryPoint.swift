@@ -85,6 +85,17 @@ package struct EntryPoint: Sendable {
         return entry
     }
 
+    /// For a request whose fields matter when they are false or empty, which the text format omits.
+    func described<Request: Message>(
+        _ type: Request.Type, _ text: @escaping @Sendable (Request) -> String
+    ) -> EntryPoint {
+        var entry = self
+        entry.describe = { [describe] message in
+            (Self.decode(message) as Request?).map(text) ?? describe(message)
+        }
+        return entry
+    }
+
     private static func decode<Request: Message>(_ message: ByteBuffer) -> Request? {
         message.readableBytes <= decodedBytesMax
             ? try? Request(serializedBytes: Array(buffer: message)) : nil

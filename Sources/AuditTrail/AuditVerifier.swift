@@ -22,6 +22,8 @@ package struct AuditVerifier {
     package private(set) var entryCount = 0
     /// Without any, the first block's signer is trusted.
     private var signers: Set<String>
+    /// Each is reported once.
+    private var untrusted: Set<String> = []
     /// Hashes that the log must contain, by sequence number.
     private var expected: [UInt64: [Bytes]] = [:]
     /// Of the blocks so far, because a repository may hold a block twice.
@@ -163,6 +165,7 @@ package struct AuditVerifier {
         }
         if signers.isEmpty { signers = [checkpoint.signer] }
         if signers.contains(checkpoint.signer) { return true }
+        guard untrusted.insert(checkpoint.signer).inserted else { return false }
         report(
             .untrusted,
             "block \(checkpoint.sequence) is signed by another key, \(checkpoint.signer)")

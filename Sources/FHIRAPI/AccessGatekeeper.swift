@@ -29,7 +29,13 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         var verified: Result<VerifiedToken, BearerError>?
         // A login token has one dot, and a JWT two.
         if let token, token.utf8.count(where: { $0 == UInt8(ascii: ".") }) > 1 {
-            verified = await verifier?.verify(token)
+            guard let verifier else {
+                return .failure(
+                    FHIRDenial(
+                        .unauthenticated,
+                        "This node accepts no JWTs, because it was started without --fhir-jwks"))
+            }
+            verified = await verifier.verify(token)
         }
         if case .failure(let error) = verified, error.isUnavailable {
             return .failure(FHIRDenial(.unavailable, error.description))

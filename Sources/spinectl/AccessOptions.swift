@@ -58,7 +58,9 @@ struct PasswordOptions: ParsableArguments {
     var passwordFile: String?
 
     func password(for user: String) throws -> String {
-        if let passwordFile { return try Self.read(passwordFile, option: "--password-file") }
+        if let passwordFile {
+            return try Self.read(passwordFile, of: user, option: "--password-file")
+        }
         guard isatty(STDIN_FILENO) == 1 else {
             throw ValidationError(
                 "give --password-file FILE, or --password-file - to read standard input")
@@ -72,13 +74,23 @@ struct PasswordOptions: ParsableArguments {
         return password
     }
 
-    static func read(_ path: String, option: String) throws -> String {
+    static func read(_ path: String, of user: String = Policy.rootUser, option: String) throws
+        -> String
+    {
+        let line: String
         do {
-            return try SpineClient.Credentials.secretLine(in: path == "-" ? "/dev/stdin" : path)
+            line = try SpineClient.Credentials.secretLine(in: path == "-" ? "/dev/stdin" : path)
         } catch {
             complain("\(option): \(error)")
             throw ExitCode(1)
         }
+        guard !line.hasPrefix("\(user):") else {
+            complain(
+                "\(option): \(path) starts with the user's name and a colon, like a credentials file; it must hold only the password"
+            )
+            throw ExitCode(1)
+        }
+        return line
     }
 }
 

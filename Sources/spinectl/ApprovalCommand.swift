@@ -35,7 +35,14 @@ struct ApprovalCommand: AsyncParsableCommand {
             try await reportingFailures {
                 let keys =
                     try Signer(parsing: publicKey).map { [$0] }
-                    ?? readFile(publicKey, for: "the public key") { try Signer.parse(file: $0) }
+                    ?? readFile(publicKey, for: "the public key") { file in
+                        guard (try? SigningKey.parse(file: file)) == nil else {
+                            throw ValidationError(
+                                "\(publicKey) is a private key; give the output of `openssl pkey -pubout -in \(publicKey)`"
+                            )
+                        }
+                        return try Signer.parse(file: file)
+                    }
                 guard keys.count == 1 else {
                     throw ValidationError(
                         "\(publicKey) holds \(keys.count) keys; an approver has one")
@@ -72,6 +79,11 @@ struct ApprovalCommand: AsyncParsableCommand {
                 MethodPath.Access.setTwoPersonRule,
                 Spine_V1_SetTwoPersonRuleRequest.with { $0.enabled = true },
                 done: "the two-person rule is on")
+            if (try? await access.policy())?.twoPerson.approvers.count == 1 {
+                complain(
+                    "warning: there is only one approver; if that key is lost, only a restore ends the rule"
+                )
+            }
         }
     }
 
@@ -189,6 +201,12 @@ struct ApprovalCommand: AsyncParsableCommand {
         @Argument(help: "The text that `approval sign` printed.") var approval: String
 
         func run() async throws {
+            if let bytes = Base64URL.decode(approval),
+                (try? ApprovalRequest(decoding: bytes)) != nil
+            {
+                throw ValidationError(
+                    "this is a request; an approver must first sign it (spinectl approval sign)")
+            }
             guard let bytes = Base64URL.decode(approval), (try? Approval(decoding: bytes)) != nil
             else {
                 throw ValidationError(

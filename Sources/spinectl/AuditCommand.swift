@@ -230,6 +230,11 @@ struct AuditCommand: AsyncParsableCommand {
                         "WHAT",
                     ], rows: rows.map(\.cells),
                     json: rows, inSnakeCase: true)
+                if total == 0, patient != nil {
+                    complain(
+                        "nothing matches. --patient takes a Patient's resource id, not an NHS number, and keyspace fhir must be audited"
+                    )
+                }
                 if total > limit {
                     complain("\(total - limit) older entries also match; raise --limit")
                 }

@@ -104,7 +104,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             let notes = [
                 time.map { "state as of \($0)" },
                 source.policy.map {
-                    "the backup has \($0.users.count.counting("user")) and \($0.roles.count.counting("role")); a restored user is locked until `spinectl user passwd` or `user unlock`"
+                    "the backup has \($0.users.count.counting("user")) and \($0.roles.count.counting("role")); a restored user is locked until `spinectl user passwd`, or `user unlock` for one with only a certificate"
                 },
                 administrator.map { _ in
                     "authentication is on; log in as root with the new password"

@@ -112,6 +112,10 @@ extension SpineError {
     /// With advice, where etcd's words give none.
     var explained: String {
         if message.contains("spinectl approval sign") { return message }
+        if message == EtcdError.permissionDenied.message {
+            return
+                "\(self): the user's roles do not allow this; `spinectl user get NAME` and `role get ROLE` show them"
+        }
         guard message == EtcdError.userEmpty.message else { return description }
         return
             "\(self): this cluster needs a user; give --credentials FILE, or set SPINE_USER and SPINE_PASSWORD"

@@ -201,6 +201,9 @@ def credentials(checks, folder, cluster, users):
             (folder / "login").write_text(content)
             text = ctl.fails("get", *endpoints(cluster), "--credentials", folder / "login", "a/k")
             assert cause in text and password not in text, text
+        root = users.ctl("root")
+        assert "only the password" in root.fails("user", "passwd", *endpoints(cluster), "root", "--password-file", folder / "login-0")
+        assert "user passwd" in root.fails("user", "unlock", *endpoints(cluster), "other")
         assert "--credentials" in ctl.fails("put", *endpoints(cluster), "a/k", "v")
         assert "--credentials" in ctl.fails("status", *endpoints(cluster))
     with checks.check("an operator sees the status without a quorum, and nobody reads"):

@@ -180,7 +180,10 @@ def two_people(checks, site):
     change = ["audit", "set", *site.at, "writes"]
     with checks.check("an approval needs an enrolled key of another person, and time"):
         text = request(*change)
-        assert "Access/SetAuditing" in site.offline.ok("approval", "show", text).stdout
+        assert "reads off, writes on" in site.offline.ok("approval", "show", text).stdout
+        assert "turn the rule off" in site.offline.ok("approval", "show", request("approval", "disable", *site.at)).stdout
+        assert "must first sign" in submit(text).stderr
+        assert "private key" in site.root.fails("approval", "enrol", *site.at, "third", site.folder / "stranger.pem")
         assert "not enrolled" in submit(sign(text, "stranger")).stderr
         assert submit(sign(text, "root")).returncode == 0 and request(*change) == text
         expiring = sign(text, "second", "--valid-for", "1s")
@@ -205,7 +208,7 @@ def two_people(checks, site):
             for path in ("Observation/o", "Observation/o/_history", "Observation?status=final", "_history"):
                 status, body = http("GET", f"{node.fhir}/{path}", token=token)
                 assert status in (200, 404, 410) and CONTENT not in body, (path, status, body)
-        assert [e["detail"] for e in site.search(1, "--kind", "request") if e["operation"] == "FHIR/$expunge"] == ["Observation/o"]
+        assert [e["outcome"] for e in site.search(1, "--kind", "request", "--record", "Observation/o")] == ["approved by second"]
 
 
 def run(checks, folder, binaries):
