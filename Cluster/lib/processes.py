@@ -12,6 +12,7 @@ import threading
 import time
 from collections.abc import Sequence
 from contextlib import contextmanager
+from pathlib import Path
 
 _owned = []
 
@@ -136,6 +137,18 @@ def join_all(threads: Sequence[threading.Thread], seconds: float) -> list[str]:
     for thread in threads:
         thread.join(max(0, deadline - time.monotonic()))
     return [thread.name for thread in threads if thread.is_alive()]
+
+
+def suspend(pid: int) -> None:
+    """Returns once every thread has stopped. On a busy machine a process runs on for milliseconds after SIGSTOP."""
+    def is_stopped() -> bool:
+        try:
+            return all(stat.read_text().rpartition(")")[2].split()[0] == "T" for stat in Path(f"/proc/{pid}/task").glob("*/stat"))
+        except OSError:  # A thread has ended meanwhile.
+            return False
+
+    os.kill(pid, signal.SIGSTOP)
+    wait_until("the suspension", is_stopped, 30, pause=0.001)
 
 
 def wait_until(what, condition, seconds, pause=0.05):

@@ -50,7 +50,7 @@ def check_paused_leader(checks, folder, program):
     for writer in writers:
         writer.start()
     time.sleep(1)
-    os.kill(paused.pid, signal.SIGSTOP)
+    processes.suspend(paused.pid)
     time.sleep(PAUSE_SECONDS)
     client = etcd.Client(others[0].endpoint)
     client.put(b"paused", b"written meanwhile")
@@ -135,7 +135,7 @@ def check_leader_leases(checks, folder, program):
             clients = [etcd.Client(paused.endpoint) for _ in range(8)]
             for client in clients:
                 assert not client.get(key)["kvs"]
-            os.kill(paused.pid, signal.SIGSTOP)
+            processes.suspend(paused.pid)
             processes.wait_until("a write without the leader", lambda: written(other, key), 40)
             # They wait in its sockets, beside the news of its successor, and it may read them first.
             reads = [client.begin("Range", {"key": key}, timeout=10) for client in clients]
@@ -232,7 +232,7 @@ def check_lost_zone(checks, folder, binaries):
     with checks.check("more zones than there are, and a zone without members, are refused"):
         assert "stand in 2 zones" in zones("require", "3", code=1)
         assert "no member stands in that zone" in zones("prefer", "nowhere", code=1)
-    os.kill(alone.pid, signal.SIGSTOP)
+    processes.suspend(alone.pid)
     with checks.check("without the other zone nothing is acknowledged, and clients and operators are told why"):
         said = refused(client, b"waiting")
         assert "until it is in 2 zones" in said, said
@@ -253,7 +253,7 @@ def check_lost_zone(checks, folder, binaries):
         found = processes.wait_until("its end", lambda: zones("restore", code=None), 60, pause=0.5)
         assert (found["in_force"], found["met"], found["overridden"]) == (2, True, False), found
         client.put(b"zones", b"two again", timeout=20)
-    os.kill(alone.pid, signal.SIGSTOP)
+    processes.suspend(alone.pid)
     with checks.check("as it did before"):
         said = refused(client, b"waiting")
         assert "until it is in 2 zones" in said, said

@@ -130,7 +130,7 @@ def revoking(checks, cluster, users):
         assert next(message for message in feeds[1] if message["changes"])["changes"][0]["key"] == b"b/public"
     with checks.check("a member that missed a revocation does not serve under the old policy"):
         assert members[2].get(b"b/public", serializable=1, timeout=30)["count"] == 1
-        signal_node(cluster.nodes[2], signal.SIGSTOP)
+        processes.suspend(cluster.nodes[2].pid)
         try:
             processes.wait_until("a leader", lambda: etcd_succeeds(root.get, b"a/k"), 60)
             root.call("UserChangePassword", {"name": b"service", "password": b"changed"}, 30)
