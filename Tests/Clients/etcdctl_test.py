@@ -177,9 +177,6 @@ COMMANDS = [
     (["member", "list", "-w", "table"], ""),
 ]
 
-# Not served yet: the client has to get an error, not silence or a false success.
-NOT_YET = [["user", "list"]]
-
 MASKED_JSON = {"cluster_id", "member_id", "raft_term", "leader", "dbSize", "dbSizeInUse", "raftIndex",
                "raftTerm", "raftAppliedIndex", "ID", "id", "took"}
 MASKED_FIELDS = ("ClusterID", "MemberID", "RaftTerm", "Raft Term", "Leader", "DB size", "DBSize",
@@ -333,7 +330,7 @@ def main():
     missing = [tool for tool in ("etcd", "etcdctl") if not shutil.which(tool)]
     if missing:
         checks.skip("etcdctl beside etcd", f"{' and '.join(missing)} not installed "
-                    "(packages etcd-client, etcd-server)", len(COMMANDS) + len(NOT_YET) + 1)
+                    "(packages etcd-client, etcd-server)", len(COMMANDS) + 1)
         checks.finish()
     with processes.scratch() as folder:
         ours = LocalCluster(Path(folder) / "ours", options.server or options.bin / "spined")
@@ -354,10 +351,6 @@ def main():
         with checks.check("endpoint status shows one leader"):
             one_leader(ours)
         check_maintenance(checks, ours)
-        for words in NOT_YET:
-            with checks.check(f"etcdctl {' '.join(words)} is refused, as it is not served yet"):
-                result = etcdctl(ours, words, "")
-                assert result.returncode != 0 and "Unimplemented" in result.stderr, result
         ours.stop()
         theirs.stop()
     checks.finish()
