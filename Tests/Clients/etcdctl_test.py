@@ -218,7 +218,7 @@ def masked(words, text, cluster):
              if not line.startswith(('{"level":', "WARNING: "))]
     if "lease" in words or any("lease" in word for word in words):
         # Ids are chosen by the server, and what is left of a lease is timing.
-        lines = [re.sub(r"remaining\(\d+s\)", "remaining(N)", re.sub(r"\b[0-9a-f]{16}\b", "ID", line))
+        lines = [re.sub(r"remaining\(\d+s\)", "remaining(N)", re.sub(r"(?<!:)\b[0-9a-f]{16}\b", "ID", line))
                  for line in lines]
         lines = [re.sub(r'^"TTL" : [1-9]\d*$', '"TTL" : N', line) for line in lines]
     if "json" in words and lines and lines[0][:1] in "[{":
