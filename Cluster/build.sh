@@ -4,7 +4,7 @@
 # shellcheck source=Cluster/progress.sh
 . "$(dirname "${BASH_SOURCE[0]}")/progress.sh"
 
-# For one product. The first release build of spined takes about 15 minutes on two cores.
+# For one product. The first release build of spined takes about 20 minutes on two cores.
 PRODUCT_BUILD_SECONDS=3600
 
 # What makes the simulator the one with the planted bugs, apart from everything else.
