@@ -4,7 +4,6 @@ answered for itself (docs/client/records.md, "Pipeline")."""
 import grpc
 
 from lib import processes, records
-from lib.checks import timing
 from lib.records import put, token
 
 INVALID, EXHAUSTED, OUT_OF_RANGE = 3, 8, 11
@@ -27,8 +26,7 @@ def check_operations(checks, cluster, client):
         stream = client.pipeline(timeout=60)
         stream.send({number: write(put(b"p/%d" % number, b"%d" % number)) for number in range(1, 257)})
         written = stream.results(256)
-        # The event loop sends whatever is applied when it wakes, so this count depends on the scheduler.
-        timing("responses to 256 pipelined writes, messages", stream.messages, "<=", 32)
+        assert stream.messages <= 32, f"{stream.messages} messages for 256 answers"
         revisions = [written[number]["write"]["revision"] for number in range(1, 257)]
         assert sorted(revisions) == list(range(min(revisions), min(revisions) + 256)), revisions
         stream.send({number: get(b"p/%d" % number) for number in range(1, 257)})
