@@ -85,6 +85,7 @@ let package = Package(
         .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),
         .package(url: "https://github.com/apple/swift-crypto", from: "4.5.2"),
         .package(url: "https://github.com/apple/swift-asn1", from: "1.7.4"),
+        .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
         .package(url: "https://github.com/apple/swift-metrics", from: "2.13.0"),
         .package(url: "https://github.com/apple/swift-distributed-tracing", from: "1.7.3"),
     ],
@@ -140,6 +141,9 @@ let package = Package(
         .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
         .systemLibrary(name: "CExpat", pkgConfig: "expat", providers: [.apt(["libexpat1-dev"])]),
         .target(name: "XMLReading", dependencies: ["CExpat"], swiftSettings: strict),
+        .target(
+            name: "YAMLReading", dependencies: [.product(name: "Yams", package: "Yams")],
+            swiftSettings: strict),
         // Not a dependency of RPC, so that users of SpineClient need no zlib.
         .target(name: "Gzip", dependencies: ["CZlib", nioCore], swiftSettings: strict),
         .target(name: "ResourceLimits", dependencies: [nioCore, log], swiftSettings: strict),
@@ -327,7 +331,7 @@ let package = Package(
                 "RecordStore", "Primitives", "ResourceLimits", "CJemalloc", "StoreAPI",
                 "ServiceSupport", "EtcdAPI", "RecordsAPI", "AdminAPI", "FHIRAPI", "AccessControl",
                 "AccessModel", "AuditTrail", "BearerTokens", nioCore, nioPosix,
-                arguments, log, unixSignals, "Threading",
+                arguments, log, unixSignals, "Threading", "YAMLReading",
             ],
             swiftSettings: strict),
         .executableTarget(
@@ -336,7 +340,7 @@ let package = Package(
                 "SpineClient", "SnapshotArchive", "RecordModel", "Primitives", "WireProtocol",
                 "FHIRTools", "Threading", "BackupRepository", "Cryptography", "ObjectStorage",
                 "RecoveryTools", "AccessModel", "AuditTrail", "BearerTokens", "CertificateTools",
-                arguments, unixSignals, "FHIRCore", "NodeRuntime",
+                arguments, unixSignals, "FHIRCore", "NodeRuntime", "YAMLReading",
             ],
             swiftSettings: strict),
 

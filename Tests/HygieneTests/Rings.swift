@@ -45,6 +45,7 @@ enum Rings {
         "CJemalloc": "spined",
         "NIOSSL": "TransportSecurity",
         "JWTKit": "BearerTokens",
+        "Yams": "YAMLReading",
     ]
 
     static let edge: Set<String> = [
@@ -54,6 +55,7 @@ enum Rings {
     /// What the edge itself stands on.
     static let beneathEdge: Set<String> = [
         "TransportSecurity", "ResourceLimits", "Gzip", "Threading", "XMLReading", "Cryptography",
+        "YAMLReading",
     ]
     /// The store protocol: above the edge, below the node and the APIs.
     static let store: Set<String> = ["StoreAPI"]
