@@ -45,7 +45,7 @@ enum Rings {
         "CJemalloc": "spined",
         "NIOSSL": "TransportSecurity",
         "JWTKit": "BearerTokens",
-        "Yams": "YAMLReading",
+        "CYaml": "YAMLReading",
     ]
 
     static let edge: Set<String> = [
