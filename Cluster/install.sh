@@ -13,6 +13,7 @@ POWER_PACKAGES=(fuse3 libfuse3-dev gcc libc6-dev)
 BENCHMARK_PACKAGES=(etcd-server nghttp2-client rocksdb-tools fio valgrind)
 RECOVERY_PACKAGES=(age zstd openssl etcd-client python3-boto3)
 PROFILE_PACKAGES=(linux-perf)
+PACKAGING_PACKAGES=(binutils dpkg-dev patchelf python3)
 TEST_PACKAGES=("${POWER_PACKAGES[@]}" etcd-client etcd-server nghttp2-client strace openssl rocksdb-tools
     curl iproute2 python3-grpcio python3-etcd3 python3-pip python3-jwt python3-cryptography "${RECOVERY_PACKAGES[@]}")
 

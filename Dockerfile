@@ -1,0 +1,23 @@
+# The container image: the Debian package on Debian 12 (docs/operations/install.md).
+#
+#   Cluster/run package --output dist
+#   docker build --tag spine-record-store --file Dockerfile dist
+FROM debian:bookworm-slim
+
+# The Helm chart's scripts need bash and curl. The user is created first, so that its ID is the same in every image.
+RUN --mount=type=bind,target=/packages \
+    set -eu; \
+    set -- /packages/spine-record-store_*.deb; \
+    [ "$#" = 1 ] && [ -f "$1" ] || { echo "the build context must hold exactly one package" >&2; exit 1; }; \
+    groupadd --gid 10001 spine; \
+    useradd --uid 10001 --gid 10001 --home-dir /var/lib/spine --no-create-home --shell /usr/sbin/nologin spine; \
+    apt-get update; \
+    DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends bash ca-certificates curl "$1"; \
+    rm -rf /var/lib/apt/lists/*
+
+USER 10001:10001
+WORKDIR /var/lib/spine
+VOLUME /var/lib/spine
+EXPOSE 2379 2380 8080
+ENTRYPOINT ["/usr/bin/spined"]
+CMD ["--config-file", "/etc/spine/spined.yaml"]
