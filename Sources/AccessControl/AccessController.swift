@@ -23,8 +23,10 @@ package final class AccessController: Sendable {
     let passwords: Passwords
     let tenants = Tenants()
     let logger: Logger
+    /// By reason.
+    let denials = Mutex<[String: UInt64]>([:])
+    let logins = Atomic(0)
     private let streams = Mutex<[ObjectIdentifier: Admission]>([:])
-    private let denials = Mutex<[String: UInt64]>([:])
     private let tasks = Mutex<[Task<Void, Never>]>([])
 
     package init(store: any Store, tokenIdleSeconds: UInt64, logger: Logger) throws(CryptoError) {
@@ -153,27 +155,10 @@ package final class AccessController: Sendable {
     }
 
     package func record(denied entry: AuditEntry, isAudited: Bool = true) {
-        denials.withLock { $0[entry.outcome, default: 0] += 1 }
+        countDenial(entry.outcome)
         var bounded = entry
         bounded.keys = Array(entry.keys.prefix(4))
         bounded.patients = Array(entry.patients.prefix(4))
         if isAudited, isEnabled { audit.append(denial: bounded) }
-    }
-
-    /// In Prometheus's text format.
-    package func metrics() -> String {
-        func metric(_ name: String, _ type: String, _ help: String, _ samples: [String]) -> String {
-            "# HELP \(name) \(help)\n# TYPE \(name) \(type)\n"
-                + samples.map { "\(name)\($0)\n" }.joined()
-        }
-        let counts = denials.withLock(\.self).sorted { $0.key < $1.key }
-        return metric(
-            "spine_auth_enabled", "gauge", "1 if authentication is on.", [isEnabled ? " 1" : " 0"])
-            + metric(
-                "spine_auth_denials_total", "counter", "Denied requests and failed logins.",
-                counts.map { "{reason=\"\($0.key)\"} \($0.value)" })
-            + metric(
-                "spine_audit_queued_bytes", "gauge", "Audit entries that are not yet in the log.",
-                [" \(audit.queuedBytes)"])
     }
 }

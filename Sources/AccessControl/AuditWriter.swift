@@ -21,6 +21,7 @@ package final class AuditWriter: Sendable {
         var awaitedThrough: UInt64 = 0
     }
 
+    let writeFailures = Atomic(0)
     private let store: any Store
     private let logger: Logger
     private let state = Mutex(State())
@@ -117,6 +118,7 @@ package final class AuditWriter: Sendable {
                 attempt = (block, records.headRevision)
             } catch {
                 failures += 1
+                writeFailures.wrappingAdd(1, ordering: .relaxed)
                 if failures == 3 {
                     logger.error("the audit log cannot be written", metadata: ["cause": "\(error)"])
                 }

@@ -7,6 +7,7 @@ import RecordModel
 import ServiceSupport
 import StoreAPI
 import SwiftProtobuf
+import Synchronization
 import WireProtocol
 
 /// `etcdserverpb.Auth`. `EntryPoint.methods` says who may call each method.
@@ -170,11 +171,12 @@ package struct AuthService: PolicyService {
             throw denial
         }
         guard isRight, let principal else {
-            entry.outcome = "login-failed"
+            entry.outcome = AccessController.loginFailed
             controller.record(denied: entry)
             throw EtcdError.authFailed
         }
         entry.outcome = "ok"
+        controller.logins.wrappingAdd(1, ordering: .relaxed)
         controller.audit.append(denial: entry)
         let token = try controller.tokens.issue(
             for: principal, key: snapshot.policy.tokenKey, nowSeconds: controller.nowSeconds)

@@ -30,6 +30,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         // A login token has one dot, and a JWT two.
         if let token, token.utf8.count(where: { $0 == UInt8(ascii: ".") }) > 1 {
             guard let verifier else {
+                access.countDenial(AccessDenial.invalidToken.code)
                 return .failure(
                     FHIRDenial(
                         .unauthenticated,
@@ -38,6 +39,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
             verified = await verifier.verify(token)
         }
         if case .failure(let error) = verified, error.isUnavailable {
+            access.countDenial(AccessController.issuerUnavailable)
             return .failure(FHIRDenial(.unavailable, error.description))
         }
         let context = RequestContext(
@@ -60,6 +62,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         let (reads, writes) = (admitted.auditsReads(of: .fhir), admitted.auditsWrites(of: .fhir))
         // A write is recorded after it is applied, so this is the last moment to refuse it.
         if writes, request.method != "GET", access.isAuditFull {
+            access.countDenial(AccessDenial.auditUnavailable.code)
             return .failure(FHIRDenial(.auditUnavailable))
         }
         let grant = (try? verified?.get().grant) ?? SMARTGrant(principal.privileges)
@@ -88,6 +91,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         } else if event.isWrite || !access.isAuditFull {
             access.audit.append(entry)
         } else {
+            access.countDenial(AccessDenial.auditUnavailable.code)
             return FHIRDenial(.auditUnavailable)
         }
         return nil

@@ -24,6 +24,7 @@ package final class FHIRCaches: Sendable {
     var definition: IndexDefinition? { index.withLock { $0.definition } }
     /// As of the last view.
     var isIndexReady: Bool { index.withLock { $0.isReady } }
+    var isIndexRebuilding: Bool { index.withLock { $0.state?.cursor != nil } }
 
     func makeView(_ reader: RecordReader, at revision: Revision?, limits: SearchLimits) throws
         -> SearchView

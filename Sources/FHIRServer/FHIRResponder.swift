@@ -37,6 +37,10 @@ struct FHIRResponder: HTTPResponder {
         var encoder = ResponseEncoder(head)
         var upload = Upload(request, channel: context.channel)
         var response: Response
+        var interaction: FHIRInteraction?
+        let (metrics, start) = (service.settings.metrics, ContinuousClock.now)
+        metrics.inFlight.add()
+        defer { metrics.inFlight.add(-1) }
         do throws(FHIRFailure) {
             if let preflight = try cors.preflight(head) {
                 response = preflight
@@ -50,6 +54,7 @@ struct FHIRResponder: HTTPResponder {
                     encoder.apply(target.query)
                     return try parse(head, target, base: try baseURL(request.head))
                 }
+                interaction = try? parsed.get().interaction
                 // A malformed request needs credentials too, so that it is throttled and logged.
                 let peer = context.channel.remoteAddress
                 let admitted = try await admit(try? parsed.get(), head, peer, requestID)
@@ -66,6 +71,7 @@ struct FHIRResponder: HTTPResponder {
         // The client may or may not send the body now (RFC 9110 §10.1.1).
         if upload.isIncomplete { response.headers[.connection] = "close" }
         if head.hasBody, head.fields[.connection] == "close" { upload.discardRest() }
+        metrics.record(interaction, status: response.status.code, duration: .now - start)
         context.logger.debug(
             "fhir request",
             metadata: [

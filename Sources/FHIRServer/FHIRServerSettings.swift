@@ -32,6 +32,8 @@ package struct FHIRServerSettings: Sendable {
     package var isStrictByDefault = false
     /// Shared by the listeners and the background work of a process.
     package var caches = FHIRCaches()
+    /// Shared in the same way.
+    package let metrics = FHIRMetrics()
 
     package init(
         host: String = "127.0.0.1", port: Int = 0, baseURL: String? = nil,

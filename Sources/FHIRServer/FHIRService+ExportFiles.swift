@@ -66,9 +66,18 @@ extension FHIRService {
             var (cursor, lines) = download.state.withLock { $0 }
             while lines.isEmpty, !cursor.isFinished {
                 try Task.checkCancellation()
-                (cursor, lines) = try await exportChunk(cursor, of: job)
+                do {
+                    (cursor, lines) = try await exportChunk(cursor, of: job)
+                } catch let failure as FHIRFailure {
+                    // 404: the client has cancelled the export.
+                    if failure.status != 404, !Task.isCancelled {
+                        settings.metrics.exportFailures.add()
+                    }
+                    throw failure
+                }
             }
             if let withheld = await audit?.flush(call.request, status: 200, isFirst: false) {
+                settings.metrics.exportFailures.add()
                 throw withheld
             }
             download.state.withLock { [cursor] in $0 = (cursor, []) }

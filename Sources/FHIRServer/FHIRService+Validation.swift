@@ -41,6 +41,12 @@ extension FHIRService {
         guard settings.validation != .off else { return resources.map { _ in [] } }
         let wantsWarnings = request.prefer.returning == .operationOutcome
         var findings: [Findings] = []
+        defer {
+            if settings.validation == .warn {
+                let invalid = findings.count { $0.contains { $0.severity == .error } }
+                settings.metrics.invalidAccepted.add(invalid)
+            }
+        }
         for resource in resources {
             findings.append(
                 Self.validator.validate(.object(resource.tree), warnings: wantsWarnings).issues)
@@ -69,6 +75,7 @@ extension FHIRService {
         guard settings.validation == .strict,
             let first = issues.first(where: { $0.severity == .error })
         else { return }
+        settings.metrics.invalidRejected.add()
         var failure = FHIRFailure(
             first.code == .structure && !byProfile ? 400 : 422, .invalid,
             "\(first.location): \(first.message)", expression: first.location)

@@ -204,6 +204,7 @@ package final class Node: Sendable {
                 Task { await retention.compactRegularly() },
                 Task { await retention.letGoRegularly() },
                 Task { await zones.run() }, Task { await prober.run() },
+                Task { await exporter.followZones() },
             ]
         }
     }

@@ -35,17 +35,28 @@ final class CertificateStore: Sendable {
     /// For `TLSConfiguration.sslContextCallback`: called on an event loop, which does not wait for
     /// the disk.
     func provide(_ promise: EventLoopPromise<NIOSSLContextConfigurationOverride>) {
-        let mustLook = state.withLock { state in
+        guard beginLook() else { return promise.succeed(override()) }
+        NIOThreadPool.singleton.submit { [self] _ in
+            look()
+            promise.succeed(override())
+        }
+    }
+
+    /// When the chain that the next handshake will show expires, in seconds since 1970. Blocks, because
+    /// it reloads replaced files: a listener may go without a handshake for weeks.
+    func expiry() -> Int? {
+        if beginLook() { look() }
+        return current.chain.map(\.notValidAfter).min()
+    }
+
+    /// - Returns: true if the caller must call `look`.
+    private func beginLook() -> Bool {
+        state.withLock { state in
             guard !state.isLooking, .now() - state.lookedAt >= Self.lookInterval else {
                 return false
             }
             state.isLooking = true
             return true
-        }
-        guard mustLook else { return promise.succeed(override()) }
-        NIOThreadPool.singleton.submit { [self] _ in
-            look()
-            promise.succeed(override())
         }
     }
 

@@ -36,6 +36,9 @@ package final class ClientSecurity: Sendable {
         contexts = try TLSContextCache(configuration, trusting: checker.trust)
     }
 
+    /// When the first CA of the CA file expires, in seconds since 1970; nil without a CA file.
+    package var authorityExpiry: Int? { checker.trust?.current.authorities.expiry }
+
     /// The first handler of a connection to this host.
     package func makeHandler(host: String, expecting expectation: Expectation? = nil) throws
         -> any ChannelHandler

@@ -14,6 +14,7 @@ package final class ServerSecurity: Sendable {
     }
 
     private let clients: Clients
+    private let certificate: CertificateStore
     private let checker: CertificateChecker
     private let contexts: TLSContextCache
 
@@ -40,6 +41,7 @@ package final class ServerSecurity: Sendable {
             authorities = file
         }
         self.clients = clients
+        certificate = store
         checker = try CertificateChecker(authorities: authorities, policy: policy, logger: logger)
         contexts = try TLSContextCache(configuration, trusting: checker.trust)
     }
@@ -51,6 +53,12 @@ package final class ServerSecurity: Sendable {
             [checker] in checker.check($0, on: $1)
         }
     }
+
+    /// When the first certificate of the listener's chain expires, in seconds since 1970. May read the files.
+    package func certificateExpiry() -> Int? { certificate.expiry() }
+
+    /// When the first CA of the CA file expires, in seconds since 1970; nil without a CA file.
+    package var authorityExpiry: Int? { checker.trust?.current.authorities.expiry }
 
     package var verifiesClients: Bool { clients != .anybody }
 

@@ -43,6 +43,9 @@ struct TrustedAuthorities: Sendable {
         }
     }
 
+    /// When the first CA expires, in seconds since the Unix epoch.
+    var expiry: Int? { entries.map(\.certificate.notValidAfter).min() }
+
     /// - Parameter now: seconds since the Unix epoch.
     /// - Returns: the trust roots, and the period around `now` in which they stay the same.
     func trustRoots(at now: Int) -> (roots: NIOSSLTrustRoots, period: Range<Int>) {

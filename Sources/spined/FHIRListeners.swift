@@ -30,6 +30,7 @@ struct FHIRListeners {
         } catch {
             throw ConfigurationError("--fhir-subscription-trusted-ca-file: \(error)")
         }
+        node.addMetrics { common.metrics.text(index: common.caches) }
         let gatekeeper = AccessGatekeeper(access: access, verifier: verifier)
         var servers: [FHIRHTTPServer] = []
         for url in urls {

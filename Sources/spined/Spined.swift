@@ -241,6 +241,7 @@ struct Spined: AsyncParsableCommand {
         }
         try await node.start()
         keyReloads?.deliver(to: node)
+        node.addCertificateMetrics(client: clientPort)
         let stop = signals.first { node.stopWaiting() }
         let store = NodeStore(node)
         let status = try await StatusListeners.start(

@@ -221,6 +221,7 @@ def credentials(checks, folder, cluster, users):
     with checks.check("no password or token is in a log or a metric"):
         text = "".join((node.folder / "log").read_text() for node in cluster.nodes) + http_get(f"{cluster.nodes[0].client}/metrics", 10).decode()
         assert 'spine_auth_denials_total{reason="throttled"}' in text
+        assert 'spine_auth_denials_total{reason="throttled"} 0\n' not in text
         assert not [secret for secret in (password, users.passwords["other"], "guess-", reader.metadata[0][1]) if secret in text]
     cluster.kill()
 

@@ -24,6 +24,8 @@ package final class AuditArchiver: Sendable {
     private let access: AccessController
     private let logger: Logger
     private let uncopied = Atomic<UInt64>(0)
+    /// The last attempt to copy failed.
+    private let isCopyFailing = Atomic(false)
 
     package init(store: any Store, access: AccessController, logger: Logger) {
         self.store = store
@@ -33,9 +35,12 @@ package final class AuditArchiver: Sendable {
 
     package func metrics() -> String {
         let name = "spine_audit_uncopied_blocks"
+        let failing = "spine_audit_copy_failing"
         return
             "# HELP \(name) Audit blocks that the backup repository lacks; 0 unless this member archives.\n"
             + "# TYPE \(name) gauge\n\(name) \(uncopied.load(ordering: .relaxed))\n"
+            + "# HELP \(failing) 1 while this member fails to copy audit blocks to the backup repository.\n"
+            + "# TYPE \(failing) gauge\n\(failing) \(isCopyFailing.load(ordering: .relaxed) ? 1 : 0)\n"
     }
 
     /// Until the task is cancelled.
@@ -47,6 +52,7 @@ package final class AuditArchiver: Sendable {
             let revision = store.revision(of: .system)
             guard store.status(of: .system)?.role == .leader else {
                 uncopied.store(0, ordering: .relaxed)
+                isCopyFailing.store(false, ordering: .relaxed)
                 continue
             }
             guard revision != settledAt else { continue }
@@ -54,7 +60,9 @@ package final class AuditArchiver: Sendable {
                 if try await step(nextCopy: &nextCopy) { settledAt = revision }
                 isFailing = false
             } catch {
-                guard !isFailing, !(error is NodeError), !Task.isCancelled else { continue }
+                guard !(error is NodeError), !Task.isCancelled else { continue }
+                isCopyFailing.store(true, ordering: .relaxed)
+                guard !isFailing else { continue }
                 isFailing = true
                 logger.error(
                     "the audit log cannot be copied to the backup repository",
@@ -80,6 +88,7 @@ package final class AuditArchiver: Sendable {
             }
         }
         uncopied.store(head.sequence - min(copied, head.sequence), ordering: .relaxed)
+        if copied >= head.sequence { isCopyFailing.store(false, ordering: .relaxed) }
         var hasTrimmed = false
         while try await trim(through: copied) { hasTrimmed = true }
         try await eraseHistory(hasTrimmed: hasTrimmed)

@@ -147,6 +147,15 @@ package final class BackupScheduler: Sendable {
                 "enabled", "1 if scheduled backups are enabled and not paused.",
                 status.hasSettings && !status.paused ? "1" : "0"
             ),
+            ("paused", "1 while a restore has paused backups.", status.paused ? "1" : "0"),
+            (
+                "point_interval_seconds", "The configured time between recovery points.",
+                status.hasSettings ? "\(status.settings.fullEverySeconds)" : nil
+            ),
+            (
+                "archive_interval_seconds", "The configured time between archive segments.",
+                status.hasSettings ? "\(status.settings.archiveIntervalSeconds)" : nil
+            ),
             ("alarm", "1 while backups fail or are overdue.", status.alarm.isEmpty ? "0" : "1"),
             (
                 "point_age_seconds", "Age of the last scheduled recovery point.",

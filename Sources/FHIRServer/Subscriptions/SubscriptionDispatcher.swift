@@ -53,6 +53,9 @@ package struct SubscriptionDispatcher: Sendable {
         var worker = SubscriptionWorker(
             id: id, records: service.records, settings: service.settings, client: client,
             logger: logger)
+        let failing = service.settings.metrics.subscriptionsFailing
+        var counted = 0
+        defer { failing.add(-counted) }
         while !Task.isCancelled {
             let status = service.records.status
             do {
@@ -60,7 +63,11 @@ package struct SubscriptionDispatcher: Sendable {
                     await wait(whileStatusIs: status, until: nil)
                     continue
                 }
-                if case .wait(let deadline) = try await worker.step() {
+                let next = try await worker.step()
+                let count = worker.isFailing ? 1 : 0
+                failing.add(count - counted)
+                counted = count
+                if case .wait(let deadline) = next {
                     await wait(whileStatusIs: status, until: deadline)
                 }
             } catch {

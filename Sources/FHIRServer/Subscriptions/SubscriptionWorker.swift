@@ -52,6 +52,9 @@ package struct SubscriptionWorker: Sendable {
 
     private var settings: SubscriptionSettings { service.settings.subscriptions }
 
+    /// The last attempt to find or deliver a notification failed.
+    var isFailing: Bool { backoff != nil }
+
     package init(
         id: String, records: any RecordService, settings: FHIRServerSettings,
         client: any HookClient, logger: Logger
@@ -162,10 +165,12 @@ package struct SubscriptionWorker: Sendable {
             }
             if let cause = await send(request) {
                 if !Task.isCancelled {
+                    service.settings.metrics.notificationsFailed.add()
                     try await failed(cause, subscription, isCertain: false, at: clock())
                 }
                 return false
             }
+            service.settings.metrics.notificationsDelivered.add()
             progress?.position = scan.position.successor
             save(by: clock() + settings.saveInterval)
         } else if !scan.isAtEnd {

@@ -19,6 +19,8 @@ final class MetricsExporter: NodeComponent {
     let prober: PeerProber
     /// The client listeners, which know how many response bytes their clients have not read.
     let clientServers = Mutex<[RPCServer]>([])
+    /// The zone that each member last reported.
+    let memberZones = Mutex<[NodeID: ZoneID]>([:])
     /// The metrics of services outside the node, in the text format.
     let additions = Mutex<[@Sendable () -> String]>([])
 
@@ -204,6 +206,7 @@ final class MetricsExporter: NodeComponent {
             } + prober.clockAlarmSamples
         ).write(into: &text)
         for line in zones.zoneMetrics + prober.probeMetrics { line.write(into: &text) }
+        for line in memberLines + diskLines { line.write(into: &text) }
         for line in metrics.stalls.lines { line.write(into: &text) }
         single(
             "etcd_mvcc_db_total_size_in_bytes", "Bytes of the state on disk and in memory.",
