@@ -37,6 +37,7 @@ swift-api        test  second  Tests/Compatibility/swift_api_test.py
 spinectl         test  second  Tests/Clients/spinectl_test.py
 power-loss       test  second  Tests/Durability/power_loss.py
 demo             test  second  Cluster/demo.py --generated-only
+lab-history      test  first   Tests/Durability/lab_history_test.py
 up               full  first   Tests/Clients/up_test.py
 flags            full  first   Tests/Clients/flags_test.py
 queries          full  first   Tests/Clients/queries_test.py
@@ -74,6 +75,7 @@ space            full  second  Tests/Durability/space_test.py
 group-snapshots  full  second  Tests/Durability/snapshot_test.py
 lossyfs          full  second  Tests/Durability/lossyfs_test.py
 torture          full  second  Tests/Durability/torture_test.py
+lab              full  second  Tests/Durability/lab_test.py
 sync-order       full  second  Tests/Durability/sync_order.py
 "
 

@@ -12,6 +12,7 @@ CLIENT_PACKAGES=(python3-grpcio)
 POWER_PACKAGES=(fuse3 libfuse3-dev gcc libc6-dev)
 BENCHMARK_PACKAGES=(etcd-server nghttp2-client rocksdb-tools fio valgrind)
 RECOVERY_PACKAGES=(age zstd openssl etcd-client python3-boto3)
+LAB_PACKAGES=(iproute2 nftables vde-switch vde-wirefilter iputils-ping strace gcc libc6-dev etcd-client)
 PROFILE_PACKAGES=(linux-perf)
 PACKAGING_PACKAGES=(binutils dpkg-dev patchelf python3)
 TEST_PACKAGES=("${POWER_PACKAGES[@]}" etcd-client etcd-server nghttp2-client strace openssl rocksdb-tools
@@ -74,6 +75,22 @@ install_postgresql() {
     install_packages postgresql || code=1
     "${become[@]}" rm "$setting"
     return "$code"
+}
+
+# Puts Debian's etcd in PATH, unless there is one. Installing its package would start a server.
+unpack_etcd() {
+    local place="$ROOT/.build/etcd"
+    ! command -v etcd >/dev/null || return 0
+    PATH="$PATH:$place/usr/bin"
+    [ ! -x "$place/usr/bin/etcd" ] || return 0
+    echo "Unpacking etcd-server into $place"
+    rm -rf "$place"
+    mkdir -p "$place"
+    if ! (cd "$place" && timeout 900 apt-get -qq -o APT::Sandbox::User=root download etcd-server &&
+        dpkg-deb --extract ./*.deb unpacked && mv unpacked/usr usr); then
+        echo "Could not download etcd-server. Run apt-get update, or use --no-etcd" >&2
+        return 1
+    fi
 }
 
 # Puts conda-forge's S3 server into .build/minio, unless there is one. Fails without micromamba.

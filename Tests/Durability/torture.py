@@ -23,7 +23,7 @@ from lib.cluster import ClusterError, LocalCluster  # noqa: E402
 from lossycluster import LossyCluster  # noqa: E402
 from snapshot_test import INSTALLED, KEPT, metric  # noqa: E402
 from torture_faults import Faults  # noqa: E402
-from torture_history import ACKNOWLEDGED, UNKNOWN, History  # noqa: E402
+from lib.history import ACKNOWLEDGED, UNKNOWN, History  # noqa: E402
 from torture_load import LEASE_SECONDS, Load  # noqa: E402
 from torture_members import Failure, Members  # noqa: E402
 

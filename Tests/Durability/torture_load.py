@@ -7,7 +7,7 @@ import time
 import grpc
 
 from lib import etcd, processes, records
-from torture_history import COUNTER, count_of
+from lib.history import COUNTER, count_of
 
 CALL_SECONDS = 2
 CLIENT_END_SECONDS = 180

@@ -5,7 +5,7 @@ import threading
 import grpc
 
 from lib import etcd
-from torture_history import number_of
+from lib.history import number_of
 
 ANSWER_SECONDS = 180  # for a read of everything, from a member that serves
 COMPACTED_BEHIND = 100  # revisions that a compaction leaves

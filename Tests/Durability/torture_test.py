@@ -16,7 +16,7 @@ from lib import processes  # noqa: E402
 from lib.checks import Checks  # noqa: E402
 from lib.cluster import ClusterError  # noqa: E402
 from torture import WAITS_MAX, Torture, run  # noqa: E402
-from torture_history import ACKNOWLEDGED, History  # noqa: E402
+from lib.history import ACKNOWLEDGED, History  # noqa: E402
 from torture_members import Failure  # noqa: E402
 
 KILLS, POWER_LOSSES = 25, 2  # half a minute's

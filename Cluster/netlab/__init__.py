@@ -1,0 +1,1 @@
+"""The parts of `Cluster/run lab` (docs/operations/lab.md)."""
