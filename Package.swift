@@ -256,7 +256,7 @@ let package = Package(
                 "Primitives", "Consensus", "MultiRaft", "ReplicatedLog", "RecordModel",
                 "StorageEngine", "RecordStore", "RocksDBEngine", "WireProtocol", "RPC",
                 "TransportSecurity", "ResourceLimits", "Gzip", "PeerProtocol", "StoreAPI",
-                "Threading", "Cryptography", nioCore, nioPosix, log,
+                "Threading", "Cryptography", "YAMLReading", nioCore, nioPosix, log,
             ],
             swiftSettings: strict),
         .target(
@@ -331,7 +331,7 @@ let package = Package(
                 "RecordStore", "Primitives", "ResourceLimits", "CJemalloc", "StoreAPI",
                 "ServiceSupport", "EtcdAPI", "RecordsAPI", "AdminAPI", "FHIRAPI", "AccessControl",
                 "AccessModel", "AuditTrail", "BearerTokens", nioCore, nioPosix,
-                arguments, log, unixSignals, "Threading", "YAMLReading",
+                arguments, log, unixSignals, "Threading", "JSON",
             ],
             swiftSettings: strict),
         .executableTarget(
@@ -430,6 +430,7 @@ let package = Package(
         test("FHIRProfilesTests", ["FHIRProfiles", "FHIRTerminology", "FHIRValidation", "JSON"]),
         test("FHIRToolsTests", ["FHIRTools", "JSON", "Primitives"]),
         test("XMLReadingTests", ["XMLReading"]),
+        test("YAMLReadingTests", ["YAMLReading", "Primitives"]),
         test("FHIRCoreTests", ["FHIRCore", "JSON"]),
         test(
             "FHIRServerTests",

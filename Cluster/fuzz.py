@@ -1,4 +1,4 @@
-"""Builds and runs a libFuzzer target: the HTTP/2 connection and HPACK decoder, or the FHIR or backup parsers.
+"""Builds and runs a libFuzzer target: the HTTP/2 connection and HPACK decoder, or the FHIR, backup or YAML parsers.
 
 Only the modules under test and the harness are instrumented. They are linked against the rest of
 an existing debug build, so NIO and BoringSSL are not compiled again and that build is not changed.
@@ -15,6 +15,7 @@ from pathlib import Path
 
 import fuzz_fhir
 import fuzz_recovery
+import fuzz_yaml
 
 ROOT = Path(__file__).resolve().parent.parent
 SOURCE_FOLDERS = ("Sources/RPC", "Tests/RPCTests/Fuzzing", "Tests/Fuzz")
@@ -51,7 +52,8 @@ def build(debug: Path, fuzzer: Path) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="Cluster/run fuzz", description=__doc__)
     parser.add_argument("--bin", type=Path, required=True, help=argparse.SUPPRESS)
-    parser.add_argument("--target", choices=("http2", "fhir", "recovery"), default="http2", help="what to fuzz")
+    parser.add_argument("--target", choices=("http2", "fhir", "recovery", "yaml"), default="http2",
+                        help="what to fuzz")
     parser.add_argument("--minutes", type=float, default=10, help="run time; 0 only builds")
     parser.add_argument("--dir", type=Path, default=ROOT / ".build" / "fuzz",
                         help="directory for the fuzzer, its corpus and failing inputs; "
@@ -74,6 +76,9 @@ def main() -> int:
         elif options.target == "recovery":
             fuzz_recovery.write_seeds(folder / "corpus")
             fuzz_fhir.build(options.bin, fuzzer, fuzz_recovery.INSTRUMENTED, fuzz_recovery.HARNESS)
+        elif options.target == "yaml":
+            fuzz_yaml.write_seeds(folder / "corpus")
+            fuzz_fhir.build(options.bin, fuzzer, fuzz_yaml.INSTRUMENTED, fuzz_yaml.HARNESS)
         else:
             build(options.bin, fuzzer)
     except subprocess.CalledProcessError as error:

@@ -10,6 +10,5 @@ listen-client-urls: http://localhost:2379
 listen-peer-urls: http://localhost:2380
 listen-fhir-urls: http://localhost:8080
 
-# text or json
-log-format: text
-log-level: info
+# log-format: json
+# log-level: info

@@ -38,7 +38,8 @@ package func makeFHIRApplication(
                 security: settings.security, limiter: limiter)
         },
         configuration: ApplicationConfiguration(
-            address: .hostname(settings.host, port: settings.port)),
+            address: settings.socketPath.map { .unixDomainSocket(path: $0) }
+                ?? .hostname(settings.host, port: settings.port)),
         onServerRunning: { channel in
             // Fails only when the listener is closed.
             try? await channel.eventLoop.submit { try limiter.attach(toListener: channel) }.get()

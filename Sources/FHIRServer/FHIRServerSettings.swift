@@ -7,6 +7,8 @@ package struct FHIRServerSettings: Sendable {
     package var host: String
     /// 0: one that is free, which `FHIRHTTPServer.start` returns.
     package var port: Int
+    /// A Unix socket to listen on instead of `host` and `port`.
+    package var socketPath: String?
     /// Without a slash at the end, `https://fhir.example.org/fhir`; what full URLs in answers start
     /// with. nil: from the request's Host and forwarding headers.
     package var baseURL: String?

@@ -159,7 +159,7 @@ package final class Node: Sendable {
         try await replicator.outlastEarlierPromise()
         let clocks = try leases.leaseClocks()
         try await transport.listen(
-            on: configuration.listenPeerURLs, limits: configuration.processLimits)
+            on: configuration.peerListeners, limits: configuration.processLimits)
         transport.dial()
 
         // Random, so that a peer's response to an earlier start matches no request of this one.

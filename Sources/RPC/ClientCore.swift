@@ -270,7 +270,7 @@ final class ClientCore: @unchecked Sendable {
 
     private func connectFailed(_ reason: String) {
         if case .connecting = state { state = .idle }
-        failQueue(RPCStatus(.unavailable, "cannot connect to \(target.authority): \(reason)"))
+        failQueue(RPCStatus(.unavailable, "cannot connect to \(target.name): \(reason)"))
         tellIfClosed()
     }
 

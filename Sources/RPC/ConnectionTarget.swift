@@ -6,6 +6,8 @@ import TransportSecurity
 /// Where a client's connections lead.
 enum ConnectionTarget: Sendable {
     case address(host: String, port: Int, ClientSecurity?)
+    /// A Unix socket. With TLS, the server's certificate must be valid for `localhost`.
+    case socket(path: String, ClientSecurity?)
     /// A server of this process: the body gives the client's end of a new connection.
     case local(@Sendable () throws -> NIOBSDSocket.Handle)
 
@@ -13,17 +15,26 @@ enum ConnectionTarget: Sendable {
     var authority: String {
         switch self {
         case .address(let host, let port, _): "\(host):\(port)"
-        case .local: "localhost"
+        case .socket, .local: "localhost"
         }
     }
 
-    var isSecure: Bool {
-        if case .address(_, _, .some) = self { true } else { false }
+    /// For errors.
+    var name: String { if case .socket(let path, _) = self { path } else { authority } }
+
+    var isSecure: Bool { tls != nil }
+
+    private var tls: (security: ClientSecurity, host: String)? {
+        switch self {
+        case .address(let host, _, let security): security.map { ($0, host) }
+        case .socket(_, let security): security.map { ($0, "localhost") }
+        case .local: nil
+        }
     }
 
     /// The first handler, with TLS.
     func makeSecurityHandler() throws -> (any ChannelHandler)? {
-        guard case .address(let host, _, let security?) = self else { return nil }
+        guard let (security, host) = tls else { return nil }
         return try security.makeHandler(host: host)
     }
 
@@ -45,6 +56,8 @@ enum ConnectionTarget: Sendable {
             let bound = NIOLoopBound(
                 bootstrap.channelOption(.tcpOption(.tcp_nodelay), value: 1), eventLoop: eventLoop)
             return (lookup.connect { bound.value }, lookup)
+        case .socket(let path, _):
+            return (bootstrap.connect(unixDomainSocketPath: path), nil)
         case .local(let open):
             do {
                 return (bootstrap.withConnectedSocket(try open()), nil)

@@ -35,6 +35,16 @@ package final class RPCClient: Sendable {
             logger: logger)
     }
 
+    /// A client of the server on a Unix socket.
+    package convenience init(
+        socketPath: String, settings: RPCClientSettings = RPCClientSettings(),
+        security: ClientSecurity? = nil, group: any EventLoopGroup, logger: Logger
+    ) {
+        self.init(
+            target: .socket(path: socketPath, security), settings: settings, group: group,
+            logger: logger)
+    }
+
     init(
         target: ConnectionTarget, settings: RPCClientSettings, group: any EventLoopGroup,
         logger: Logger

@@ -83,6 +83,20 @@ package final class RPCServer: Sendable {
     ///
     /// - Returns: the address it listens on.
     package func start(host: String, port: Int) async throws(RPCServerError) -> SocketAddress {
+        try await start(host: host, port: port) {
+            $0.childChannelOption(.tcpOption(.tcp_nodelay), value: 1).childKeepalive()
+                .bind(host: host, port: port)
+        }
+    }
+
+    /// Serves on a Unix socket. Its file must not exist, and is removed when the server stops.
+    package func start(socketPath: String) async throws(RPCServerError) -> SocketAddress {
+        try await start(host: socketPath, port: 0) { $0.bind(unixDomainSocketPath: socketPath) }
+    }
+
+    private func start(
+        host: String, port: Int, bind: (ServerBootstrap) -> EventLoopFuture<any Channel>
+    ) async throws(RPCServerError) -> SocketAddress {
         let mayStart = state.withLock { state in
             defer { state.isStarted = true }
             return !state.isStarted && !state.isStopping
@@ -96,8 +110,6 @@ package final class RPCServer: Sendable {
                     try self.limiter.attach(toListener: channel)
                 }
             }
-            .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
-            .childKeepalive()
             .childChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     try self.limiter.admit(channel)
@@ -105,7 +117,7 @@ package final class RPCServer: Sendable {
                 }
             }
         do {
-            let listener = try await bootstrap.bind(host: host, port: port).get()
+            let listener = try await bind(bootstrap).get()
             let isStopping = state.withLock { state in
                 state.listener = listener
                 return state.isStopping

@@ -1,12 +1,31 @@
+import Logging
+import NIOPosix
+import RPC
+import TransportSecurity
+
 /// Where a node is found.
 struct Endpoint: Hashable, Sendable {
     var host: String
     var port: Int
     /// nil: the text had no scheme, and the client's settings decide.
     var isSecure: Bool?
+    /// `host` is the path of a Unix socket, and `port` is 0.
+    var isSocket = false
 
-    /// `host:port`, `http://host:port` or `https://host:port`.
+    /// `host:port`, `http://host:port`, `https://host:port`, `unix://path` or `unixs://path`.
     init(_ text: String) throws(SpineError) {
+        if let scheme = ["unix://", "unixs://"].first(where: text.hasPrefix) {
+            host = String(text.dropFirst(scheme.count))
+            port = 0
+            isSecure = scheme == "unixs://"
+            isSocket = true
+            guard (1...107).contains(host.utf8.count), !host.utf8.contains(0) else {
+                throw SpineError(
+                    code: .invalidArgument,
+                    message: "endpoint \(text) must be \(scheme)PATH with a path of 1 to 107 bytes")
+            }
+            return
+        }
         var rest = text[...]
         for (scheme, isSecure) in [("https://", true), ("http://", false)]
         where rest.hasPrefix(scheme) {
@@ -27,5 +46,20 @@ struct Endpoint: Hashable, Sendable {
         self.port = port
     }
 
-    var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
+    func makeClient(settings: RPCClientSettings, security: ClientSecurity?) -> RPCClient {
+        let group = MultiThreadedEventLoopGroup.singleton
+        let logger = Logger(label: "spine.client") { _ in SwiftLogNoOpLogHandler() }
+        return isSocket
+            ? RPCClient(
+                socketPath: host, settings: settings, security: security, group: group,
+                logger: logger)
+            : RPCClient(
+                host: host, port: port, settings: settings, security: security, group: group,
+                logger: logger)
+    }
+
+    var description: String {
+        if isSocket { return "\(isSecure == true ? "unixs" : "unix")://\(host)" }
+        return host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
+    }
 }

@@ -23,7 +23,7 @@ struct RequestSpan: Sendable {
     func attempted(at endpoint: Endpoint) {
         span.updateAttributes { attributes in
             attributes["server.address"] = endpoint.host
-            attributes["server.port"] = endpoint.port
+            if !endpoint.isSocket { attributes["server.port"] = endpoint.port }
         }
     }
 

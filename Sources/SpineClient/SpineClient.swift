@@ -87,18 +87,18 @@ public final class SpineClient: Sendable {
             ? try (settings.security ?? Security()).load() : nil
         var rpcSettings = RPCClientSettings()
         if endpoints.count > 1 {
-            rpcSettings.fallbackServers = endpoints.map { (host: $0.host, port: $0.port) }
+            rpcSettings.fallbackServers = endpoints.filter { !$0.isSocket }
+                .map { (host: $0.host, port: $0.port) }
         } else {
             // Without another endpoint to try, the lookup may use all of a call's time.
             rpcSettings.lookupTimeout = max(rpcSettings.lookupTimeout, settings.timeout)
         }
         let servers = endpoints.map { endpoint in
-            let rpc = RPCClient(
-                host: endpoint.host, port: endpoint.port, settings: rpcSettings,
-                security: isSecure(endpoint) ? security : nil,
-                group: MultiThreadedEventLoopGroup.singleton,
-                logger: Logger(label: "spine.client") { _ in SwiftLogNoOpLogHandler() })
-            return (endpoint, rpc)
+            (
+                endpoint,
+                endpoint.makeClient(
+                    settings: rpcSettings, security: isSecure(endpoint) ? security : nil)
+            )
         }
         try self.init(servers, keyspace, settings)
     }

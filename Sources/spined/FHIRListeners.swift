@@ -38,6 +38,7 @@ struct FHIRListeners {
             (settings.host, settings.port, settings.security) = (
                 url.host, url.port, url.isSecure ? security : nil
             )
+            settings.socketPath = url.socketPath
             settings.gatekeeper = gatekeeper
             settings.memory = node.configuration.processLimits.memory
             settings.limiter = node.configuration.processLimits.makeLimiter(.fhir, logger: logger)
@@ -51,6 +52,7 @@ struct FHIRListeners {
                     "--listen-fhir-urls: cannot listen on \(url): \(ErrorText.describe(error)); is another process "
                         + "using the port?")
             }
+            try SocketFile.allowGroup(url, flag: "--listen-fhir-urls")
             servers.append(server)
         }
         let indexer = FHIRIndexer(

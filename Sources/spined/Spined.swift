@@ -23,11 +23,17 @@ struct Spined: AsyncParsableCommand {
             "One node of a Spine record store. Flags and ports are etcd's where the meaning is.",
         version: "spined 0.2.0-dev (etcd API \(EtcdService.version))")
 
+    @Option(
+        help: "A YAML file whose keys are these flags. Flags and ETCD_ variables override it.")
+    var configFile = ""
     @Option(help: "Human-readable name of this member.")
     var name = "default"
     @Option(help: "Path to the data directory; NAME.spine when not given.")
     var dataDir = ""
-    @Option(help: "Comma-separated URLs to listen on for clients (gRPC and HTTP/1.1).")
+    @Option(
+        help:
+            "Comma-separated URLs to listen on for clients (gRPC and HTTP/1.1); unix://PATH for a Unix socket."
+    )
     var listenClientUrls = "http://localhost:2379"
     @Option(
         help:
@@ -92,6 +98,7 @@ struct Spined: AsyncParsableCommand {
             "Comma-separated URLs to listen on for FHIR; empty serves none. (default: port 8080 of localhost, https:// with --cert-file)"
     )
     var listenFhirUrls: String?
+    @OptionGroup var log: LogOptions
     @OptionGroup var accessOptions: AccessOptions
     @OptionGroup var limits: LimitOptions
     @OptionGroup var encryption: EncryptionOptions
@@ -99,39 +106,12 @@ struct Spined: AsyncParsableCommand {
     @OptionGroup var clientSecurity: ClientSecurityOptions
     @OptionGroup var peerSecurity: PeerSecurityOptions
 
-    /// etcd's ways to write flags come first, then the parser of options.
-    static func main() async {
-        var arguments: StartArguments?
-        do {
-            let given = try StartArguments(
-                Array(CommandLine.arguments.dropFirst()),
-                environment: ProcessInfo.processInfo.environment)
-            arguments = given
-            let command = try parse(given.words)
-            given.warnings.forEach(say)
-            try await command.run()
-        } catch let error as ConfigurationError {
-            say(error.description)
-            arguments?.origins(of: error.description).forEach(say)
-            exit(withError: ExitCode(1))
-        } catch {
-            if exitCode(for: error) != .success {
-                arguments?.origins(of: message(for: error)).forEach(say)
-            }
-            exit(withError: error)
-        }
-    }
-
-    private static func say(_ line: String) {
-        FileHandle.standardError.write(Data("spined: \(line)\n".utf8))
-    }
-
     func run() async throws {
         let signals = await StopSignals()
         // RocksDB creates its files with 0644 and its directories with 0755.
         umask(0o077)
         raiseFileLimit()
-        let logger = Self.makeLogger()
+        let logger = log.makeLogger()
         if !Allocator.returnMemoryAtRest() {
             logger.warning("jemalloc has no threads of its own: memory is given back late")
         }
@@ -190,7 +170,7 @@ struct Spined: AsyncParsableCommand {
             listenFhirUrls ?? "\(isSecure ? "https" : "http")://localhost:8080"
         let fhirURLs =
             listenFhirUrls.isEmpty
-            ? [] : try HostPort.list(listenFhirUrls, flag: "--listen-fhir-urls")
+            ? [] : try Self.listeners(listenFhirUrls, flag: "--listen-fhir-urls")
 
         func security(
             _ protocols: [String]
@@ -202,7 +182,7 @@ struct Spined: AsyncParsableCommand {
         }
         let metricsURLs =
             listenMetricsUrls.isEmpty
-            ? [] : try HostPort.list(listenMetricsUrls, flag: "--listen-metrics-urls")
+            ? [] : try Self.listeners(listenMetricsUrls, flag: "--listen-metrics-urls")
         if let secure = metricsURLs.first(where: \.isSecure), !isSecure {
             throw ConfigurationError(
                 "--listen-metrics-urls: \(secure) needs --cert-file and --key-file")
@@ -216,8 +196,8 @@ struct Spined: AsyncParsableCommand {
         let eventLoopCount = 2
         let eventLoops = MultiThreadedEventLoopGroup(numberOfThreads: eventLoopCount)
         let listeners = [
-            ("--listen-peer-urls", configuration.listenPeerURLs),
-            ("--listen-client-urls", configuration.listenClientURLs),
+            ("--listen-peer-urls", configuration.peerListeners),
+            ("--listen-client-urls", configuration.clientListeners),
             ("--listen-metrics-urls", metricsURLs), ("--listen-fhir-urls", fhirURLs),
         ]
         try PortCheck.run(listeners.flatMap { flag, urls in urls.map { (flag: flag, url: $0) } })
@@ -225,33 +205,39 @@ struct Spined: AsyncParsableCommand {
             requestMemoryBytes: limits.requestMemoryBytes, cgroupBytes: LimitOptions.cgroupBytes,
             metricsListeners: metricsURLs.count, fhirListeners: fhirURLs.count,
             eventLoops: eventLoopCount, logger: logger)
+        let manager = ServiceManager(logger: logger)
+        manager.starting("Opening the data directory")
         let joining = try await ClusterJoining.run(
             configuration, eventLoops: eventLoops, logger: logger)
-        let raise = signals.raise
+        let (raise, format) = (signals.raise, log.format)
         let node = try Node.open(
             configuration, joining: joining, eventLoops: eventLoops, logger: logger,
             removed: { why in
-                Self.say("stopping: \(why)")
+                format.say("stopping: \(why)", level: .notice)
+                manager.stopping(why)
                 raise()
             }
         ) { why in
             // Not a clean stop: what could not be written must not be flushed either.
-            Self.say("stopping: \(why)")
+            format.say("stopping: \(why)", level: .critical)
             _exit(1)
         }
         try await node.start()
         keyReloads?.deliver(to: node)
         node.addCertificateMetrics(client: clientPort)
-        let stop = signals.first { node.stopWaiting() }
+        let stop = signals.first {
+            manager.stopping("Stopping")
+            node.stopWaiting()
+        }
         let store = NodeStore(node)
         let status = try await StatusListeners.start(
             node: node, store: store, urls: metricsURLs, security: clientPort,
             eventLoops: eventLoops,
             logger: logger)
-        await node.caughtUp()
+        await manager.catchingUp(isJoining: configuration.joinsExisting) { await node.caughtUp() }
         let access = try await accessOptions.start(node: node, store: store, logger: logger)
         let clients = try await ClientListeners.start(
-            node: node, store: store, access: access, urls: configuration.listenClientURLs,
+            node: node, store: store, access: access, urls: configuration.clientListeners,
             security: clientPort,
             eventLoops: eventLoops, logger: logger)
         let fhir = try await FHIRListeners.start(
@@ -259,6 +245,7 @@ struct Spined: AsyncParsableCommand {
             settings: fhirOptions.settings,
             security: fhirPort, logger: logger)
         status.clientsAreServed()
+        manager.ready("Serving clients as member \(node.id) (\(name))")
         logger.info(
             "serving",
             metadata: [
@@ -277,9 +264,8 @@ struct Spined: AsyncParsableCommand {
         try await eventLoops.shutdownGracefully()
     }
 
-    private static func makeLogger() -> Logger {
-        LoggingSystem.bootstrap(StreamLogHandler.standardError)
-        return Logger(label: "spined")
+    private static func listeners(_ urls: String, flag: String) throws -> [HostPort] {
+        HostPort.listeners(for: try HostPort.listWithSockets(urls, flag: flag))
     }
 
     /// Clients, peers and table files each take a descriptor: what the system allows is taken.

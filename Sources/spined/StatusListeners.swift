@@ -56,10 +56,15 @@ extension RPCServer {
     /// - Parameter flag: that gave the address, for the error.
     func listen(at url: HostPort, flag: String) async throws(ConfigurationError) {
         do throws(RPCServerError) {
-            _ = try await start(host: url.host, port: url.port)
+            if let path = url.socketPath {
+                _ = try await start(socketPath: path)
+            } else {
+                _ = try await start(host: url.host, port: url.port)
+            }
         } catch {
             throw ConfigurationError(
                 "\(flag): cannot listen on \(url): \(error); is another process using the port?")
         }
+        try SocketFile.allowGroup(url, flag: flag)
     }
 }

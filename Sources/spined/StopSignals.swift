@@ -6,6 +6,9 @@ import UnixSignals
 struct StopSignals {
     private let requests = AsyncStream.makeStream(of: Int32.self)
 
+    /// SIGHUP never ends the process. With encryption, `EncryptionOptions` traps it later.
+    static func ignoreHangup() { signal(SIGHUP, SIG_IGN) }
+
     init() async {
         signal(SIGPIPE, SIG_IGN)
         let signals = await UnixSignalsSequence(trapping: .sigterm, .sigint)

@@ -37,7 +37,7 @@ extension NodeConfiguration {
         let plan = DescriptorPlan(
             descriptors: descriptors,
             listeners: .init(
-                client: listenClientURLs.count, peer: listenPeerURLs.count,
+                client: clientListeners.count, peer: peerListeners.count,
                 metrics: metricsListeners, fhir: fhirListeners),
             eventLoops: eventLoops
                 + (fhirListeners > 0 ? NIOSingletons.groupLoopCountSuggestion : 0),

@@ -17,6 +17,8 @@ package struct HostPort: Hashable, Comparable, Sendable, CustomStringConvertible
     package var host: String
     package var port: Int
     package var isSecure: Bool
+    /// Set for a listener on a Unix socket, whose host and port mean nothing.
+    package var socketPath: String?
     package init(host: String, port: Int, isSecure: Bool = false) {
         self.host = host
         self.port = port
@@ -26,7 +28,10 @@ package struct HostPort: Hashable, Comparable, Sendable, CustomStringConvertible
     package static func < (a: Self, b: Self) -> Bool { (a.host, a.port) < (b.host, b.port) }
 
     /// As etcd writes URLs.
-    package var description: String { "\(isSecure ? "https" : "http")://\(authority)" }
+    package var description: String {
+        if let socketPath { return "\(isSecure ? "unixs" : "unix")://\(socketPath)" }
+        return "\(isSecure ? "https" : "http")://\(authority)"
+    }
     package var authority: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
 
     /// One can listen there, and nobody can call it.
@@ -175,9 +180,11 @@ package struct NodeConfiguration: Sendable {
         self.dataDirectory = dataDirectory.isEmpty ? "\(name).spine" : dataDirectory
         self.zone = zone
         self.clusterToken = clusterToken
-        self.listenClientURLs = try HostPort.list(listenClientURLs, flag: "--listen-client-urls")
+        self.listenClientURLs = try HostPort.listWithSockets(
+            listenClientURLs, flag: "--listen-client-urls")
         self.advertiseClientURLs = try Self.advertised(
-            advertiseClientURLs, flag: "--advertise-client-urls", listening: self.listenClientURLs)
+            advertiseClientURLs, flag: "--advertise-client-urls", listening: self.listenClientURLs,
+            allowsSockets: true)
         self.listenPeerURLs = try HostPort.list(listenPeerURLs, flag: "--listen-peer-urls")
         self.initialAdvertisePeerURLs = try Self.advertised(
             initialAdvertisePeerURLs, flag: "--initial-advertise-peer-urls",
@@ -248,16 +255,23 @@ package struct NodeConfiguration: Sendable {
     }
 
     private static func advertised(
-        _ text: String?, flag: String, listening urls: [HostPort]
+        _ text: String?, flag: String, listening urls: [HostPort], allowsSockets: Bool = false
     ) throws(ConfigurationError) -> [HostPort] {
+        if let text, allowsSockets { return try HostPort.listWithSockets(text, flag: flag) }
         if let text { return try HostPort.list(text, flag: flag) }
         if let url = urls.first(where: \.isEveryAddress) {
             throw ConfigurationError(
                 "\(flag): say at which address others find this node; it listens on \(url), which is "
                     + "every address of the machine")
         }
-        return urls
+        // Other machines cannot reach a Unix socket.
+        let remote = urls.filter { $0.socketPath == nil }
+        return remote.isEmpty ? urls : remote
     }
+
+    /// The addresses that are bound for `listenClientURLs` and `listenPeerURLs`.
+    package var clientListeners: [HostPort] { HostPort.listeners(for: listenClientURLs) }
+    package var peerListeners: [HostPort] { HostPort.listeners(for: listenPeerURLs) }
 
     /// Voters of a cluster: more add cost to each write and no safety that zones give.
     package static let membersMax = 9

@@ -11,7 +11,14 @@ import TransportSecurity
 package enum PortCheck {
     package static func run(_ addresses: [(flag: String, url: HostPort)]) throws(ConfigurationError)
     {
+        var socketPaths: Set<String> = []
         for (flag, url) in addresses {
+            if let path = url.socketPath {
+                let isNew = socketPaths.insert(path).inserted
+                guard let reason = isNew ? SocketFile.prepare(path) : "the path is given twice"
+                else { continue }
+                throw ConfigurationError("\(flag): cannot listen on \(url): \(reason)")
+            }
             let address: SocketAddress
             do {
                 address = try SocketAddress.makeAddressResolvingHost(url.host, port: url.port)
@@ -28,7 +35,7 @@ package enum PortCheck {
     }
 
     /// - Returns: the error number; nil: the address can be bound.
-    private static func bindOnce(_ address: SocketAddress) -> Int32? {
+    static func bindOnce(_ address: SocketAddress) -> Int32? {
         let descriptor = socket(
             Int32(address.protocol.rawValue), Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0
         )

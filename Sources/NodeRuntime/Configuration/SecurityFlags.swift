@@ -61,7 +61,8 @@ package struct SecurityFlags: Sendable {
                 "\(flag): \(secure) needs \(prefix)cert-file and \(prefix)key-file")
         }
         guard isPrepared else { return nil }
-        if let clear = urls.first(where: { !$0.isSecure }) {
+        // A Unix socket is not on the network, and its file's mode restricts who connects.
+        if let clear = urls.first(where: { !$0.isSecure && $0.socketPath == nil }) {
             throw ConfigurationError(
                 "\(flag): \(clear) would serve clear text beside \(prefix)cert-file: say https://, or "
                     + "leave the URL out")

@@ -1,7 +1,8 @@
 /// A command line and an environment as etcd takes them, in the words that `spined` parses.
 ///
 /// Go's flags have one dash or two, and truth values such as `--client-cert-auth=true`. Each may be given
-/// by a variable instead: `ETCD_CLIENT_CERT_AUTH`. The command line wins.
+/// by a variable instead: `ETCD_CLIENT_CERT_AUTH`, or by a key of `--config-file`. The command line
+/// overrides a variable, and both override the file.
 package struct StartArguments: Sendable {
     static let variablePrefix = "ETCD_"
 
@@ -10,10 +11,18 @@ package struct StartArguments: Sendable {
     package private(set) var warnings: [String] = []
     /// The flags that variables have set.
     private var fromVariables: [StartFlag] = []
+    private var fromFile: [ConfigurationFile.Setting] = []
+    /// Of the flags that are served, by `StartFlag.option`.
+    private var values: [String: String] = [:]
 
-    /// - Parameter commandLine: without the program's name.
+    /// Reads the configuration file, if one is named.
+    ///
+    /// - Parameters:
+    ///   - commandLine: without the program's name.
+    ///   - ownFlags: the flags of `spined` by name, and whether each is Boolean.
     package init(
-        _ commandLine: [String], environment: [String: String]
+        _ commandLine: [String], environment: [String: String],
+        ownFlags: () -> [String: Bool] = { [:] }
     ) throws(ConfigurationError) {
         var rest = commandLine[...]
         var given: [(flag: StartFlag, value: String)] = []
@@ -36,17 +45,30 @@ package struct StartArguments: Sendable {
         // Of two that are alike the parser takes the later one.
         try takeVariables(environment, besides: Set(given.map { $0.flag.option }))
         for (flag, value) in given { try take(flag, value, givenBy: "--\(flag.name)") }
+        if let path = values["config-file"], !path.isEmpty {
+            let file = try ConfigurationFile(
+                ConfigurationFile.read(path), path: path, ownFlags: ownFlags())
+            let names = own.filter { $0.hasPrefix("--") }
+                .map { String($0.dropFirst(2).prefix { $0 != "=" }) }
+            try takeFile(file, besides: Set(given.map { $0.flag.option } + names))
+        }
         words += own
     }
 
-    /// Which variables have set what an error speaks of: a line for each.
+    /// The value of one of etcd's flags, wherever it was given.
+    package func value(of name: String) -> String? { values[name] }
+
+    /// Which variables and keys have set what an error speaks of: a line for each.
     package func origins(of error: String) -> [String] {
         let words = error.split { !$0.isLetter && $0 != "-" }
-        return fromVariables.filter { flag in words.contains { $0 == "--\(flag.option)" } }
-            .map { "--\($0.option) comes from the environment: \($0.variable)" }
+        let sources =
+            fromVariables.map { (option: $0.option, source: "the environment: \($0.variable)") }
+            + fromFile.map { (option: $0.flag.option, source: $0.origin) }
+        return sources.filter { words.contains("--\($0.option)"[...]) }
+            .map { "--\($0.option) comes from \($0.source)" }
     }
 
-    private static func flag(in word: String) -> (StartFlag, value: String?)? {
+    static func flag(in word: String) -> (StartFlag, value: String?)? {
         guard word.hasPrefix("-") else { return nil }
         let parts = word.drop { $0 == "-" }
             .split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
@@ -84,7 +106,22 @@ package struct StartArguments: Sendable {
         }
     }
 
-    /// - Parameter source: the flag or the variable, for what is said of it.
+    private mutating func takeFile(
+        _ file: ConfigurationFile, besides given: Set<String>
+    ) throws(ConfigurationError) {
+        for setting in file.settings {
+            let option = setting.flag.option
+            let variable = fromVariables.first { $0.option == option }?.variable
+            if let other = given.contains(option) ? "--\(option)" : variable {
+                warnings.append("\(setting.origin) is not read, because \(other) is given")
+                continue
+            }
+            try take(setting.flag, setting.value, givenBy: setting.origin)
+            fromFile.append(setting)
+        }
+    }
+
+    /// - Parameter source: the flag, the variable or the key, for what is said of it.
     private mutating func take(
         _ flag: StartFlag, _ value: String, givenBy source: String
     ) throws(ConfigurationError) {
@@ -95,6 +132,7 @@ package struct StartArguments: Sendable {
             }
             value = "\(truth)"
         }
+        if flag.meaning == .served { values[flag.option] = value }
         switch flag.meaning {
         case .served where flag.isBoolean:
             words.removeAll { $0 == "--\(flag.option)" }

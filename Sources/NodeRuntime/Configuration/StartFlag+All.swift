@@ -24,6 +24,7 @@ extension StartFlag {
             "tls-min-version", "tls-max-version",
             "experimental-watch-progress-notify-interval", "watch-progress-notify-interval",
             "experimental-corrupt-check-time", "corrupt-check-time",
+            "config-file", "log-format", "log-level", "logger",
         ].map { StartFlag($0, .served) }
     private static let servedBooleans: [StartFlag] = [
         StartFlag("client-cert-auth", isBoolean: true, .served),
@@ -32,8 +33,6 @@ extension StartFlag {
 
     private static let storage: [StartFlag] = [
         StartFlag("wal-dir", .refused(as: [""], "the log stands in --data-dir")),
-        StartFlag(
-            "config-file", .refused(as: [""], "what it says can be given by flags and variables")),
         StartFlag(
             "force-new-cluster", isBoolean: true,
             .refused(
@@ -57,6 +56,9 @@ extension StartFlag {
         StartFlag("enable-v2", isBoolean: true, .refused(as: ["false"], "there is no v2 API")),
         StartFlag("experimental-enable-v2v3", .refused(as: [""], "there is no v2 API")),
         StartFlag(
+            "enable-grpc-gateway", isBoolean: true,
+            .refused(as: ["true"], "the JSON gateway is always served")),
+        StartFlag(
             "listen-client-http-urls",
             .refused(as: [""], "--listen-client-urls speak HTTP/1.1, too")),
     ]
@@ -68,6 +70,7 @@ extension StartFlag {
             .refused(as: ["true"], "a peer's certificate is checked against its peer URLs instead")),
         StartFlag("auto-tls", isBoolean: true, .refused(as: ["false"], certificates)),
         StartFlag("peer-auto-tls", isBoolean: true, .refused(as: ["false"], certificates)),
+        StartFlag("self-signed-cert-validity", .idle(as: ["1"], certificates)),
         StartFlag("host-whitelist", .refused(as: ["", "*"], "a request's host is not looked at")),
         StartFlag("cors", .idle("pages of other origins are not let in, whatever it says")),
     ]
@@ -85,13 +88,12 @@ extension StartFlag {
         StartFlag(
             "enable-pprof", isBoolean: true,
             .idle(as: ["false"], "Cluster/run flame-graph shows where time is spent")),
-        StartFlag("logger", .idle(log)),
-        StartFlag("log-outputs", .idle(as: ["default", "stderr"], log)),
-        StartFlag("log-level", .idle(as: ["info"], log)),
+        StartFlag(
+            "log-outputs", .idle(as: ["default", "stderr"], "the log goes to standard error")),
         StartFlag("log-package-levels", .idle(as: [""], log)),
         StartFlag("debug", isBoolean: true, .idle(as: ["false"], log)),
     ]
-    private static let log = "the log goes to standard error, from level info on"
+    private static let log = "use --log-level"
 
     /// What only says how etcd goes about its work.
     private static let tuning: [StartFlag] = [
