@@ -40,6 +40,10 @@ demo             test  second  Cluster/demo.py --generated-only
 lab-history      test  first   Tests/Durability/lab_history_test.py
 up               full  first   Tests/Clients/up_test.py
 flags            full  first   Tests/Clients/flags_test.py
+config-file      full  first   Tests/Clients/config_file_test.py
+listeners        full  first   Tests/Clients/listeners_test.py
+service          full  first   Tests/Clients/service_test.py
+package          full  first   Tests/Package/package_test.py
 queries          full  first   Tests/Clients/queries_test.py
 python-etcd3     full  first   Tests/Clients/python_etcd3_test.py
 gateway          full  first   Tests/Clients/gateway_test.py

@@ -15,6 +15,7 @@ RECOVERY_PACKAGES=(age zstd openssl etcd-client python3-boto3)
 LAB_PACKAGES=(iproute2 nftables vde-switch vde-wirefilter iputils-ping strace gcc libc6-dev etcd-client)
 PROFILE_PACKAGES=(linux-perf)
 PACKAGING_PACKAGES=(binutils dpkg-dev patchelf python3)
+PACKAGE_TEST_PACKAGES=("${PACKAGING_PACKAGES[@]}" fish lintian man-db mmdebstrap procps systemd-container zsh)
 TEST_PACKAGES=("${POWER_PACKAGES[@]}" etcd-client etcd-server nghttp2-client strace openssl rocksdb-tools
     curl iproute2 python3-grpcio python3-etcd3 python3-pip python3-jwt python3-cryptography "${RECOVERY_PACKAGES[@]}")
 
