@@ -1,0 +1,65 @@
+#!/usr/bin/env bash
+# Runs beside spined. Hands it its own peer certificate, and removes the members that scaling down has made surplus.
+set -uo pipefail
+# shellcheck source=Cluster/kubernetes/spine/scripts/common.sh
+. "${0%/*}/common.sh"
+
+ORDINAL=${POD_NAME##*-}
+installed=""
+settled=""
+
+# Pods share one template, so the volume has every member's key. Only this container, which opens no port, mounts it.
+# The files are swapped together, through a symbolic link.
+install_peer_certificate() {
+    local source digest copy previous
+    source=$(readlink -f "/etc/spine/peers/$ORDINAL")
+    if [ ! -e "$source/tls.crt" ]; then
+        log "waiting for Secret $PEER_SECRET_PREFIX-$ORDINAL"
+        return 1
+    fi
+    digest=$(cat "$source"/{tls.crt,tls.key,ca.crt} | sha256sum) || return 1
+    [ "$digest" != "$installed" ] || return 0
+    previous=$(readlink /run/spine/peer)
+    copy=$(mktemp --directory /run/spine/peer.XXXXXX) || return 1
+    if ! cp --dereference "$source"/{tls.crt,tls.key,ca.crt} "$copy"; then
+        rm -r "$copy"
+        return 1
+    fi
+    ln --symbolic --force --no-dereference "$copy" /run/spine/peer.next &&
+        mv --no-target-directory /run/spine/peer.next /run/spine/peer || return 1
+    [ -z "$previous" ] || rm -r "$previous"
+    installed=$digest
+    log "installed the peer certificate"
+}
+
+# Removes at most one member: the highest surplus ordinal. The cluster refuses a removal that would cost its quorum.
+remove_surplus() {
+    local replicas list id status url ordinal
+    replicas=$(desired_replicas) || return 1
+    [ "$replicas" != "$settled" ] || return 0
+    settled=""
+    list=$(members) || return 1
+    # Read again after the list, so that a member which a later scale-up added is not taken for surplus.
+    replicas=$(desired_replicas) || return 1
+    for ((ordinal = 8; ordinal >= FOUNDERS; ordinal--)); do
+        is_surplus "$ordinal" "$replicas" || break
+        while read -r id status url; do
+            [ "$url" = "$(peer_url "$CLUSTER-$ordinal")" ] || continue
+            [ "$status" != leaving ] || return 0
+            log "removing member $id ($CLUSTER-$ordinal): the StatefulSet has $replicas replicas"
+            ctl_as operator member remove "$id" >&2
+            return
+        done <<<"$list"
+    done
+    # A pod that was joining during the change may still add itself, so look again while any surplus pod exists.
+    for ((ordinal = replicas; replicas >= FOUNDERS && ordinal <= 8; ordinal++)); do
+        ! getent hosts "$CLUSTER-$ordinal.$PEER_DOMAIN" >/dev/null || return 0
+    done
+    settled=$replicas
+}
+
+while true; do
+    [ "$SCHEME" = http ] || install_peer_certificate
+    ((ORDINAL >= FOUNDERS)) || remove_surplus
+    pause 5
+done

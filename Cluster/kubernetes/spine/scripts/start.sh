@@ -1,0 +1,132 @@
+#!/usr/bin/env bash
+# Starts spined with the given flags, after deciding whether this pod restarts a member, founds the cluster or joins it.
+#
+# Silence from the other pods never leads to founding. Each of the first three pods that has an empty volume writes a
+# random ticket to that volume and to the ConfigMap CLUSTER-bootstrap. Once all three tickets are there, they are fixed
+# as `founders`, and only the volumes that hold them may found. A pod with data offers no ticket, and a replacement
+# volume has another ticket.
+set -euo pipefail
+# shellcheck source=Cluster/kubernetes/spine/scripts/common.sh
+. "${0%/*}/common.sh"
+
+DATA=/var/lib/spine/data
+TICKET=/var/lib/spine/ticket
+BOOTSTRAP=/api/v1/namespaces/$NAMESPACE/configmaps/$CLUSTER-bootstrap
+ORDINAL=${POD_NAME##*-}
+PEER_URL=$(peer_url "$POD_NAME")
+founders=""
+cluster_flags=()
+
+# A pod never changes its node, so a container restart uses the saved zone and does not need the Kubernetes API.
+find_zone() {
+    local node
+    [ -z "${ZONE:-}" ] || return 0
+    if [ "$ZONE_SOURCE" = podLabel ]; then
+        log "the pod has no label topology.kubernetes.io/zone; label the node, or set zones.source=node"
+        exit 1
+    fi
+    [ ! -s /run/spine/zone ] || { ZONE=$(</run/spine/zone) && return 0; }
+    until node=$(kubernetes "/api/v1/nodes/$NODE_NAME"); do
+        log "cannot read node $NODE_NAME; retrying"
+        pause 2
+    done
+    if ! ZONE=$(field topology.kubernetes.io/zone "$node"); then
+        log "node $NODE_NAME has no label topology.kubernetes.io/zone"
+        exit 1
+    fi
+    echo "$ZONE" >/run/spine/zone
+}
+
+patch_bootstrap() {
+    kubernetes "$BOOTSTRAP" --request PATCH --header 'Content-Type: application/merge-patch+json' --data "$1"
+}
+
+# Succeeds, and sets cluster_flags, if this volume is one of the founders.
+found() {
+    local state ticket other version tickets="" initial="" i
+    ((ORDINAL < FOUNDERS)) && [ ! -e "$DATA/removed" ] || return 1
+    state=$(kubernetes "$BOOTSTRAP") || return 1
+    if ! founders=$(field founders "$state"); then
+        if [ ! -s "$TICKET" ]; then
+            cat /proc/sys/kernel/random/uuid >"$TICKET" && sync "$TICKET" "${TICKET%/*}" || return 1
+        fi
+        state=$(patch_bootstrap "{\"data\":{\"ticket-$ORDINAL\":\"$(<"$TICKET")\"}}") || return 1
+        if ! founders=$(field founders "$state"); then
+            for ((i = 0; i < FOUNDERS; i++)); do
+                if ! other=$(field "ticket-$i" "$state"); then
+                    log "not founding a cluster: $CLUSTER-$i has not reported an empty volume"
+                    return 1
+                fi
+                tickets+="_$other"
+            done
+            # The resource version makes this a compare-and-swap.
+            version=$(field resourceVersion "$state") || return 1
+            state="{\"metadata\":{\"resourceVersion\":\"$version\"},\"data\":{\"founders\":\"${tickets#_}\"}}"
+            patch_bootstrap "$state" >/dev/null || return 1
+            founders=${tickets#_}
+        fi
+    fi
+    if [ ! -s "$TICKET" ] || ! ticket=$(<"$TICKET") || [[ _${founders}_ != *_${ticket}_* ]]; then
+        log "not founding a cluster: it was founded before, with another volume"
+        return 1
+    fi
+    for ((i = 0; i < FOUNDERS; i++)); do initial+=",$CLUSTER-$i=$(peer_url "$CLUSTER-$i")"; done
+    cluster_flags=(--initial-cluster-state new --initial-cluster "${initial#,}" --initial-cluster-token "$founders")
+    log "founding the cluster"
+}
+
+# Succeeds, and sets cluster_flags, once the cluster has added this pod. Each change needs a quorum.
+join() {
+    local replicas list id status url initial="$POD_NAME=$PEER_URL"
+    replicas=$(desired_replicas) || return 1
+    if ((ORDINAL >= replicas)); then
+        log "not joining: the StatefulSet has $replicas replicas"
+        return 1
+    fi
+    list=$(members) || return 1
+    # The others may have founded the cluster, with this volume, while that request waited.
+    ! found || return 0
+    # The ConfigMap was re-created. Close it, or the tickets of three successive replacements would add up.
+    [ -n "$founders" ] || patch_bootstrap '{"data":{"founders":"unknown"}}' >/dev/null || return 1
+    rm -f "$TICKET"
+    while read -r id status url; do
+        if [ "$url" != "$PEER_URL" ]; then
+            initial+=",$id=$url"
+        elif [ "$status" = leaving ]; then
+            log "waiting for member $id to leave"
+            return 1
+        else
+            # Even an unstarted member is replaced: it may have voted before it published its name.
+            log "removing member $id, whose data is not on this volume"
+            ctl_as operator member remove "$id" >&2 || return 1
+        fi
+    done <<<"$list"
+    ctl_as operator member add "$POD_NAME" --peer-urls "$PEER_URL" --zone "$ZONE" >/dev/null || return 1
+    # A removed member's data is deleted only now that the cluster has shown that all its voters are up.
+    [ ! -e "$DATA/removed" ] || mv --no-target-directory "$DATA" "$DATA.removed" || return 1
+    cluster_flags=(--initial-cluster-state existing --initial-cluster "$initial")
+    log "joining the cluster"
+}
+
+find_zone
+until [ "$SCHEME" = http ] || [ -e /run/spine/peer/tls.crt ]; do
+    log "waiting for the peer certificate from the container \"manager\""
+    pause 1
+done
+
+if [ -e "$DATA/origin" ] && [ ! -e "$DATA/removed" ]; then
+    log "restarting the member on this volume"
+else
+    until found || join; do pause 2; done
+fi
+rm -rf "$DATA.removed"
+# A ticket is valid once: deleting the data directory must not let this volume found again.
+if [ -e "$TICKET" ]; then
+    (
+        until [ -e "$DATA/origin" ]; do sleep 0.1; done
+        rm "$TICKET"
+    ) &
+fi
+
+exec spined --name "$POD_NAME" --zone "$ZONE" --data-dir "$DATA" --initial-advertise-peer-urls "$PEER_URL" \
+    --advertise-client-urls "$SCHEME://$POD_NAME.$PEER_DOMAIN:2379" "${cluster_flags[@]}" "$@"

@@ -1,0 +1,114 @@
+locals {
+  settings = merge({ log-format = "json" }, var.settings)
+
+  configuration = {
+    for name, member in local.members : name => merge(local.settings, {
+      name                        = name
+      zone                        = member.zone
+      data-dir                    = "/var/lib/spine/data"
+      listen-client-urls          = "https://0.0.0.0:2379"
+      listen-fhir-urls            = "https://0.0.0.0:8080"
+      listen-metrics-urls         = "http://0.0.0.0:2381"
+      listen-peer-urls            = "https://${member.address}:2380"
+      advertise-client-urls       = "https://${member.address}:2379"
+      initial-advertise-peer-urls = "https://${member.address}:2380"
+      initial-cluster             = local.initial_cluster
+      initial-cluster-token       = var.name
+
+      # A member with data ignores this. Without data, `existing` never founds a second cluster.
+      initial-cluster-state = var.bootstrap ? "new" : "existing"
+      cert-file             = "/run/spine-secrets/server.pem"
+      key-file              = "/run/spine-secrets/server-key.pem"
+      peer-cert-file        = "/run/spine-secrets/peer.pem"
+      peer-key-file         = "/run/spine-secrets/peer-key.pem"
+      peer-trusted-ca-file  = "/run/spine-secrets/peer-ca.pem"
+      peer-client-cert-auth = true
+      encryption-key-file   = "/run/spine-secrets/encryption-key"
+    })
+  }
+  initial_cluster = join(",", [for name, member in local.members : "${name}=https://${member.address}:2380"])
+
+  user_data = {
+    for name, member in local.members : name => templatefile("${path.module}/templates/user-data.sh.tftpl", {
+      region         = local.region
+      member         = "${var.name}-${name}"
+      volume         = replace(aws_ebs_volume.data[name].id, "-", "")
+      may_format     = var.bootstrap || var.new_disk == name
+      package_bucket = var.package_bucket
+      packages       = var.packages
+      kms_key        = aws_kms_key.this.arn
+      secret         = aws_secretsmanager_secret.tls[name].arn
+      configuration  = yamlencode(local.configuration[name])
+      fetch_secrets  = file("${path.module}/templates/fetch-secrets.sh")
+    })
+  }
+}
+
+resource "aws_ebs_volume" "data" {
+  for_each = local.members
+
+  availability_zone = each.value.zone
+  type              = "gp3"
+  size              = var.disk.size
+  iops              = var.disk.iops
+  throughput        = var.disk.throughput
+  encrypted         = true
+  kms_key_id        = aws_kms_key.this.arn
+  tags              = { Name = "${var.name}-${each.key}" }
+
+  lifecycle {
+    prevent_destroy = true
+  }
+}
+
+resource "aws_instance" "member" {
+  for_each = local.members
+
+  ami                  = var.ami
+  instance_type        = var.instance_type
+  iam_instance_profile = aws_iam_instance_profile.member[each.key].name
+  user_data            = local.user_data[each.key]
+  tags                 = { Name = "${var.name}-${each.key}" }
+
+  primary_network_interface {
+    network_interface_id = aws_network_interface.member[each.key].id
+  }
+
+  metadata_options {
+    http_endpoint               = "enabled"
+    http_tokens                 = "required"
+    http_put_response_hop_limit = 1
+  }
+
+  root_block_device {
+    volume_type = "gp3"
+    volume_size = 20
+    encrypted   = true
+    kms_key_id  = aws_kms_key.this.arn
+  }
+
+  lifecycle {
+    # A change of any of these would stop or replace all three instances together. They take effect for one member
+    # with `apply -replace`.
+    ignore_changes = [
+      ami, instance_type, user_data, iam_instance_profile, primary_network_interface, root_block_device,
+    ]
+  }
+
+  # The first boot needs these.
+  depends_on = [
+    aws_iam_role_policy.member, aws_route_table_association.member, aws_vpc_endpoint.interface,
+    aws_vpc_security_group_egress_rule.s3, aws_vpc_security_group_egress_rule.flow,
+    aws_vpc_security_group_ingress_rule.flow,
+  ]
+}
+
+resource "aws_volume_attachment" "data" {
+  for_each = local.members
+
+  device_name = "/dev/sdf"
+  instance_id = aws_instance.member[each.key].id
+  volume_id   = aws_ebs_volume.data[each.key].id
+  # So that spined hands over its leadership, and the file system is unmounted.
+  stop_instance_before_detaching = true
+}

@@ -1,0 +1,47 @@
+output "load_balancer" {
+  description = "The DNS name for clients: port 2379, and 8080 for FHIR."
+  value       = aws_lb.this.dns_name
+}
+
+output "endpoints" {
+  description = "For spinectl --endpoints."
+  value       = join(",", [for member in local.members : "https://${member.address}:2379"])
+}
+
+output "initial_cluster" {
+  description = "For spinectl cert create --member."
+  value       = local.initial_cluster
+}
+
+output "members" {
+  description = "Each member's zone, address, instance, volume and TLS secret."
+  value = {
+    for name, member in local.members : name => {
+      zone       = member.zone
+      address    = member.address
+      instance   = aws_instance.member[name].id
+      volume     = aws_ebs_volume.data[name].id
+      tls_secret = aws_secretsmanager_secret.tls[name].arn
+    }
+  }
+}
+
+output "network" {
+  description = "For peering or a transit gateway, and for further security group rules."
+  value = {
+    vpc            = aws_vpc.this.id
+    route_table    = aws_route_table.this.id
+    subnets        = [for subnet in aws_subnet.member : subnet.id]
+    security_group = aws_security_group.member.id
+  }
+}
+
+output "backup_repository" {
+  description = "For spinectl backup enable --repository."
+  value       = "s3://${var.backup_bucket}/${var.backup_prefix}?region=${local.region}"
+}
+
+output "backup_policies" {
+  description = "The ARNs of the policies `recovery` and `prune` in the backup account."
+  value       = { for name, policy in aws_iam_policy.backup : name => policy.arn }
+}

@@ -1,0 +1,12 @@
+terraform {
+  required_version = ">= 1.9"
+
+  required_providers {
+    aws = {
+      source  = "hashicorp/aws"
+      version = "~> 6.46"
+      # The recovery team's account, which owns the backups.
+      configuration_aliases = [aws.backup]
+    }
+  }
+}

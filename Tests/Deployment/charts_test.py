@@ -1,0 +1,147 @@
+"""The charts under `helm lint`, their schemas, shellcheck, and a server-side dry run with Pod Security `restricted`."""
+
+import json
+from pathlib import Path
+
+from tools import CHARTS, KUBERNETES, ROOT, attempt, begin, processes, refusal, run
+
+# isort: split
+from control_plane import IMAGE, ControlPlane, render
+
+PEERS = [{"namespaceSelector": {"matchLabels": {"team": "clinical"}}}]
+EGRESS = [{"to": [{"ipBlock": {"cidr": "10.0.0.0/8"}}], "ports": [{"port": 443}]}]
+BACKUP = {"repository": "s3://backups/spine", "recipients": ["age1" + "q" * 58], "credentialsSecret": "aws"}
+SHARED = {"image": {**IMAGE, "tag": "sha256:" + "0" * 64, "pullSecrets": ["pull"]}, "nodeSelector": {"disk": "ssd"},
+          "tolerations": [{"key": "spine", "operator": "Exists"}], "extraEnv": [{"name": "A", "value": "b: 'c'"}],
+          "serviceAccount": {"annotations": {"example.org/role": "r"}}, "runAsUser": 1000650000}
+DRILL = {"repository": "s3://backups/spine", "signers": ["ed25519:abc"], "keysSecret": "keys"}
+GOOD = {
+    "defaults": ("spine", {}),
+    "no protection": ("spine", {"tls": {"enabled": False}, "auth": {"enabled": False},
+                                "networkPolicy": {"enabled": False}, "zones": {"source": "podLabel", "minimum": 1}}),
+    "every option": ("spine", SHARED | {
+        "replicas": 9, "ipv6": True, "logFormat": "json", "backup": BACKUP, "encryption": {"secret": "key"},
+        "tls": {"requireClientCertificates": True}, "storage": {"className": "gp3"}, "zones": {"source": "node"},
+        "networkPolicy": {"clients": PEERS, "monitoring": PEERS, "egress": EGRESS}, "podAnnotations": {"a": "1"},
+        "service": {"type": "LoadBalancer", "annotations": {"a": "b"}}, "extraArgs": ["--fhir-validation=warn"],
+        "extraVolumes": [{"name": "jwks", "configMap": {"name": "jwks"}}],
+        "extraVolumeMounts": [{"name": "jwks", "mountPath": "/etc/jwks"}]}),
+    "a drill from S3": ("spine-drill", DRILL | SHARED | {"credentialsSecret": "aws", "networkPolicy": {"egress": EGRESS}}),
+    "a drill from a volume": ("spine-drill", DRILL | {"repository": "", "repositoryClaim": "backups"}),
+}
+# The chart, the values, and a word of the error.
+BAD = [
+    ("spine", {"replicas": 4}, "replicas"), ("spine", {"replicas": 1}, "replicas"), ("spine", {"replica": 3}, "replica"),
+    ("spine", {"image": {}}, "repository"), ("spine", {"storage": {"size": "100"}}, "size"),
+    ("spine", {"runAsUser": 0}, "runAsUser"), ("spine", {"tls": {"enabled": "no"}}, "enabled"),
+    ("spine", {"tls": {"enabled": False, "requireClientCertificates": True}}, "requireClientCertificates"),
+    ("spine", {"backup": BACKUP | {"recipients": []}}, "recipients"),
+    ("spine", {"backup": BACKUP | {"recipients": ["AGE-SECRET-KEY-1QQ"]}}, "recipients"),
+    ("spine", {"backup": BACKUP | {"archiveInterval": "16m"}}, "archiveInterval"),
+    ("spine", {"extraArgs": ["--initial-cluster-state=new"]}, "extraArgs"),
+    ("spine", {"networkPolicy": {"clients": [{}]}}, "clients"),
+    ("spine-drill", DRILL | {"signers": []}, "signers"), ("spine-drill", DRILL | {"schedule": "daily"}, "schedule"),
+    ("spine-drill", DRILL | {"repository": ""}, "repositoryClaim"),
+    ("spine-drill", DRILL | {"repositoryClaim": "backups"}, "repositoryClaim"),
+]
+
+
+def of_kind(objects, kind):
+    return [item for item in objects if item["kind"] == kind]
+
+
+def check_rendering(checks, folder):
+    for name, (chart, values) in GOOD.items():
+        with checks.check(f"helm lint --strict: {name}"):
+            (folder / "values.json").write_text(json.dumps({"image": IMAGE, **values}))
+            run("helm", "lint", "--strict", CHARTS / chart, "--values", folder / "values.json")
+
+    for chart, values, word in BAD:
+        with checks.check(f"{chart} rejects a bad value and names {word}"):
+            text = refusal("helm", "template", CHARTS / chart, "--values", "-",
+                           input=json.dumps({"image": IMAGE, **values}))
+            assert word in text, text
+
+    with checks.check("the rendered scripts pass shellcheck"):
+        scripts = of_kind(render("spine", {}), "ConfigMap")[0]["data"]
+        place = folder / (CHARTS / "spine" / "scripts").relative_to(ROOT)
+        place.mkdir(parents=True)
+        for name, text in scripts.items():
+            (place / name).write_text(text)
+        run("shellcheck", "--external-sources", *place.iterdir(), cwd=folder)
+
+    with checks.check("only Kubernetes before 1.35 needs a ClusterRole"):
+        assert of_kind(render("spine", {}, "--kube-version", "v1.34.2-eks-1"), "ClusterRole")
+        assert not of_kind(render("spine", {}, "--kube-version", "v1.35.0-eks-1"), "ClusterRole")
+
+    with checks.check("by default the network policy admits only the release's own pods"):
+        for rule in of_kind(render("spine", {}), "NetworkPolicy")[0]["spec"]["ingress"]:
+            (source,) = rule["from"]
+            assert source.keys() == {"podSelector"}, rule
+            assert source["podSelector"]["matchLabels"]["app.kubernetes.io/instance"] == "spine", rule
+
+    with checks.check("with another issuer, peer certificates keep their own CA and name one member each"):
+        values = {"tls": {"certManager": {"enabled": True, "issuerRef": {"name": "company", "kind": "ClusterIssuer"}}}}
+        specs = {item["metadata"]["name"]: item["spec"] for item in of_kind(render("spine", values), "Certificate")}
+        assert specs["spine-server"]["issuerRef"]["name"] == "company" and "spine-client-ca" not in specs
+        for ordinal in range(3):
+            spec = specs[f"spine-peer-{ordinal}"]
+            assert spec["issuerRef"] == {"name": "spine-peer-ca"}, spec
+            assert spec["uris"] == [f"spine-peer://spine-{ordinal}.spine-peers.records.svc.cluster.local:2380"], spec
+
+
+def pods(objects):
+    """The pods that the controllers would create: Pod Security only warns about templates."""
+    for item in objects:
+        spec = item.get("spec", {})
+        spec = spec.get("jobTemplate", {}).get("spec", spec)
+        if "template" in spec:
+            pod = json.loads(json.dumps(spec["template"]))
+            pod["metadata"]["name"] = item["metadata"]["name"]
+            pod["spec"]["volumes"] += [{"name": claim["metadata"]["name"], "persistentVolumeClaim": {"claimName": "c"}}
+                                       for claim in spec.get("volumeClaimTemplates", [])]
+            yield {"apiVersion": "v1", "kind": "Pod", **pod}
+
+
+def apply(objects, *options):
+    return attempt("kubectl", "apply", "--server-side", "--namespace", "records", "--validate=strict",
+                   "--warnings-as-errors", *options, "-f", "-",
+                   input=json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
+
+
+def check_server(checks, api):
+    api.create_namespace("records")
+    api.call("POST", "/api/v1/namespaces/records/serviceaccounts", {"metadata": {"name": "default"}})
+    longest = {"the longest name": ("spine", {}, "spine" + "x" * 40)}
+    for name, (chart, values, *release) in (GOOD | longest).items():
+        with checks.check(f"the API server accepts the objects and their pods: {name}"):
+            objects = render(chart, values, release=release[0] if release else None)
+            assert apply(of_kind(objects, "ServiceAccount")).returncode == 0
+            done = apply([*objects, *pods(objects)], "--dry-run=server")
+            assert done.returncode == 0 and "pod/" in done.stdout, done.stderr
+
+    with checks.check("Pod Security is enforced: the same pod without its security context is refused"):
+        pod = next(pods(render("spine", {})))
+        del pod["spec"]["securityContext"]
+        assert "is forbidden: violates PodSecurity" in apply([pod], "--dry-run=server").stderr
+
+    with checks.check("members may read their scale and patch their bootstrap record, but not secrets or scripts"):
+        api.helm_upgrade("spine", "default", {"zones": {"source": "podLabel"}})
+        cases = {"get statefulsets/spine --subresource=scale": "yes", "patch configmaps/spine-bootstrap": "yes",
+                 "patch statefulsets/spine --subresource=scale": "no", "patch configmaps/spine-scripts": "no",
+                 "get secrets/spine-auth": "no", "get nodes": "no", "create pods": "no"}
+        for request, allowed in cases.items():
+            done = attempt("kubectl", "auth", "can-i", *request.split(), "--as=system:serviceaccount:default:spine")
+            assert done.stdout.strip() == allowed, f"{request}: {done.stdout}{done.stderr}"
+
+
+def main():
+    checks, binaries = begin("charts", KUBERNETES / "kube-apiserver")
+    with processes.scratch() as folder:
+        check_rendering(checks, Path(folder))
+        check_server(checks, ControlPlane(binaries, Path(folder) / "control"))
+    checks.finish()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,213 @@
+"""Runs the module's user data, and spined with the configuration that it writes, on stand-in instances.
+
+An instance is a mount and a network namespace, and its volume is a file. The AWS CLI, blkid, mkfs and mount are real.
+S3, KMS and Secrets Manager are a mock, and dpkg and systemctl only record their arguments.
+"""
+
+import base64
+import io
+import json
+import re
+import secrets
+import shutil
+import subprocess
+import tarfile
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+from tools import attempt, processes, refusal, run, wait
+
+GATEWAY = "10.80.3.1"
+ADDRESSES = {"n1": "10.80.0.10", "n2": "10.80.1.10", "n3": "10.80.2.10"}
+DISK_BYTES = 2 << 30
+SANDBOX = """
+mount --bind "$1/etc" /etc
+for place in /run /var/lib /usr/local /dev; do mount -t tmpfs -o mode=755 none $place; done
+cp -a "$1"/dev/* /dev
+mkdir /usr/local/bin
+cp -a "$1"/bin/* /usr/local/bin
+ip link set lo up
+echo
+exec sleep infinity
+"""
+
+
+class AWS(BaseHTTPRequestHandler):
+    package = b"package"
+    archive = b""
+    keys = {}  # noqa: RUF012
+
+    def respond(self, body):
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def do_GET(self):
+        self.respond(self.package)
+
+    def do_POST(self):
+        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        operation = self.headers["X-Amz-Target"].partition(".")[2]
+        if operation == "GetSecretValue":
+            field, value = "SecretBinary", self.archive
+        elif operation == "GenerateDataKeyWithoutPlaintext":
+            field, value = "CiphertextBlob", secrets.token_bytes(64)
+            self.keys[value, request["EncryptionContext"]["member"]] = secrets.token_bytes(32)
+        else:
+            blob = base64.b64decode(request["CiphertextBlob"])
+            field, value = "Plaintext", self.keys[blob, request["EncryptionContext"]["member"]]
+        self.respond(json.dumps({field: base64.b64encode(value).decode()}).encode())
+
+    def log_message(self, *_):
+        pass
+
+
+class Instance:
+    def __init__(self, folder, name, script, disk):
+        self.folder = folder / f"{name}-{secrets.token_hex(2)}"
+        self.name, self.script, self.server = name, script, None
+        etc, programs, devices = self.folder / "etc", self.folder / "bin", self.folder / "dev"
+        for place in (etc / "spine", etc / "systemd" / "system", programs, devices / "disk" / "by-id"):
+            place.mkdir(parents=True)
+        for file in ("ld.so.cache", "mke2fs.conf"):
+            shutil.copy(f"/etc/{file}", etc)
+        (etc / "passwd").write_text("root:x:0:0::/root:/bin/sh\nspine:x:999:999::/var/lib/spine:/bin/false\n")
+        (etc / "group").write_text("root:x:0:\nspine:x:999:\n")
+        (etc / "fstab").touch()
+        run("sh", "-c", 'cp -a /dev/null /dev/zero /dev/urandom /dev/loop* "$0"', devices)
+        (devices / "stdin").symlink_to("/proc/self/fd/0")
+        (devices / "disk" / "by-id" / re.search(r"DEVICE='/dev/disk/by-id/(.*)'", script)[1]).symlink_to(disk)
+        stubs = {"aws": f'exec /usr/bin/aws --endpoint-url http://{GATEWAY}:9000 "$@"',
+                 "dpkg": 'echo dpkg "$@" >>/etc/calls', "systemctl": 'echo systemctl "$@" >>/etc/calls'}
+        for program, line in stubs.items():
+            (programs / program).write_text(f"#!/bin/sh\n{line}\n")
+            (programs / program).chmod(0o755)
+        self.sandbox = subprocess.Popen(["unshare", "--mount", "--net", "sh", "-ec", SANDBOX, "sh", self.folder],
+                                        stdout=subprocess.PIPE)
+        assert self.sandbox.stdout.readline(), "cannot create the instance"
+        self.enter = ["nsenter", "--target", self.sandbox.pid, "--mount", "--net",
+                      "env", "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"]
+        run("ip", "link", "add", self.folder.name, "up", "master", "vpc", "type", "veth",
+            "peer", "name", "eth0", "netns", self.sandbox.pid)
+        run(*self.enter, "ip", "-batch", "-", input=f"address add {ADDRESSES[name]}/22 dev eth0\nlink set eth0 up\n")
+        (self.folder / "user-data").write_text(script)
+        self.boot = [*self.enter, "bash", self.folder / "user-data"]
+
+    def start(self, binaries):
+        """Does what the unit and its drop-in say."""
+        drop_in = (self.folder / "etc/systemd/system/spined.service.d/aws.conf").read_text()
+        run(*self.enter, re.search(r"ExecStartPre=-\+(.*)", drop_in)[1])
+        run(*self.enter, "cp", binaries / "spined", "/usr/local/bin")
+        self.server = processes.start_owned(
+            [*self.enter, "setpriv", "--reuid=spine", "--regid=spine", "--clear-groups",
+             "spined", "--config-file", "/etc/spine/spined.yaml"], self.folder / "log")
+
+    def wait_ready(self):
+        def is_ready():
+            assert self.server.poll() is None, (self.folder / "log").read_text()[-1500:]
+            return attempt("curl", "--fail", f"http://{ADDRESSES[self.name]}:2381/readyz").returncode == 0
+
+        wait(f"{self.name} to be ready", is_ready)
+
+    def terminate(self):
+        if self.server:
+            processes.end(self.server)
+        attempt(*self.enter, "umount", "/var/lib/spine")
+        run("ip", "link", "delete", self.folder.name)
+        processes.end(self.sandbox)
+
+
+def blank_disk(path):
+    with path.open("wb") as file:
+        file.truncate(DISK_BYTES)
+    return path
+
+
+def store_certificates(tls, name):
+    """What the manual's `tar` command produces."""
+    files = {"ca.pem": "ca.pem", "peer-ca.pem": "peer-ca.pem", f"{name}.pem": "server.pem",
+             f"{name}-key.pem": "server-key.pem", f"peer-{name}.pem": "peer.pem", f"peer-{name}-key.pem": "peer-key.pem"}
+    data = io.BytesIO()
+    with tarfile.open(fileobj=data, mode="w:gz") as archive:
+        for source, target in files.items():
+            archive.add(tls / source, target)
+    AWS.archive = data.getvalue()
+
+
+def check_refusals(checks, folder, first, replacement):
+    def refused(script, disk):
+        before = run("cksum", disk)
+        instance = Instance(folder, "n2", script, disk)
+        text = refusal(*instance.boot)
+        calls = (instance.folder / "etc" / "calls")
+        assert not calls.exists() or "systemctl" not in calls.read_text()
+        instance.terminate()
+        assert run("cksum", disk) == before, "the disk changed"
+        return text
+
+    disk = folder / "other.img"
+    disk.write_bytes(bytes(8 << 20))
+    with checks.check("a disk without a signature is not formatted without permission"):
+        assert "set new_disk" in refused(replacement, disk)
+    with checks.check("another file system is never formatted, even during bootstrap"):
+        run("mkfs.ext4", "-q", "-L", "other", disk)
+        assert "left untouched" in refused(first["n2"], disk)
+    with checks.check("a package with another digest is not installed"):
+        AWS.package = b"altered"
+        assert "does not have the SHA-256" in refused(first["n2"], disk)
+    AWS.package = b"package"
+
+
+def check_user_data(checks, binaries, folder, first, replacement):
+    """`first` has each member's user data with `bootstrap`, and `replacement` has n2's without."""
+    with checks.check("the rendered user data passes shellcheck"):
+        run("shellcheck", "-", input=replacement)
+
+    run("ip", "-batch", "-", input=f"link add vpc address 02:00:00:00:00:01 type bridge\n"
+                                   f"address add {GATEWAY}/22 dev vpc\nlink set vpc up\n")
+    threading.Thread(target=ThreadingHTTPServer((GATEWAY, 9000), AWS).serve_forever, daemon=True).start()
+    check_refusals(checks, folder, first, replacement)
+    if attempt("losetup", "--find").returncode != 0:
+        checks.skip("a cluster from the user data", "there are no loop devices", 3)
+        return
+
+    tls = folder / "tls"
+    run(binaries / "spinectl", "cert", "create", "--dir", tls, "--member",
+        ",".join(f"{name}=https://{address}:2380" for name, address in ADDRESSES.items()))
+
+    def ctl(name, *words):
+        return run(binaries / "spinectl", *words, "--cacert", tls / "ca.pem",
+                   "--endpoints", f"https://{ADDRESSES[name]}:2379")
+
+    def boot(name, script):
+        instances[name] = Instance(folder, name, script, folder / f"{name}.img")
+        run(*instances[name].boot)
+        store_certificates(tls, name)
+        instances[name].start(binaries)
+
+    def member_ids():
+        return {row["name"]: row["id"] for row in json.loads(ctl("n1", "member", "list", "--output", "json"))}
+
+    instances = {}
+    with checks.check("three instances format their disks and found an encrypted cluster in three zones"):
+        for name, script in first.items():
+            blank_disk(folder / f"{name}.img")
+            boot(name, script)
+        for instance in instances.values():
+            instance.wait_ready()
+        ctl("n1", "put", "allergy", "penicillin")
+        wait("three zones", lambda: all(f"eu-west-2{zone}" in ctl("n1", "zones") for zone in "abc"))
+        assert "\nspine_encryption_enabled 1\n" in run("curl", f"http://{ADDRESSES['n1']}:2381/metrics")
+        assert "systemctl enable --now" in (instances["n1"].folder / "etc" / "calls").read_text()
+    if checks.failed == 0:
+        members = member_ids()
+        for name, script in (("a replacement", replacement), ("one with bootstrap left on", first["n2"])):
+            with checks.check(f"the member, its key and its data move to a new instance: {name}"):
+                instances["n2"].terminate()
+                boot("n2", script)
+                instances["n2"].wait_ready()
+                assert member_ids() == members and len(AWS.keys) == 3
+                assert "penicillin" in ctl("n2", "get", "allergy")
+    for instance in instances.values():
+        instance.terminate()
