@@ -80,6 +80,9 @@ group-snapshots  full  second  Tests/Durability/snapshot_test.py
 lossyfs          full  second  Tests/Durability/lossyfs_test.py
 torture          full  second  Tests/Durability/torture_test.py
 lab              full  second  Tests/Durability/lab_test.py
+charts           full  first   Tests/Deployment/charts_test.py
+terraform        full  first   Tests/Deployment/terraform_test.py
+kubernetes       full  second  Tests/Deployment/rehearsal_test.py
 sync-order       full  second  Tests/Durability/sync_order.py
 "
 

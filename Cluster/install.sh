@@ -18,6 +18,9 @@ PACKAGING_PACKAGES=(binutils dpkg-dev patchelf python3)
 PACKAGE_TEST_PACKAGES=("${PACKAGING_PACKAGES[@]}" fish lintian man-db mmdebstrap procps systemd-container zsh)
 TEST_PACKAGES=("${POWER_PACKAGES[@]}" etcd-client etcd-server nghttp2-client strace openssl rocksdb-tools
     curl iproute2 python3-grpcio python3-etcd3 python3-pip python3-jwt python3-cryptography "${RECOVERY_PACKAGES[@]}")
+# From conda-forge.
+KUBERNETES_TOOLS=(kubernetes-helm=4.2.0 kubernetes-server=1.34.3 kubernetes-client=1.34.3)
+TERRAFORM_TOOLS=(opentofu=1.11.5 terraform-provider-aws=6.46.0)
 
 # Prints those of its arguments that are not installed.
 missing_packages() {
@@ -102,4 +105,17 @@ install_minio() {
     mkdir -p "$ROOT/.build"
     with_progress "$ROOT/.build/install-minio.log" timeout 600 \
         micromamba create --yes --prefix "$ROOT/.build/minio" --override-channels --channel conda-forge minio-server
+}
+
+# install_conda NAME PACKAGE=VERSION...: puts them into .build/NAME, unless they are there. Fails without micromamba.
+install_conda() {
+    local place="$ROOT/.build/$1"
+    shift
+    [ "$(cat "$place/installed" 2>/dev/null)" != "$*" ] || return 0
+    command -v micromamba >/dev/null || return 1
+    echo "Installing $* from conda-forge"
+    mkdir -p "$ROOT/.build"
+    with_progress "$place.log" timeout 900 \
+        micromamba create --yes --prefix "$place" --override-channels --channel conda-forge "$@" &&
+        echo "$*" >"$place/installed"
 }

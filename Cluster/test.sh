@@ -75,7 +75,10 @@ install_packages "${TEST_PACKAGES[@]}" || [ -z "${SPINE_CI:-}" ] || tally 0 1 0
 
 ! wanted lab || install_packages "${LAB_PACKAGES[@]}" || echo "The lab's tools could not be installed; its test is skipped"
 ! wanted package || install_packages "${PACKAGE_TEST_PACKAGES[@]}" || true
-! wanted s3 drill || install_minio || echo "No S3 server could be installed; its tests are skipped"
+! wanted charts kubernetes terraform || install_packages python3-yaml shellcheck || true
+! wanted charts kubernetes || install_conda kubernetes "${KUBERNETES_TOOLS[@]}" || true
+! wanted terraform || { install_packages awscli e2fsprogs && install_conda terraform "${TERRAFORM_TOOLS[@]}"; } || true
+! wanted s3 drill kubernetes || install_minio || echo "No S3 server could be installed; its tests are skipped"
 
 ! wanted lint || single "lint" 600 bash Cluster/lint.sh
 joined dependencies
