@@ -248,6 +248,15 @@ let package = Package(
                 "Primitives", "RecordModel", "RecordStore", "ResourceLimits", "WireProtocol",
                 nioCore,
             ]),
+        // The console's HTML, CSS and JavaScript, as constants in the binary.
+        .target(name: "CConsoleAssets", exclude: ["page"]),
+        api(
+            "WebConsole",
+            [
+                "AccessControl", "AccessModel", "AdminAPI", "BearerTokens", "CConsoleAssets",
+                "Consensus", "FHIRAPI", "FHIRServer", "JSON", "MultiRaft", "Primitives", "RPC",
+                "RecordModel", "ServiceSupport", "WireProtocol", nioCore,
+            ]),
 
         // Shell ring: threads, clocks, files, sockets.
         .target(
@@ -330,7 +339,7 @@ let package = Package(
                 "NodeRuntime", "FHIRServer", "FHIRCore", "RPC", "TransportSecurity", "RecordModel",
                 "RecordStore", "Primitives", "ResourceLimits", "CJemalloc", "StoreAPI",
                 "ServiceSupport", "EtcdAPI", "RecordsAPI", "AdminAPI", "FHIRAPI", "AccessControl",
-                "AccessModel", "AuditTrail", "BearerTokens", nioCore, nioPosix,
+                "AccessModel", "AuditTrail", "BearerTokens", "WebConsole", nioCore, nioPosix,
                 arguments, log, unixSignals, "Threading", "JSON",
             ],
             swiftSettings: strict),

@@ -18,6 +18,21 @@ package struct PeerProbe: Hashable, Sendable {
     /// The requester's incarnation and monotonic time in microseconds; a response repeats them.
     package var incarnation: UInt64
     package var requestedAt: UInt64
+    /// One for each keyspace in a periodic request, from cluster level 2; otherwise empty.
+    package var positions: [Position] = []
+
+    /// How far the sender's replica of a group has come.
+    package struct Position: Hashable, Sendable {
+        package var group: GroupID
+        package var commitIndex: LogIndex
+        package var appliedIndex: LogIndex
+
+        package init(group: GroupID, commitIndex: LogIndex, appliedIndex: LogIndex) {
+            self.group = group
+            self.commitIndex = commitIndex
+            self.appliedIndex = appliedIndex
+        }
+    }
 
     package init(
         supported: ClusterLevel, offered: ClusterLevel, level: ClusterLevel, wallClock: UInt64,
@@ -43,6 +58,12 @@ package struct PeerProbe: Hashable, Sendable {
         writer.write(isResponse)
         writer.write(incarnation)
         writer.write(requestedAt)
+        if !positions.isEmpty { writer.writeVarint(UInt64(positions.count)) }
+        for position in positions {
+            writer.write(position.group.rawValue)
+            writer.write(position.commitIndex.rawValue)
+            writer.write(position.appliedIndex.rawValue)
+        }
         return writer.bytes
     }
 
@@ -57,5 +78,21 @@ package struct PeerProbe: Hashable, Sendable {
         isResponse = try reader.readBool("isResponse")
         incarnation = try reader.read("incarnation")
         requestedAt = try reader.read("requestedAt")
+        // They are only displayed, so a probe without readable positions still counts.
+        positions = (try? Self.readPositions(&reader)) ?? []
+    }
+
+    private static func readPositions(_ reader: inout ByteReader) throws(DecodingFailure)
+        -> [Position]
+    {
+        var positions: [Position] = []
+        for _ in 0..<(try reader.readCount("positions")) {
+            positions.append(
+                Position(
+                    group: GroupID(try reader.read("group")),
+                    commitIndex: LogIndex(try reader.read("commitIndex")),
+                    appliedIndex: LogIndex(try reader.read("appliedIndex"))))
+        }
+        return positions
     }
 }

@@ -25,6 +25,8 @@ package struct RequestContext: Sendable {
     /// The client's `x-request-id`, unchecked; nil if it sent none.
     package var requestID: String? { origin.requestID }
     package var ticket: (any AnyObject & Sendable)? { origin.ticket }
+    /// A gRPC call, which includes the JSON gateway's. False for FHIR, probes and background work.
+    package var isRPC: Bool { type(of: origin) != HTTPRequestOrigin.self }
 
     /// The context of the same request for another keyspace.
     package func with(_ keyspace: KeyspaceID) -> RequestContext {

@@ -83,15 +83,34 @@ package struct MemberHealth: Sendable {
     package var stateBytes: Int
     /// `--quota-backend-bytes`; 0 for none.
     package var quotaBytes: Int64
+    /// Of this member, and of each peer that has sent it a probe since it started.
+    package var progress: [NodeID: MemberProgress]
 
     package init(
         alarms: [Alarm], wrongClocks: [NodeID], hasFoundDamage: Bool, stateBytes: Int,
-        quotaBytes: Int64
+        quotaBytes: Int64, progress: [NodeID: MemberProgress] = [:]
     ) {
         self.alarms = alarms
         self.wrongClocks = wrongClocks
         self.hasFoundDamage = hasFoundDamage
         self.stateBytes = stateBytes
         self.quotaBytes = quotaBytes
+        self.progress = progress
+    }
+}
+
+/// What a member knows of another's replicas, or of its own.
+package struct MemberProgress: Hashable, Sendable {
+    /// Members probe each other every second, so a longer silence means that two probes were missed.
+    package static let silenceMax: Duration = .milliseconds(2_500)
+
+    /// Since the member's last probe.
+    package var silence: Duration
+    /// Committed log entries that it has not applied. Empty for a peer below cluster level 2.
+    package var lag: [GroupID: UInt64]
+
+    package init(silence: Duration, lag: [GroupID: UInt64]) {
+        self.silence = silence
+        self.lag = lag
     }
 }

@@ -10,6 +10,7 @@ import ResourceLimits
 import ServiceSupport
 import StoreAPI
 import TransportSecurity
+import WebConsole
 
 /// The client port: etcd's services and recovery over gRPC, and the status pages over HTTP/1.1.
 struct ClientListeners {
@@ -24,7 +25,7 @@ struct ClientListeners {
     /// - Parameter direct: the store without access control, for the public HTTP routes and the node's own work.
     static func start(
         node: Node, store direct: any Store, access: AccessController, urls: [HostPort],
-        security: ServerSecurity?,
+        security: ServerSecurity?, console: ConsoleSettings?,
         eventLoops: MultiThreadedEventLoopGroup, logger: Logger
     ) async throws -> ClientListeners {
         let store = SecuredStore(access)
@@ -57,10 +58,12 @@ struct ClientListeners {
             logger: logger)
         local.connect(to: inner)
         let status = HTTPStatusService(store: direct, gateway: JSONGateway(client: local))
+        let http1 = ConsoleService(console, access: access, direct: direct, backups: scheduler)
+            .handler(before: status.handler)
         var servers: [RPCServer] = []
         for url in urls {
             let server = RPCServer(
-                settings: settings, methods: methods, gates: store.gates, http1: status.handler,
+                settings: settings, methods: methods, gates: store.gates, http1: http1,
                 security: url.isSecure ? security : nil,
                 limiter: node.configuration.processLimits.makeLimiter(.client, logger: logger),
                 group: eventLoops, logger: logger)

@@ -100,6 +100,7 @@ struct Spined: AsyncParsableCommand {
     var listenFhirUrls: String?
     @OptionGroup var log: LogOptions
     @OptionGroup var accessOptions: AccessOptions
+    @OptionGroup var console: ConsoleOptions
     @OptionGroup var limits: LimitOptions
     @OptionGroup var encryption: EncryptionOptions
     @OptionGroup var fhirOptions: FHIROptions
@@ -239,6 +240,7 @@ struct Spined: AsyncParsableCommand {
         let clients = try await ClientListeners.start(
             node: node, store: store, access: access, urls: configuration.clientListeners,
             security: clientPort,
+            console: console.settings(node, fhir: fhirOptions.settings, verifier: verifier),
             eventLoops: eventLoops, logger: logger)
         let fhir = try await FHIRListeners.start(
             node: node, store: store, access: access, verifier: verifier, urls: fhirURLs,

@@ -43,6 +43,7 @@ enum Rings {
         "CZlib": "Gzip",
         "CExpat": "XMLReading",
         "CJemalloc": "spined",
+        "CConsoleAssets": "WebConsole",
         "NIOSSL": "TransportSecurity",
         "JWTKit": "BearerTokens",
         "CYaml": "YAMLReading",
@@ -65,6 +66,7 @@ enum Rings {
         "AccessControl": ["ServiceSupport", "AuditTrail", "BackupRepository"],
         "AdminAPI": ["ServiceSupport", "BackupRepository", "AccessControl", "AuditTrail"],
         "FHIRAPI": ["FHIRServer", "AccessControl"],
+        "WebConsole": ["ServiceSupport", "AccessControl", "AdminAPI", "FHIRAPI", "FHIRServer"],
     ]
     static let shell: Set<String> = [
         "NodeRuntime", "SpineClient", "FHIRServer", "FHIRTools", "BackupRepository", "AuditTrail",

@@ -22,7 +22,8 @@ package final class BackupScheduler: Sendable {
         var startFailure: String?
     }
 
-    private let store: any Store
+    let store: any Store
+    let pointSizes = PointSizes()
     private let logger: Logger
     private let state = Mutex(State())
 

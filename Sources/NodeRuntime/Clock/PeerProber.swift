@@ -3,10 +3,11 @@ import MultiRaft
 import PeerProtocol
 import Primitives
 import RecordModel
+import StoreAPI
 import Threading
 import WireProtocol
 
-/// The exchange of probes, which carry each member's cluster level and clock.
+/// The exchange of probes, which carry each member's cluster level, clock and log positions.
 struct PeerProber: NodeComponent {
     let context: NodeContext
     let clock: ClusterClock
@@ -15,6 +16,7 @@ struct PeerProber: NodeComponent {
     let roster: PeerRoster
     /// Called when a member's offered level has changed.
     let offerChanged: @Sendable () -> Void
+    let progress = ProgressTracker()
 
     private static let probeInterval: Duration = .seconds(1)
 
@@ -23,8 +25,11 @@ struct PeerProber: NodeComponent {
         repeat {
             let membership = roster.current.membership
             clock.update(membership)
+            progress.retain(Set(membership.members.map(\.node)))
             for member in membership.members where member.node != id {
-                transport.send(probe(), to: member.node)
+                var request = probe()
+                if level.clusterLevel >= .two { request.positions = positions }
+                transport.send(request, to: member.node)
             }
             logClockAlarms()
             // Repeats a write of the data directory that failed.
@@ -41,6 +46,17 @@ struct PeerProber: NodeComponent {
             requestedAt: request?.requestedAt ?? ClusterClock.monotonic)
     }
 
+    /// Of this member's replicas.
+    var positions: [PeerProbe.Position] {
+        stores.keyspaces.compactMap { keyspace in
+            board.status(of: keyspace.group).map {
+                PeerProbe.Position(
+                    group: keyspace.group, commitIndex: $0.commitIndex,
+                    appliedIndex: $0.appliedIndex)
+            }
+        }
+    }
+
     /// Called on an event loop.
     func received(_ probe: PeerProbe, from peer: NodeID) {
         if !probe.isResponse { transport.send(self.probe(respondingTo: probe), to: peer) }
@@ -48,6 +64,7 @@ struct PeerProber: NodeComponent {
         if !probe.isResponse || probe.incarnation == context.incarnation {
             clock.received(probe, from: peer)
         }
+        progress.received(probe.positions, from: peer, own: positions, at: .now)
         if level.levels.offered(probe.offered, by: peer) { offerChanged() }
         level.adopt(probe.level)
     }

@@ -5,7 +5,9 @@ extension StartFlag {
     ].flatMap(\.self)
 
     /// Flags that etcd does not have, and that are written as etcd's are.
-    private static let own: [StartFlag] = ["direct-reads", "fhir-referential-integrity"].map {
+    private static let own: [StartFlag] = [
+        "direct-reads", "fhir-referential-integrity", "disable-console",
+    ].map {
         StartFlag($0, isBoolean: true, .served)
     }
 

@@ -62,7 +62,9 @@ extension NodeStore {
             alarms: node.alarms.knownAlarms, wrongClocks: node.prober.clock.alarms.map(\.member),
             hasFoundDamage: node.context.stores.keys.contains(where: node.stateGuard.isDamaged),
             stateBytes: node.storage.stateBytes,
-            quotaBytes: Int64(clamping: node.configuration.quotaBytes))
+            quotaBytes: Int64(clamping: node.configuration.quotaBytes),
+            progress: node.prober.progress.report(own: node.prober.positions, of: node.id, at: .now)
+        )
     }
 
     package func clocks(_ context: RequestContext) -> [QuorumClock.Report] {
@@ -73,6 +75,7 @@ extension NodeStore {
 
     package func metrics(_ context: RequestContext) -> String {
         node.exporter.metricsText() + node.exporter.additions.withLock(\.self).map { $0() }.joined()
+            + keyValueTimer.metricsText
     }
 
     // MARK: Backups

@@ -9,6 +9,7 @@ import StoreAPI
 package final class NodeStore: Store {
     let node: Node
     package let limits: StoreLimits
+    let keyValueTimer = KeyValueTimer()
 
     package init(_ node: Node) {
         self.node = node
@@ -46,7 +47,8 @@ package final class NodeStore: Store {
     ) {
         if let refusal = refusal(of: body) { return completion(.failure(.refused(refusal))) }
         node.proposer.submit(
-            body, to: context.keyspace, by: actor(of: context), completion: completion)
+            body, to: context.keyspace, by: actor(of: context),
+            completion: keyValueTimer.timing(completion, context))
     }
 
     package func submit(
@@ -57,7 +59,10 @@ package final class NodeStore: Store {
             for (body, completion) in commands { submit(body, context, completion: completion) }
             return
         }
-        node.proposer.submit(together: commands, to: context.keyspace, by: actor(of: context))
+        let timed = commands.map {
+            (body: $0.body, completion: keyValueTimer.timing($0.completion, context))
+        }
+        node.proposer.submit(together: timed, to: context.keyspace, by: actor(of: context))
     }
 
     /// nil below cluster level 2: a member of release 0.1.0 stops at an entry with an actor.
@@ -85,9 +90,12 @@ package final class NodeStore: Store {
     package func read(_ mode: ReadMode, _ context: RequestContext, run: @escaping ReadCompletion) {
         let keyspace = context.keyspace
         switch mode {
-        case .linearizable: node.reads.read(keyspace, linearizable: true, run: run)
-        case .serializable: node.reads.read(keyspace, linearizable: false, run: run)
-        case .reaching(let revision): node.reads.read(keyspace, reaching: revision, run: run)
+        case .linearizable:
+            node.reads.read(keyspace, linearizable: true, run: keyValueTimer.timing(run, context))
+        case .serializable:
+            node.reads.read(keyspace, linearizable: false, run: keyValueTimer.timing(run, context))
+        case .reaching(let revision):
+            node.reads.read(keyspace, reaching: revision, run: keyValueTimer.timing(run, context))
         case .probe(let linearizable):
             node.reads.read(keyspace, linearizable: linearizable, isProbe: true, run: run)
         case .feed: node.reads.readForFeed(of: keyspace, run: run)
@@ -98,7 +106,7 @@ package final class NodeStore: Store {
         consistency: ReadConsistency, _ context: RequestContext,
         run: @escaping @Sendable (Result<(RecordReader, staleness: Duration?), NodeError>) -> Void
     ) {
-        node.reads.read(context.keyspace, consistency, run: run)
+        node.reads.read(context.keyspace, consistency, run: keyValueTimer.timing(run, context))
     }
 
     package func scan<Value: Sendable>(

@@ -1,0 +1,29 @@
+import RecordModel
+import StoreAPI
+import Threading
+
+/// Times the reads and writes that the key-value APIs make: from the call of the store until its completion returns.
+final class KeyValueTimer: Sendable {
+    private let histogram = Histogram()
+
+    /// - Returns: `completion` itself for FHIR, background work and keyspace `system`.
+    func timing<Outcome>(
+        _ completion: @escaping @Sendable (Outcome) -> Void, _ context: RequestContext
+    ) -> @Sendable (Outcome) -> Void {
+        guard context.keyspace != .system, context.isRPC else { return completion }
+        let start = monotonicNanoseconds()
+        return { [histogram] outcome in
+            completion(outcome)
+            histogram.observe(nanoseconds: monotonicNanoseconds() - start)
+        }
+    }
+
+    var metricsText: String {
+        var text = ""
+        histogram.write(
+            name: "spine_kv_operation_duration_seconds",
+            help: "Seconds that the store took for a read or write of the key-value APIs.",
+            into: &text)
+        return text
+    }
+}

@@ -1,0 +1,88 @@
+import AccessControl
+import AccessModel
+import Consensus
+import JSON
+import MultiRaft
+import Primitives
+import RPC
+import RecordModel
+import StoreAPI
+
+extension ConsoleService {
+    /// The cluster as this member sees it. It needs no quorum. IDs are strings, because they exceed 2⁵³.
+    func cluster(_ context: RequestContext) async throws -> HTTP1Response {
+        let zones = try await store.zones(context).get()
+        let health = store.health(context)
+        let principal = (context.ticket as? Admission)?.principal
+        let privileges = principal?.privileges
+        let rule: JSONValue = [
+            "required": .integer(zones.rule.zonesMin), "assured": .integer(zones.zonesAssured),
+            "isOverridden": .bool(zones.rule.isOverridden), "isWaiting": .bool(zones.isWaiting),
+            "preferred": .string(zones.preferred),
+        ]
+        // Spares the page requests that would be denied, and the audit log their entries.
+        let permissions: JSONValue = [
+            "backups": .bool(privileges?.duties.contains(.monitor) ?? true),
+            "fhir": .bool(privileges?.readable(in: .fhir).isEverything ?? true),
+        ]
+        return .json([
+            "cluster": .string("\(store.cluster)"), "member": .string("\(store.member)"),
+            "level": .integer(store.clusterLevel.rawValue),
+            "user": principal.map { .string($0.name) } ?? .null, "may": permissions,
+            "members": .array(zones.members.map { member($0, health.progress[$0.member.id]) }),
+            "keyspaces": .array(KeyspaceID.all.map(keyspace)), "zoneRule": rule,
+            "alarms": .array(alarms(health)),
+            "stateBytes": .integer(health.stateBytes), "quotaBytes": .integer(health.quotaBytes),
+        ])
+    }
+
+    private func member(_ seat: ZoneReport.Seat, _ progress: MemberProgress?) -> JSONValue {
+        let member = seat.member
+        // Learners are not asked by `zones`, and members of release 0.1.0 send no probes.
+        let isReachable =
+            seat.answers || progress.map { $0.silence <= MemberProgress.silenceMax } == true
+        var lag = JSONObject()
+        for keyspace in KeyspaceID.all {
+            lag[keyspace.name] = progress?.lag[keyspace.group].map { .integer($0) } ?? .null
+        }
+        return [
+            "id": .string("\(member.id)"), "name": .string(member.name),
+            "zone": .string(member.zone), "isLearner": .bool(member.isLearner),
+            "clientURLs": .array(member.clientURLs.map { .string($0) }),
+            "isReachable": .bool(isReachable),
+            "silentSeconds": progress.map { .integer($0.silence.components.seconds) } ?? .null,
+            "lag": .object(lag),
+        ]
+    }
+
+    private func keyspace(_ keyspace: KeyspaceID) -> JSONValue {
+        let status = store.status(of: keyspace)
+        return [
+            "name": .string(keyspace.name),
+            "leader": status?.leaderNode.map { .string("\($0)") } ?? .null,
+            "term": .integer(status?.term.rawValue ?? 0),
+            "revision": .string("\(store.revision(of: keyspace)?.rawValue ?? 0)"),
+            "isTrusted": .bool(store.isTrusted(keyspace)),
+        ]
+    }
+
+    private func alarms(_ health: MemberHealth) -> [JSONValue] {
+        func alarm(_ kind: String, _ member: NodeID, _ cause: String, stopsWrites: Bool)
+            -> JSONValue
+        {
+            [
+                "kind": .string(kind), "member": .string("\(member)"), "cause": .string(cause),
+                "stopsWrites": .bool(stopsWrites),
+            ]
+        }
+        var alarms = health.alarms.map {
+            alarm($0.kind.name, $0.member, "\($0.cause)", stopsWrites: $0.stopsWrites)
+        }
+        let isRaised = health.alarms.contains { $0.kind == .corrupt && $0.member == store.member }
+        if health.hasFoundDamage, !isRaised {
+            alarms.append(
+                alarm(Alarm.Kind.corrupt.name, store.member, "damage", stopsWrites: false))
+        }
+        return alarms + health.wrongClocks.map { alarm("CLOCK", $0, "clock", stopsWrites: false) }
+    }
+}

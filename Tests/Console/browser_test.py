@@ -1,0 +1,264 @@
+"""The console in headless Chromium, against three members, in a network namespace that holds nothing else."""
+
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import harness
+from browser import Browser, Keys
+from harness import patient, request, write
+
+# isort: split
+from lib import auth, backups, processes
+from lib.backups import endpoints
+from lib.cluster import LocalCluster
+
+MARKUP = '<img src=x onerror="document.title=1"><script>document.title=1</script>'
+NAME = "<b>n2</b><script>alert(1)</script>"
+NARRATIVE = '<div xmlns="http://www.w3.org/1999/xhtml"><b>bold</b><img src="http://127.0.0.1:9/pixel" alt="x"/></div>'
+OBSERVATION = ('{"resourceType":"Observation","id":"o","status":"final","code":{"text":"Potassium"},'
+               '"subject":{"reference":"Patient/markup"},"valueQuantity":{"value":%s,"unit":"mmol/L"}}')
+# The page's own script and logo are outside <main> and #session.
+INJECTED = "return document.querySelectorAll(':is(main, #session) :is(img, script, b)').length"
+
+
+def put_keys(node, count):
+    for _ in range(count):
+        assert request(node.client_port, "/v3/kv/put", method="POST", body='{"key":"YQ=="}').status == 200
+
+
+def overview(checks, browser, cluster, binaries):
+    first, second, _ = cluster.nodes
+    ctl = backups.Spinectl(binaries)
+    with checks.check("every member shows all zones and members, their lag and the leaders, with names as text"):
+        for node in reversed(cluster.nodes):
+            browser.open(node)
+            browser.wait("#session", f"Served by {node.name}", "Authentication is off")
+            for member in cluster.nodes:
+                browser.wait(".zone", f"Zone {member.zone}", member.name, "Up", "Lag, system 0 Lag, default 0 Lag, fhir 0")
+            assert browser.script(INJECTED) == 0
+        leader = next(node for node in cluster.nodes if b'etcd_server_is_leader{keyspace="fhir"} 1' in request(node.client_port, "/metrics").body)
+        browser.wait("#keyspaces tr", f"fhir {leader.name}")
+        browser.wait("#overview", "Healthy", "3 of 3")
+    with checks.check("the parser, the diff and the quantiles pass their property tests"):
+        failures = browser.script(f"return (async () => {{{Path(__file__).with_name('modules.js').read_text()}}})()")
+        assert failures == [], failures
+    with checks.check("the plots show this member's key-value and FHIR traffic"):
+        browser.wait("#traffic-scope", "Only the requests that n1 serves")
+        browser.wait("#traffic figure", "Key-value operations 0 per second")
+
+        def is_plotted():
+            put_keys(first, 1)
+            assert request(first.fhir_port, "/fhir/Patient?_count=1").status == 200
+            legends = browser.texts("#traffic .legend")
+            return all("–" not in legend and not legend.startswith("0 ") for legend in legends) and browser.script(
+                "return [...document.querySelectorAll('#traffic path')].every(path => path.getTotalLength() > 0)")
+        processes.wait_until("four plots", is_plotted, 90)
+    with checks.check("the focus stays on a link while the page refreshes"):
+        browser.tab_to(second.name)
+        before = browser.texts("#freshness")
+        processes.wait_until("a refresh", lambda: browser.texts("#freshness") != before, 60)
+        assert browser.focused() == second.name
+    with checks.check("an alarm appears and goes"):
+        for action, text in (("ACTIVATE", "NOSPACE Raised by an operator. Writes are refused."), ("DEACTIVATE", "No alarms")):
+            assert request(first.client_port, "/v3/maintenance/alarm", method="POST", body=f'{{"action":"{action}","alarm":"NOSPACE"}}').status == 200
+            browser.wait("#alarms", text)
+    with checks.check("recovery points have the times and sizes that `backup list` gives"):
+        browser.wait("#backups", "Backups are off")
+        repository = cluster.folder / "repository"
+        ctl.ok("backup", "enable", *endpoints(cluster), "--repository", repository, "--recipient", backups.make_identity(cluster.folder / "identity"))
+        signer = ctl.wait_archived(cluster)["signer"]
+        put_keys(first, 3)
+        ctl.ok("backup", "now", *endpoints(cluster))
+        processes.wait_until("two sizes", lambda: sum(row.endswith("B") for row in browser.texts("#backups tbody tr")) == 2, 90)
+        points = ctl.json("backup", "list", "--repository", repository, "--signer", signer)["points"]
+        for point in points:
+            browser.wait("#backups tr", f"{point['sequence']} {point['covered'][:19].replace('T', ' ')}", f"{point['versions']} {point['bytes'] / 1024:.3g} KiB")
+        assert [point["bytes"] for point in request(first.client_port, "/console/api/backups").json["points"]] == [point["bytes"] for point in points[::-1]]
+
+
+def explorer(checks, browser, node, versions):
+    with checks.check("markup in a record stays text in results, content and differences"):
+        for fragment, selector, text in (("Patient?_id=markup", "tbody tr", MARKUP), ("Patient/markup", "pre", "<b>bold</b><img src="),
+                                         (f"Patient/markup?from={versions['plain']}&to={versions['markup']}", "ins", "<script>document.title=1</script>")):
+            browser.open(node, f"/#/fhir/{fragment}")
+            browser.wait(f"#result {selector}", text)
+            assert browser.script(INJECTED) == 0 and browser.driver.title == "FHIR explorer · Spine console"
+    with checks.check("search, paging, history and differences work by keyboard alone"):
+        browser.open(node)
+        browser.wait("#overview", "Healthy")
+        browser.press(Keys.TAB)
+        assert browser.focused() == "Skip to content"
+        browser.tab_to("FHIR explorer")
+        browser.press(Keys.ENTER)
+        browser.wait("#result", "Search for resources")
+        browser.tab_to("Search parameters")
+        browser.press("family=Ní Bhriain&_sort=_id", Keys.ENTER)
+        browser.wait("#result tr", "Patient/p00")
+        assert len(browser.texts("#result tbody tr")) == 20
+        browser.wait("#parameters", "Search parameters of Patient")
+        browser.tab_to("Next page")
+        browser.press(Keys.ENTER)
+        browser.wait("#result tr", "Patient/p20")
+        assert browser.focused() == "Patient search" and len(browser.texts("#result tbody tr")) == 2
+        browser.tab_to("Patient/p21")
+        browser.press(Keys.ENTER)
+        browser.wait("#content", '"birthDate": "1972"', "Latest")
+        browser.tab_to("Load older versions")
+        browser.press(Keys.ENTER)
+        browser.wait("#history tr", "Created")
+        assert browser.focused().startswith("Version ") and len(browser.texts("#history tbody tr")) == 23
+        browser.tab_to("From version")
+        browser.press(Keys.END)
+        browser.tab_to("Compare")
+        browser.press(Keys.ENTER)
+        browser.wait("#content", "1 difference", 'birthDate Changed "1950" "1972"')
+    with checks.check("the back button retraces those steps"):
+        for selector, text in (("#content", "Latest"), ("#result tr", "Patient/p20"), ("#result tr", "Patient/p00")):
+            browser.driver.back()
+            browser.wait(selector, text)
+        assert browser.script("return document.getElementById('query').value") == "family=Ní Bhriain&_sort=_id"
+    with checks.check("decimals keep their digits, and a deletion is part of the history"):
+        browser.open(node, "/#/fhir/Observation/o")
+        browser.wait("#content", "This version is a deletion")
+        assert [row.split()[-1] for row in browser.texts("#history tbody tr")] == ["Deleted", "Updated", "Created"]
+        browser.click("Deleted")
+        browser.wait("#content tr", 'status Removed "final"')
+        browser.click("Updated")
+        browser.wait("#content", "1 difference", "valueQuantity.value Changed 1.5 1.50")
+        browser.click(versions["1.50"])
+        browser.wait("#content", '"value": 1.50,', "Not the latest")
+        browser.click('"Patient/markup"')
+        browser.wait("#result h2", "Patient/markup")
+    with checks.check("no view is wider than a phone"):
+        browser.resize(340, 700)
+        for fragment, selector in (("", ".zone"), ("fhir/Patient", "#result tr"), ("fhir/Patient/markup", "#content"),
+                                   (f"fhir/Patient/markup?from={versions['plain']}&to={versions['markup']}", "ins")):
+            browser.open(node, f"/#/{fragment}")
+            browser.wait(selector)
+            assert browser.script("return document.documentElement.scrollWidth - document.documentElement.clientWidth") == 0, fragment
+        browser.resize(1280, 1000)
+    errors = browser.errors()
+    checks.expect("the browser's console is empty so far", not errors, errors)
+    with checks.check("errors are readable, and quote the input as text"):
+        for fragment, parts in (("Patient?birthdate=soon", ("not valid", "birthdate")), ("Patient?%3Cb%3E=1", ("not valid", "<b>")),
+                                ("Patients", ("Not found", "Not a resource type")), ("Patient/none", ("Not found", "Patient/none is not known")),
+                                ("Patient/../../cluster", ("Not found", "names no resource"))):
+            browser.open(node, f"/#/fhir/{fragment}")
+            browser.wait("#result", *parts)
+            assert browser.script(INJECTED) == 0
+
+
+def losses(checks, browser, cluster):
+    first, second, third = cluster.nodes
+    with checks.check("a lost member is shown as lost, falls behind, and catches up"):
+        browser.open(first)
+        browser.wait(".member", "n3", "Up", "Lag, default 0")
+        cluster.kill([third])
+        browser.wait(".member", "n3", "Lost", "Last contact")
+        browser.wait("#overview", "Degraded", "2 of 3")
+        cluster.wait_serving([first])
+        put_keys(first, 30)
+        processes.wait_until("its lag", lambda: int(browser.wait(".member", "n3").split("Lag, default ")[1].split()[0]) >= 30, 60)
+        cluster.start([third])
+        browser.wait(".member", "n3", "Up", "Lag, default 0")
+    with checks.check("a member without a quorum says so, and links to the others"):
+        cluster.kill([second, third])
+        browser.wait("#banner", "n1 has no quorum", "1 of 3 voters", NAME)
+        browser.wait("#freshness", "Stale")
+        assert len(browser.texts("#backups tbody tr")) == 2 and browser.script(INJECTED) == 0
+        cluster.start()
+        browser.wait("#overview", "Healthy")
+        assert browser.texts("#banner *") == []
+    with checks.check("when the serving member hangs or is lost, the last data stays and is marked as stale"):
+        processes.suspend(first.pid)
+        browser.wait("#banner", "n1 is not responding", "No response within")
+        os.kill(first.pid, signal.SIGKILL)
+        cluster.kill([first])
+        browser.wait("#banner", "n1 is not responding", "The connection failed", "stale")
+        browser.wait("#freshness", "Stale")
+        browser.wait("#overview", "Unknown")
+        assert len(browser.texts(".member")) == 3
+        browser.click("n3")
+        browser.wait("#session", "Served by n3")
+        browser.wait(".member", "n1", "Lost")
+    cluster.start()
+    cluster.wait_serving()
+
+
+def logins(checks, browser, cluster, binaries):
+    users = auth.Users(cluster, binaries)
+    users.add("nobody")
+
+    def sign_in(name, password):
+        browser.wait("#login", "Sign in")
+        browser.tab_to("User name")
+        browser.press(name, Keys.TAB, password, Keys.ENTER)
+
+    with checks.check("an open page asks for a login once authentication is on, and keeps no data"):
+        browser.wait("#login", "Sign in")
+        assert "n3" not in browser.script("return document.body.textContent")
+    with checks.check("a wrong password is refused, and the right one leads to the deep link"):
+        browser.open(cluster.nodes[0], "/#/fhir/Patient/p00")
+        sign_in("root", "wrong")
+        browser.wait("#login-problem", "The user name or password is wrong")
+        assert browser.focused() == "Password"
+        browser.press(users.passwords["root"], Keys.ENTER)
+        browser.wait("#content", "Ní Bhriain")
+    with checks.check("the session survives a reload without a cookie, and signing out leaves nothing"):
+        browser.driver.refresh()
+        browser.wait("#session", "Signed in as root")
+        browser.wait("#content", "Ní Bhriain")
+        assert browser.driver.get_cookies() == [] and browser.script("return [localStorage.length, sessionStorage.length]") == [0, 1]
+        browser.click("Sign out")
+        browser.wait("#login", "Sign in")
+        assert browser.script("return sessionStorage.length") == 0 and "Bhriain" not in browser.script("return document.body.textContent")
+    with checks.check("a user without roles sees the cluster, but no records or backups"):
+        sign_in("nobody", users.passwords["nobody"])
+        browser.wait("#result", "Permission denied")
+        browser.click("Cluster")
+        browser.wait("#backups", "You may not see backups")
+        browser.wait("#overview", "3 of 3")
+    with checks.check("deleting the user ends the session"):
+        users.ctl("root").ok("user", "delete", *endpoints(cluster), "nobody")
+        browser.wait("#login-problem", "Your session has ended")
+
+
+def run(checks, folder, binaries):
+    cluster = LocalCluster(folder, binaries / "spined")
+    node = cluster.nodes[0]
+    cluster.nodes[1].name, cluster.nodes[1].zone = NAME, MARKUP
+    cluster.start()
+    cluster.wait_serving()
+    versions = {"plain": write(node, "Patient/markup", patient("markup", "Plain")),
+                "markup": write(node, "Patient/markup", patient("markup", MARKUP, text={"status": "generated", "div": NARRATIVE}))}
+    versions |= {value: write(node, "Observation/o", OBSERVATION % value) for value in ("1.5", "1.50")}
+    write(node, "Observation/o", None)
+    for number, year in [(number, 1950) for number in range(22)] + [(21, year) for year in range(1951, 1973)]:
+        write(node, f"Patient/p{number:02}", patient(f"p{number:02}", "Ní Bhriain", birthDate=str(year)))
+    browser = Browser(folder)
+    try:
+        overview(checks, browser, cluster, binaries)
+        explorer(checks, browser, node, versions)
+        losses(checks, browser, cluster)
+        logins(checks, browser, cluster, binaries)
+        # Chromium logs each failed request itself, and those were provoked.
+        errors = [message for message in browser.errors() if "Failed to load resource" not in message]
+        checks.expect("no script failed, and the Content-Security-Policy blocked nothing", not errors, errors)
+        sent = browser.requests()
+        foreign = [url for page, url in sent if urlsplit(url).netloc != page and not url.startswith("data:")]
+        checks.expect("the page sent no request to another origin", len(sent) > 100 and not foreign, (len(sent), foreign))
+    finally:
+        browser.driver.quit()
+    cluster.kill()
+
+
+if __name__ == "__main__":
+    if not os.environ.get("SPINE_CONSOLE_ISOLATED"):
+        namespace = ["unshare", "--net", *([] if os.geteuid() == 0 else ["--map-root-user"])]
+        os.execvpe(namespace[0], [*namespace, sys.executable, *sys.argv], os.environ | {"SPINE_CONSOLE_ISOLATED": "1"})
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    harness.main("Console in Chromium", run)

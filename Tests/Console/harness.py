@@ -1,0 +1,59 @@
+"""What the console's tests share."""
+
+import argparse
+import json
+import sys
+from http.client import HTTPConnection
+from pathlib import Path
+from typing import NamedTuple
+
+ROOT = Path(__file__).resolve().parent.parent.parent
+sys.path.insert(0, str(ROOT / "Cluster"))
+from lib import fhir, processes
+from lib.checks import Checks
+
+
+class Response(NamedTuple):
+    status: int
+    headers: dict
+    body: bytes
+
+    @property
+    def json(self):
+        return json.loads(self.body)
+
+
+def request(port, path, token=None, method="GET", body=None, headers=None):
+    """Follows no redirect, and sends the path as it is."""
+    connection = HTTPConnection("127.0.0.1", port, timeout=60)
+    try:
+        connection.request(method, path, body, (headers or {}) | ({"authorization": f"Bearer {token}"} if token else {}))
+        response = connection.getresponse()
+        return Response(response.status, {name.lower(): value for name, value in response.getheaders()}, response.read())
+    finally:
+        connection.close()
+
+
+def write(node, path, resource, token=None):
+    """Puts a resource, given as a dict or as JSON text, or deletes it for None. Returns the new version."""
+    server = fhir.Server(node.fhir, token=token)
+    response = server.request("DELETE" if resource is None else "PUT", path, resource.encode() if isinstance(resource, str) else resource)
+    assert response.status in (200, 201, 204), response
+    version = json.loads(server.get(f"{path}/_history?_count=1").body)["entry"][0]["response"]["etag"]
+    server.close()
+    return version.strip('W/"')
+
+
+def patient(identifier, family, **elements):
+    return {"resourceType": "Patient", "id": identifier, "name": [{"family": family}]} | elements
+
+
+def main(title, run):
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--bin", type=Path, required=True)
+    binaries = parser.parse_args().bin.resolve()
+    processes.exit_on_signals()
+    checks = Checks(title)
+    with processes.scratch() as folder:
+        run(checks, Path(folder), binaries)
+    checks.finish()

@@ -1,0 +1,55 @@
+// Seeded property tests of the page's JSON parser, diff and arithmetic. browser_test.py runs this as the body of an
+// async function in the page. It returns the failures.
+
+const { parse, stringify } = await import("./json.js");
+const { differences } = await import("./diff.js");
+const { Traffic } = await import("./traffic.js");
+const { readableQuery, searchTarget } = await import("./search.js");
+
+const failures = [];
+const expect = (found, wanted, subject) =>
+  JSON.stringify(found) === JSON.stringify(wanted) || failures.push(`${subject}: ${JSON.stringify(found)}`);
+
+let seed = 23;
+const below = (bound) => (seed = (seed * 48271) % 2147483647) % bound;
+const pick = (items) => items[below(items.length)];
+const some = (make) => Array.from({ length: below(4) }, make);
+const SCALARS = ["1.50", "1.5", "-0", "1E+400", "0.000", "9007199254740993", "true", "null", '""', '"a \\" \\\\"', '"1.50"', '"é😀\\u202e"'];
+const generate = (depth) => pick([
+  () => pick(SCALARS),
+  () => `[${some(() => generate(depth - 1))}]`,
+  () => `{${some((_, index) => `"${["z", "__proto__", "1"][index]}":${generate(depth - 1)}`)}}`,
+].slice(0, depth ? 3 : 1))();
+const attempt = (read, text) => {
+  try {
+    return JSON.stringify(read(text));
+  } catch (error) {
+    return error.name;
+  }
+};
+
+for (let round = 0; round < 3000; round++) {
+  const [text, other] = [generate(4), generate(2)];
+  expect(stringify(parse(text)).replace(/\n */g, "").replaceAll('": ', '":'), text, `round trip of ${text}`);
+  const at = below(text.length);
+  const damaged = text.slice(0, at) + pick([...'"\\,:[]{}0.e- \n', ""]) + text.slice(at + below(2));
+  expect(attempt((source) => JSON.parse(stringify(parse(source))), damaged), attempt(JSON.parse, damaged), `parse of ${damaged}`);
+  expect([...differences(parse(text), parse(other))].length === 0, text === other, `differences of ${text} and ${other}`);
+  const items = some(() => generate(2));
+  const place = below(items.length + 1);
+  expect([...differences(parse(`[${items}]`), parse(`[${items.toSpliced(place, 0, '"new"')}]`))], [{ path: `[${place}]`, after: "new" }], `insertion in ${items}`);
+}
+expect(attempt(parse, "[".repeat(100000)), "SyntaxError", "deep nesting");
+expect([...differences(parse('{"a":1,"b":2}'), parse('{"b":2,"a":1}'))], [], "the order of members");
+
+for (const typed of ["phone=+44 20", "name=Siân&identifier=https://a/b|1", "name=A%26B", "name=50%", "name=%2541", "a=b=c#d"]) {
+  expect(readableQuery(searchTarget("Patient", typed).replace("Patient?", "")), typed, "a typed query");
+}
+
+const traffic = new Traffic();
+const reading = (...counts) => ["0.001", "0.002", "+Inf"].flatMap((bound, index) => ["read", "create"].map((interaction) =>
+  `spine_fhir_request_duration_seconds_bucket{interaction="${interaction}",le="${bound}"} ${counts[index]}\n`)).join("");
+[reading(7, 7, 7), reading(7, 57, 57), reading(7, 57, 57), reading(1, 1, 1)].forEach((text, index) => traffic.add(text, 2000 * index));
+expect(traffic.points[1].map(({ rate, p50, p99 }) => [rate, p50?.toFixed(2), p99?.toFixed(2)]),
+  [[50, "1.50", "1.99"], [0, null, null], [null, null, null]], "busy, idle and restarted");
+return failures.slice(0, 10);

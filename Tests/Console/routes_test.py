@@ -1,0 +1,167 @@
+"""The console's routes without a browser: assets, origins, authentication, limits, audit, and that nothing can be written."""
+
+import json
+import re
+import subprocess
+
+import harness
+from harness import ROOT, patient, request, write
+
+# isort: split
+from lib import auth, processes
+from lib.backups import endpoints
+from lib.cluster import LocalCluster, free_base_port
+
+API = "/console/api/"
+FHIR_READS = ["fhir/Patient?family=ada", "fhir/Patient/p", "fhir/Patient/p/_history", "fhir/Patient/p/Observation", "fhir/_history"]
+USERS = {"nobody", "clinician", "operator", "root"}
+ALLOWED = {"cluster": USERS, "metrics": USERS, "backups": {"operator", "root"}, "fhir/metadata": USERS,
+           **{route: {"clinician", "root"} for route in FHIR_READS}}
+
+
+def assets(checks, port, metrics_port):
+    with checks.check("every file of the page is served as it is in the source"):
+        files = sorted((ROOT / "Sources/CConsoleAssets/page").iterdir())
+        assert len(files) > 10
+        types = {".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
+        for file in files:
+            response = request(port, f"/console/{file.name}")
+            assert (response.status, response.body) == (200, file.read_bytes()), file.name
+            assert response.headers["content-type"].startswith(types[file.suffix]), file.name
+        assert request(port, "/console/").body == request(port, "/console/index.html").body
+    with checks.check("/console redirects, and other paths are not found"):
+        response = request(port, "/console")
+        assert (response.status, response.headers["location"]) == (308, "console/"), response
+        for path in ("/console/missing.js", "/console/../metrics", API, API + "missing", "/consoles"):
+            assert request(port, path).status == 404, path
+        assert request(metrics_port, "/health").status == 200
+        assert [request(metrics_port, path).status for path in ("/console/", API + "cluster")] == [404, 404]
+    with checks.check("pages, data and errors have the security headers"):
+        for path in ("/console/", API + "cluster", API + "fhir/Patient/p", API + "fhir/Patient/missing", "/console/missing"):
+            headers = request(port, path).headers
+            policy = headers["content-security-policy"]
+            assert "default-src 'none'" in policy and "frame-ancestors 'none'" in policy and "unsafe" not in policy, policy
+            assert (headers["x-content-type-options"], headers["cache-control"]) == ("nosniff", "no-store"), headers
+            assert not any(name.startswith(("access-control-", "set-cookie")) for name in headers), headers
+
+
+def origins(checks, port):
+    with checks.check("while authentication is off, data is served only under the member's own names"):
+        for host, status in (("rebound.example", 403), ("localhost.rebound.example", 403), ("127.0.0.1.example", 403), ("", 403),
+                             ("localhost", 200), ("127.0.0.1", 200), ("[::1]", 200), ("SPINE.example", 200)):
+            for route in ("cluster", "fhir/Patient/p"):
+                response = request(port, API + route, headers={"host": f"{host}:{port}"})
+                assert response.status == status and (status == 200 or b"--console-hosts" in response.body), (host, response)
+    with checks.check("requests from other origins are refused"):
+        for headers, status in (({"sec-fetch-site": "cross-site"}, 403), ({"sec-fetch-site": "same-site"}, 403),
+                                ({"origin": "http://other.example"}, 403), ({"origin": "null"}, 403),
+                                ({"sec-fetch-site": "same-origin"}, 200), ({"origin": f"http://127.0.0.1:{port}"}, 200)):
+            assert request(port, API + "fhir/Patient/p", headers=headers).status == status, headers
+
+
+def read_only(checks, port, token):
+    def revision():
+        return next(keyspace["revision"] for keyspace in request(port, API + "cluster", token).json["keyspaces"] if keyspace["name"] == "fhir")
+
+    with checks.check("even root can write nothing and start nothing"):
+        before = revision()
+        for method in ("POST", "PUT", "PATCH", "DELETE", "OPTIONS"):
+            for route in ("cluster", "backups", "fhir/", "fhir/Patient", "fhir/Patient/p", "fhir/Patient/p/$expunge"):
+                response = request(port, API + route, token, method, json.dumps(patient("p", "Other")), {"content-type": "application/fhir+json"})
+                assert (response.status, response.headers["allow"]) == (405, "GET, HEAD"), (method, route, response)
+        for path in ("$export", "%24export", "Patient/$export", "Patient/$export/", "$reindex", "Patient/p/$everything"):
+            response = request(port, f"{API}fhir/{path}", token, headers={"prefer": "respond-async"})
+            assert response.status == 403 and b"Use the FHIR port" in response.body, (path, response)
+        assert revision() == before
+    with checks.check("FHIR responses are always JSON, and an unknown parameter is an error"):
+        response = request(port, API + "fhir/Binary/page", token, headers={"accept": "text/html"})
+        assert (response.headers["content-type"], response.json["data"]) == ("application/fhir+json", "PGI+"), response
+        assert request(port, API + "fhir/Patient/p?_format=xml", token).status == 406
+        response = request(port, API + "fhir/Patient?famly=ada", token)
+        assert response.status == 400 and b"famly" in response.body, response
+
+
+def access(checks, cluster, binaries):
+    port, users = cluster.nodes[0].client_port, auth.Users(cluster, binaries)
+    users.add_role("fhir-reader", auth.READ, b"", "fhir")
+    for name, roles in (("nobody", []), ("clinician", ["fhir-reader"]), ("operator", ["operator"])):
+        users.add(name, *roles)
+    tokens, root = {name: users.token(name) for name in USERS}, users.ctl("root")
+    root.ok("audit", "set", *endpoints(cluster), "all", "--keyspace", "fhir")
+
+    with checks.check("every data route has a row, and the assets stay public"):
+        source = (ROOT / "Sources/WebConsole/ConsoleService.swift").read_text()
+        assert set(re.findall(r'case "(\w+)":', source)) == {route for route in ALLOWED if "/" not in route}
+        assert request(port, "/console/").status == 200
+    forged = tokens["root"][:-1] + "01"[tokens["root"][-1] == "0"]
+    for route, allowed in ALLOWED.items():
+        with checks.check(f"who may read {route}"):
+            found = {name: request(port, API + route, token).status for name, token in (tokens | {"anonymous": None, "forged": forged}).items()}
+            assert found == {name: 200 if name in allowed else 403 if name in USERS else 401 for name in found}, found
+    with checks.check("a token counts only in the Authorization header, and then under any host name"):
+        token = tokens["root"]
+        assert request(port, f"{API}cluster?token={token}&access_token={token}", headers={"cookie": f"token={token}"}).status == 401
+        assert request(port, API + "cluster", token, headers={"host": "balancer.example"}).json["user"] == "root"
+    read_only(checks, port, tokens["root"])
+
+    with checks.check("reads of records and denials are audited"):
+        def entries():
+            return {(entry["kind"], entry["actor"], entry["operation"], "Patient/p" in json.dumps(entry))
+                    for entry in root.json("audit", "search", *endpoints(cluster))}
+        wanted = {("read", "clinician", "FHIR/read", True), ("denied", "nobody", "Console/backups", False)}
+        processes.wait_until("the audit entries", lambda: wanted <= entries(), 60, pause=0.3)
+    with checks.check("a user's rate limit applies"):
+        root.ok("auth", "limit", *endpoints(cluster), "clinician", "--rate", 1)
+        for route in ("cluster", "fhir/Patient/p"):
+            processes.wait_until("429", lambda route=route: request(port, API + route, tokens["clinician"]).status == 429, 60, pause=0)
+            assert request(port, API + route, tokens["root"]).status == 200
+    return tokens["root"]
+
+
+def run(checks, folder, binaries):
+    base = free_base_port(2)
+    cluster = LocalCluster(folder, binaries / "spined", nodes=1, base_port=base,
+                           flags=["--console-hosts", "spine.example", "--listen-metrics-urls", f"http://127.0.0.1:{base + 10}"])
+    cluster.start()
+    cluster.wait_serving()
+    node = cluster.nodes[0]
+    write(node, "Patient/p", patient("p", "Ada"))
+    write(node, "Binary/page", {"resourceType": "Binary", "id": "page", "contentType": "text/html", "data": "PGI+"})
+    assets(checks, node.client_port, base + 10)
+    origins(checks, node.client_port)
+    with checks.check("the key-value histogram counts the clients' reads and writes, and not FHIR or probes"):
+        for path, body in (("/v3/kv/put", '{"key":"YQ=="}'), ("/v3/kv/range", '{"key":"YQ=="}')):
+            assert request(node.client_port, path, method="POST", body=body).status == 200
+        processes.wait_until("two operations", lambda: b"spine_kv_operation_duration_seconds_count 2\n"
+                             in request(node.client_port, API + "metrics").body, 10)
+    token = access(checks, cluster, binaries)
+
+    def restart(*flags):
+        cluster.kill()
+        cluster.flags = list(flags)
+        cluster.start()
+        processes.wait_until("the restart", is_healthy, 90)
+
+    def is_healthy():
+        try:
+            return request(node.client_port, "/health").status == 200
+        except OSError:
+            return False
+
+    with checks.check("the explorer works without a FHIR listener"):
+        restart("--listen-fhir-urls", "")
+        assert request(node.client_port, API + "fhir/Patient?family=ada", token).json["entry"][0]["resource"]["id"] == "p"
+    with checks.check("--disable-console turns off the page and its data"):
+        restart("--disable-console")
+        for path in ("/console", "/console/", API + "cluster", API + "fhir/Patient/p"):
+            response = request(node.client_port, path, token)
+            assert response.status == 404 and b"--disable-console" in response.body, response
+    cluster.kill()
+    with checks.check("--console-hosts refuses a URL"):
+        cluster.flags = ["--console-hosts", "https://spine.example"]
+        result = subprocess.run(cluster.command(node), capture_output=True, text=True, timeout=60, check=False)
+        assert result.returncode != 0 and "not a host name" in result.stderr, result
+
+
+if __name__ == "__main__":
+    harness.main("Console routes", run)
