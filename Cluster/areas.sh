@@ -27,6 +27,7 @@ s3               test  first   Tests/Recovery/s3_test.py
 archive          test  second  Tests/Recovery/archive_test.py
 drill            test  second  Cluster/drill.py --short
 roles            test  first   Tests/Security/matrix_test.py
+console-routes   test  first   Tests/Console/routes_test.py
 fhir-access      test  first   Tests/Security/fhir_access_test.py
 encryption       test  first   Tests/Security/encryption_test.py
 access           test  second  Tests/Security/access_test.py
@@ -66,6 +67,7 @@ watches          full  first   Tests/Clients/watch_test.py
 fhir-export      full  first   Tests/FHIR/export_test.py
 fhir-reindex     full  first   Tests/FHIR/reindex_test.py
 fhir-hooks       full  second  Tests/FHIR/subscriptions_test.py
+console          full  second  Tests/Console/browser_test.py
 secure-restore   full  second  Tests/Security/restore_test.py
 members          full  second  Tests/Clients/member_test.py
 replacement      full  second  Tests/Durability/replacement_test.py

@@ -71,8 +71,8 @@ class Browser:
         self.driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": False})
 
     def errors(self):
-        """The console's messages since the last call."""
-        return [entry["message"] for entry in self.driver.get_log("browser")]
+        """The console's messages since the last call, apart from those of Chromium's own start page."""
+        return [entry["message"] for entry in self.driver.get_log("browser") if not entry["message"].startswith("chrome")]
 
     def requests(self):
         """(the page's host and port, the URL) of the requests of web pages since the last call."""

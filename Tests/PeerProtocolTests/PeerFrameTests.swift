@@ -109,6 +109,18 @@ import PeerProtocol
         #expect(try Self.decode(PeerFrame.integrity(message + [1]).encoded()) == .probe(Self.probe))
     }
 
+    @Test func logPositionsFollowTheOtherFieldsOfAProbe() throws {
+        var probe = Self.probe
+        probe.positions = [
+            PeerProbe.Position(
+                group: GroupID(2), commitIndex: LogIndex(9), appliedIndex: LogIndex(8))
+        ]
+        let positions: Bytes = [1, 2, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 8, 0, 0, 0, 0, 0, 0, 0]
+        let message = Bytes(PeerFrame.probe(Self.probe).encoded().suffix(32)) + positions
+        #expect(PeerFrame.probe(probe).encoded() == PeerFrame.integrity(message).encoded())
+        #expect(try Self.decode(PeerFrame.integrity(message + [1]).encoded()) == .probe(probe))
+    }
+
     /// Bytes that chance has changed are read as something, or refused; they never stop the reader.
     @Test(arguments: 0..<40 as Range<UInt64>)
     func changedBytesAreReadOrRefused(seed: UInt64) {
