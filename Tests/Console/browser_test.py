@@ -181,7 +181,8 @@ def losses(checks, browser, cluster):
         browser.wait("#banner", "n1 is not responding", "The connection failed", "stale")
         browser.wait("#freshness", "Stale")
         browser.wait("#overview", "Unknown")
-        assert len(browser.texts(".member")) == 3
+        browser.wait(".member", "n1", "Not responding")
+        browser.wait(".member", "n3", "Was up")
         browser.click("n3")
         browser.wait("#session", "Served by n3")
         browser.wait(".member", "n1", "Lost")

@@ -44,7 +44,7 @@ def write(node, path, resource, token=None):
     return version.strip('W/"')
 
 
-def patient(identifier, family, **elements):
+def patient(identifier, family, /, **elements):
     return {"resourceType": "Patient", "id": identifier, "name": [{"family": family}]} | elements
 
 

@@ -20,6 +20,7 @@ const ALARM_CAUSES = {
 export const memberName = (member) => name(member.name || member.id);
 
 const nameOf = (data, id) => memberName(data.members.find((member) => member.id === id) ?? { id });
+const byName = (a, b) => a.name.localeCompare(b.name, "en", { numeric: true });
 const isLagging = (member) => Object.values(member.lag).some((lag) => lag >= LAG_NOTABLE);
 
 export function showCluster(monitor) {
@@ -35,7 +36,7 @@ export function showCluster(monitor) {
   update(byId("freshness"), isStale && [badge("warn", "Stale"), " "], `Cluster ${data.cluster} · level ${data.level} · updated ${clock(at)}`);
   update(byId("overview"), overview(monitor, alarms).map(([term, value]) =>
     h("div", { class: "panel" }, h("dt", {}, term), h("dd", {}, value))));
-  update(byId("zones"), [...new Set(data.members.map((member) => member.zone))].sort().map((zone) => zoneCard(data, zone)));
+  update(byId("zones"), [...new Set(data.members.map((member) => member.zone))].sort().map((zone) => zoneCard(data, zone, error)));
   update(byId("alarms"), alarms.length ? h("ul", {}, alarms.map((alarm) => alarmItem(data, alarm))) : h("p", {}, status("good", "No alarms")));
   update(byId("keyspaces"), table("Keyspaces", ["Keyspace", "Leader", "#Term", "#Revision"], data.keyspaces.map((keyspace) => [
     [keyspace.name, !keyspace.isTrusted && [" ", badge("bad", "Damaged here")]],
@@ -47,7 +48,7 @@ function banner(monitor) {
   const { data, at, error } = monitor.cluster;
   if (!error && (!data || monitor.hasQuorum)) return null;
   const own = data ? nameOf(data, data.member) : "The member";
-  const links = (data?.members ?? []).filter((member) => member.id !== data.member && consoleURL(member)).map((member, index) =>
+  const links = (data?.members ?? []).filter((member) => member.id !== data.member && consoleURL(member)).sort(byName).map((member, index) =>
     [index > 0 && ", ", h("a", { href: consoleURL(member), "data-key": member.id }, memberName(member))]);
   const others = links.length > 0 && ["Open the console of another member: ", links];
   if (!error) {
@@ -87,22 +88,24 @@ function overview(monitor, alarms) {
   ];
 }
 
-function zoneCard(data, zone) {
-  const members = data.members.filter((member) => member.zone === zone).sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
+function zoneCard(data, zone, error) {
+  const members = data.members.filter((member) => member.zone === zone).sort(byName);
   return h("div", { class: "panel zone" },
     h("h3", {}, zone ? ["Zone ", name(zone)] : "No zone", zone !== "" && zone === data.zoneRule.preferred && " · preferred for leaders"),
-    members.map((member) => memberCard(data, member)));
+    members.map((member) => memberCard(data, member, error)));
 }
 
-function memberBadges(member) {
+/** `error` is that of the latest request for the cluster's status. */
+function memberBadges(data, member, error) {
+  if (error?.status === 0 && member.id === data.member) return badge("bad", "Not responding");
   return [
     member.isLearner && badge("info", "Learner"),
     member.isReachable && isLagging(member) && badge("warn", "Lagging"),
-    member.isReachable ? badge("good", "Up") : member.name ? badge("bad", "Lost") : badge("warn", "Not started"),
+    member.isReachable ? (error ? badge("info", "Was up") : badge("good", "Up")) : member.name ? badge("bad", "Lost") : badge("warn", "Not started"),
   ];
 }
 
-function memberCard(data, member) {
+function memberCard(data, member, error) {
   const led = data.keyspaces.filter((keyspace) => keyspace.leader === member.id).map((keyspace) => keyspace.name);
   const url = member.id !== data.member && consoleURL(member);
   const role = member.isReachable
@@ -111,7 +114,7 @@ function memberCard(data, member) {
   return h("div", { class: "member" },
     h("div", { class: "heading" },
       h("h4", {}, url ? h("a", { href: url, "data-key": member.id, title: "Open this member's console" }, memberName(member)) : memberName(member)),
-      h("span", { class: "badges" }, memberBadges(member))),
+      h("span", { class: "badges" }, memberBadges(data, member, error))),
     h("p", {}, role),
     muted(`ID ${member.id}`, member.id === data.member && " · serves this page"),
     facts(Object.entries(member.lag).map(([keyspace, lag]) => [`Lag, ${keyspace}`, lag === null ? "unknown" : count(lag)])));
