@@ -18,6 +18,7 @@ from release import CORE, NAMESPACE, STATEFULSET, Release, Writer, host
 
 VALUES = {
     "tls": {"requireClientCertificates": True}, "encryption": {"secret": "spine-key"}, "minReadySeconds": 0,
+    "logFormat": "json",
     # Five members share the processors with the control plane.
     "extraArgs": ["--disk-reserve-bytes=0", "--election-timeout=2000", "--heartbeat-interval=200"]}
 
@@ -140,8 +141,10 @@ class Story:
     def scale_up(self):
         """scaling to five adds two members and restarts no pod"""
         containers = [self.release.container(ordinal) for ordinal in range(3)]
+        record = self.api.call("GET", f"{CORE}/configmaps/spine-bootstrap")["data"]
         self.release.upgrade(replicas=5)
         self.expect(5, replaced=[3, 4])
+        assert "founders" in record and record == self.api.call("GET", f"{CORE}/configmaps/spine-bootstrap")["data"]
         self.expect_zones()
         assert containers == [self.release.container(ordinal) for ordinal in range(3)]
 

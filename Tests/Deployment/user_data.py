@@ -5,17 +5,15 @@ S3, KMS and Secrets Manager are a mock, and dpkg and systemctl only record their
 """
 
 import base64
-import io
 import json
 import re
 import secrets
 import shutil
 import subprocess
-import tarfile
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from tools import attempt, processes, refusal, run, wait
+from tools import ROOT, attempt, processes, refusal, run, wait
 
 GATEWAY = "10.80.3.1"
 ADDRESSES = {"n1": "10.80.0.10", "n2": "10.80.1.10", "n3": "10.80.2.10"}
@@ -125,14 +123,10 @@ def blank_disk(path):
 
 
 def store_certificates(tls, name):
-    """What the manual's `tar` command produces."""
-    files = {"ca.pem": "ca.pem", "peer-ca.pem": "peer-ca.pem", f"{name}.pem": "server.pem",
-             f"{name}-key.pem": "server-key.pem", f"peer-{name}.pem": "peer.pem", f"peer-{name}-key.pem": "peer-key.pem"}
-    data = io.BytesIO()
-    with tarfile.open(fileobj=data, mode="w:gz") as archive:
-        for source, target in files.items():
-            archive.add(tls / source, target)
-    AWS.archive = data.getvalue()
+    """Runs the manual's `tar` command."""
+    command = re.search(r"tar -C tls .*\\\n.*", (ROOT / "docs" / "operations" / "aws.md").read_text())[0]
+    run("bash", "-c", f"n={name}; {command}", cwd=tls.parent)
+    AWS.archive = (tls / f"{name}.tgz").read_bytes()
 
 
 def check_refusals(checks, folder, first, replacement):
@@ -140,7 +134,7 @@ def check_refusals(checks, folder, first, replacement):
         before = run("cksum", disk)
         instance = Instance(folder, "n2", script, disk)
         text = refusal(*instance.boot)
-        calls = (instance.folder / "etc" / "calls")
+        calls = instance.folder / "etc" / "calls"
         assert not calls.exists() or "systemctl" not in calls.read_text()
         instance.terminate()
         assert run("cksum", disk) == before, "the disk changed"
@@ -189,7 +183,7 @@ def check_user_data(checks, binaries, folder, first, replacement):
     def member_ids():
         return {row["name"]: row["id"] for row in json.loads(ctl("n1", "member", "list", "--output", "json"))}
 
-    instances = {}
+    instances, members = {}, None
     with checks.check("three instances format their disks and found an encrypted cluster in three zones"):
         for name, script in first.items():
             blank_disk(folder / f"{name}.img")
@@ -200,8 +194,8 @@ def check_user_data(checks, binaries, folder, first, replacement):
         wait("three zones", lambda: all(f"eu-west-2{zone}" in ctl("n1", "zones") for zone in "abc"))
         assert "\nspine_encryption_enabled 1\n" in run("curl", f"http://{ADDRESSES['n1']}:2381/metrics")
         assert "systemctl enable --now" in (instances["n1"].folder / "etc" / "calls").read_text()
-    if checks.failed == 0:
         members = member_ids()
+    if members:
         for name, script in (("a replacement", replacement), ("one with bootstrap left on", first["n2"])):
             with checks.check(f"the member, its key and its data move to a new instance: {name}"):
                 instances["n2"].terminate()

@@ -4,6 +4,7 @@
 
 # The first three pods found the cluster, and scaling never removes them.
 FOUNDERS=3
+PODS_MAX=9
 ACCOUNT=/var/run/secrets/kubernetes.io/serviceaccount
 
 log() { echo "${0##*/}: $*" >&2; }
@@ -16,6 +17,7 @@ pause() {
 }
 
 peer_url() { echo "$SCHEME://$1.$PEER_DOMAIN:2380"; }
+pod_exists() { getent hosts "$CLUSTER-$1.$PEER_DOMAIN" >/dev/null; }
 
 # field NAME JSON: prints the first string or number with that key, or the first string of an array.
 field() {
@@ -54,10 +56,13 @@ password() {
 # ctl_as root|operator ARGUMENT...: runs spinectl. The first endpoint varies, so that a retry can avoid a member that
 # is cut off.
 ctl_as() {
-    local role=$1 user=root first=$RANDOM endpoints="" options=() i
+    local role=$1 user=root first=$RANDOM endpoints="" options=() ordinal i
     shift
-    for ((i = 0; i < FOUNDERS; i++)); do
-        endpoints+=",$SCHEME://$CLUSTER-$(((first + i) % FOUNDERS)).$PEER_DOMAIN:2379"
+    for ((i = 0; i < PODS_MAX; i++)); do
+        ordinal=$(((first + i) % PODS_MAX))
+        if ((ordinal < FOUNDERS)) || pod_exists "$ordinal"; then
+            endpoints+=",$SCHEME://$CLUSTER-$ordinal.$PEER_DOMAIN:2379"
+        fi
     done
     options=(--endpoints "${endpoints#,}")
     [ "$SCHEME" = http ] || options+=(--cacert /etc/spine/ca/ca.crt)

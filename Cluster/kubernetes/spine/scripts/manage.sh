@@ -41,7 +41,7 @@ remove_surplus() {
     list=$(members) || return 1
     # Read again after the list, so that a member which a later scale-up added is not taken for surplus.
     replicas=$(desired_replicas) || return 1
-    for ((ordinal = 8; ordinal >= FOUNDERS; ordinal--)); do
+    for ((ordinal = PODS_MAX - 1; ordinal >= FOUNDERS; ordinal--)); do
         is_surplus "$ordinal" "$replicas" || break
         while read -r id status url; do
             [ "$url" = "$(peer_url "$CLUSTER-$ordinal")" ] || continue
@@ -52,8 +52,8 @@ remove_surplus() {
         done <<<"$list"
     done
     # A pod that was joining during the change may still add itself, so look again while any surplus pod exists.
-    for ((ordinal = replicas; replicas >= FOUNDERS && ordinal <= 8; ordinal++)); do
-        ! getent hosts "$CLUSTER-$ordinal.$PEER_DOMAIN" >/dev/null || return 0
+    for ((ordinal = replicas; replicas >= FOUNDERS && ordinal < PODS_MAX; ordinal++)); do
+        ! pod_exists "$ordinal" || return 0
     done
     settled=$replicas
 }

@@ -14,7 +14,6 @@ TICKET=/var/lib/spine/ticket
 BOOTSTRAP=/api/v1/namespaces/$NAMESPACE/configmaps/$CLUSTER-bootstrap
 ORDINAL=${POD_NAME##*-}
 PEER_URL=$(peer_url "$POD_NAME")
-founders=""
 cluster_flags=()
 
 # A pod never changes its node, so a container restart uses the saved zone and does not need the Kubernetes API.
@@ -43,11 +42,13 @@ patch_bootstrap() {
 
 # Succeeds, and sets cluster_flags, if this volume is one of the founders.
 found() {
-    local state ticket other version tickets="" initial="" i
+    local state founders ticket other version tickets="" initial="" i
     ((ORDINAL < FOUNDERS)) && [ ! -e "$DATA/removed" ] || return 1
     state=$(kubernetes "$BOOTSTRAP") || return 1
     if ! founders=$(field founders "$state"); then
         if [ ! -s "$TICKET" ]; then
+            # A cluster of seven survives the loss of the first three volumes, and the ConfigMap may have been lost too.
+            ! members >/dev/null 2>&1 || return 1
             cat /proc/sys/kernel/random/uuid >"$TICKET" && sync "$TICKET" "${TICKET%/*}" || return 1
         fi
         state=$(patch_bootstrap "{\"data\":{\"ticket-$ORDINAL\":\"$(<"$TICKET")\"}}") || return 1
@@ -77,7 +78,7 @@ found() {
 
 # Succeeds, and sets cluster_flags, once the cluster has added this pod. Each change needs a quorum.
 join() {
-    local replicas list id status url initial="$POD_NAME=$PEER_URL"
+    local replicas list state id status url initial="$POD_NAME=$PEER_URL"
     replicas=$(desired_replicas) || return 1
     if ((ORDINAL >= replicas)); then
         log "not joining: the StatefulSet has $replicas replicas"
@@ -86,8 +87,11 @@ join() {
     list=$(members) || return 1
     # The others may have founded the cluster, with this volume, while that request waited.
     ! found || return 0
-    # The ConfigMap was re-created. Close it, or the tickets of three successive replacements would add up.
-    [ -n "$founders" ] || patch_bootstrap '{"data":{"founders":"unknown"}}' >/dev/null || return 1
+    state=$(kubernetes "$BOOTSTRAP") || return 1
+    if ! field founders "$state" >/dev/null; then
+        # The ConfigMap was re-created. Close it, or the tickets of three successive replacements would add up.
+        patch_bootstrap '{"data":{"founders":"unknown"}}' >/dev/null || return 1
+    fi
     rm -f "$TICKET"
     while read -r id status url; do
         if [ "$url" != "$PEER_URL" ]; then
