@@ -7,7 +7,9 @@ import Testing
 
 @Suite struct ProgressTrackerTests {
     private let tracker = ProgressTracker()
-    private let (own, peer, group) = (NodeID(1), NodeID(2), GroupID(1))
+    private let own = NodeID(1)
+    private let peer = NodeID(2)
+    private let group = GroupID(1)
     private let start = ContinuousClock.now
 
     private func at(commit: UInt64, applied: UInt64) -> [PeerProbe.Position] {
