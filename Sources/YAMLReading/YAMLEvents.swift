@@ -106,7 +106,10 @@ final class YAMLEvents {
                 line: line(atOffset: state.problem_offset),
                 reason: "\(reason); save the file as UTF-8 text")
         }
-        if let context = state.context {
+        if reason.hasPrefix("Maximum nesting level") {
+            // libyaml's scanner reads ahead, and can reach its own, higher limit first.
+            reason = "nested deeper than \(YAMLValue.depthMax) levels"
+        } else if let context = state.context {
             reason += " (\(String(cString: context)) at line \(state.context_mark.line + 1))"
         }
         return YAMLFailure(line: Int(state.problem_mark.line) + 1, reason: reason)

@@ -83,7 +83,8 @@ def check_image(checks, root):
 
 def check_session(checks, root):
     with checks.check("the installed package runs the README's first session"):
-        root.shell(f"apt-get update; {INSTALL} /root/dist/*.deb curl etcd-client openssl python3 systemd", online=True)
+        root.shell(f"cd /root; apt-get update; {INSTALL} ./dist/*.deb curl etcd-client openssl python3 systemd",
+                   online=True)
         cluster = root.path / "root/Cluster"
         shutil.copytree(ROOT / "Cluster/lib", cluster / "lib")
         shutil.copy(ROOT / "Cluster/up.py", cluster)

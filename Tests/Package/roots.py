@@ -61,7 +61,7 @@ class Root:
         def first_process():
             assert container.poll() is None, log.read_text(errors="replace")[-1500:]
             children = run("sh", "-c", f"ps -o pid= --ppid {container.pid} || true").split()
-            return next((pid for pid in children if os.path.exists(f"/proc/{pid}/root/run/systemd/private")), None)
+            return next((pid for pid in children if Path("/proc", pid, "root/run/systemd/private").exists()), None)
 
         try:
             processes.wait_until("systemd", first_process, 120)
