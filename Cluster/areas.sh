@@ -69,6 +69,9 @@ fhir-reindex     full  first   Tests/FHIR/reindex_test.py
 fhir-hooks       full  second  Tests/FHIR/subscriptions_test.py
 console          full  second  Tests/Console/browser_test.py
 secure-restore   full  second  Tests/Security/restore_test.py
+alert-rules      full  first   Tests/Monitoring/rules_test.py
+monitoring       full  second  Tests/Monitoring/scrape_test.py
+alert-runbook    full  second  Tests/Monitoring/runbook_test.py
 members          full  second  Tests/Clients/member_test.py
 replacement      full  second  Tests/Durability/replacement_test.py
 failures         full  second  Tests/Durability/failures_test.py

@@ -120,3 +120,14 @@ install_conda() {
         micromamba create --yes --prefix "$place" --override-channels --channel conda-forge "$@" &&
         echo "$*" >"$place/installed"
 }
+
+# Puts conda-forge's Prometheus into .build/prometheus, unless there is one. Debian's package would start a system service.
+install_prometheus() {
+    install_packages python3-yaml || return 1
+    [ ! -x "$ROOT/.build/prometheus/bin/promtool" ] && ! command -v promtool >/dev/null || return 0
+    command -v micromamba >/dev/null || return 1
+    echo "Installing prometheus from conda-forge"
+    mkdir -p "$ROOT/.build"
+    with_progress "$ROOT/.build/install-prometheus.log" timeout 600 \
+        micromamba create --yes --prefix "$ROOT/.build/prometheus" --override-channels --channel conda-forge prometheus
+}

@@ -87,6 +87,7 @@ import Testing
                 let lines = try? await second.download(file)
                 #expect(lines == nil)
             }
+            #expect(fhir.metric("export_failures_total") == (isCancelled ? 0 : 1))
         }
     }
 }

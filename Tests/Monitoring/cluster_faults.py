@@ -1,0 +1,106 @@
+"""Faults of members, zones, disks and clocks, each followed through the runbook."""
+
+import itertools
+import struct
+import subprocess
+import sys
+
+from monitoring import PATIENCE, ROOT
+from on_call import USERS
+
+# isort: split
+sys.path.insert(0, str(ROOT / "Tests" / "Durability"))
+import integrity_test
+from lib import auth, etcd, fhir, processes
+from lib.cluster import LocalCluster, free_base_port
+from lib.secured import SecuredCluster
+from stall_test import SYNCS, delayed
+
+
+def members(on_call):
+    with on_call.watching(SecuredCluster(on_call.folder / "members", on_call.binaries, tls=False)) as cluster:
+        cluster.enable_access_control(USERS, two_person=False)
+        first, second, third = cluster.nodes
+
+        on_call.ctl("member", "add", "n4", "--learner", "--zone", "z1", "--peer-urls", f"http://127.0.0.1:{free_base_port(1)}")
+        on_call.follow("SpineMemberUnreachable", r'(?s)unstarted.*role="learner"} 0')
+        on_call.ctl("member", "remove", on_call.prometheus.wait_alert("SpineMemberUnreachable")["labels"]["server_id"])
+
+        on_call.ctl("zones", "require", 3)
+        cluster.stop([third])
+        on_call.follow("SpineMemberDown", r"z3 +n3 *\n", instance=third.endpoint)
+        on_call.follow("SpineWritesWaitForZone", "OVERRIDDEN")
+        on_call.ctl("put", "written", "in two zones")
+        cluster.start()
+        cluster.wait_serving()
+        on_call.follow("SpineZoneRuleOverridden", "z3 +n3 +n3")
+        on_call.prometheus.wait_cleared("SpineZoneRuleOverridden")
+        on_call.ctl("zones", "require", "auto")
+        on_call.prometheus.wait_cleared("SpineZoneToleranceLost")
+
+        cluster.kill([third])
+        on_call.follow("SpineZoneToleranceLost", r"z3 +n3 *\n")
+        cluster.kill([second])
+        on_call.follow("SpineQuorumLost", r"z2 +n2 *\n")
+        on_call.follow("SpineNoLeader", r"has_leader\S+ 0")
+        server = fhir.Server(first.fhir, token=cluster.fhir_token())
+        on_call.follow("SpineFHIRErrors", 'code="503"', meanwhile=lambda: server.get("Patient/a"))
+        on_call.follow("SpineAuditLogBlocked", r"spine_audit_write_failures_total [1-9]", instance=first.endpoint)
+
+
+def disks_and_clocks(on_call):
+    folder = on_call.folder / "disks"
+    folder.mkdir()
+    library, shift = folder / "clockshift.so", folder / "shift"
+    subprocess.run(["gcc", "-shared", "-fPIC", "-o", library, ROOT / "Tests/Durability/clockshift.c"], check=True, timeout=PATIENCE)
+    shift.write_bytes(bytes(8))
+    shifted = ["env", f"LD_PRELOAD={library}", f"CLOCK_SHIFT_FILE={shift}"]
+    cluster = LocalCluster(folder, on_call.binaries / "spined", wrap=lambda node: shifted if node.name == "n3" else [])
+    with on_call.watching(cluster):
+        first, _, third = cluster.nodes
+        ids = [int(member_id(on_call, node), 16) for node in cluster.nodes]
+
+        def move_leader(to):
+            leader = processes.wait_until("a leader", lambda: etcd.leader_of(cluster.nodes), PATIENCE)
+            subprocess.run(["etcdctl", "--endpoints", leader.endpoint, "move-leader", f"{to:x}"],
+                           capture_output=True, timeout=PATIENCE, check=False)
+
+        turns = itertools.cycle(ids[:2])
+        on_call.follow("SpineFrequentElections", "stall_handovers", meanwhile=lambda: move_leader(next(turns)), keyspace="default")
+
+        with open(shift, "r+b", buffering=0) as file:
+            file.write(struct.pack("q", -5))
+            on_call.follow("SpineClockOffset", r"} -[45]\.", server_id=f"{ids[2]:x}")
+            file.seek(0)
+            file.write(bytes(8))
+
+        client = auth.connect(first.endpoint, None)
+
+        def write():
+            client.put(b"key", b"value", timeout=PATIENCE)
+
+        with delayed(third, SYNCS, 0.4):
+            on_call.follow("SpineDiskSlow", "_sum", third, meanwhile=write, instance=third.endpoint)
+        with delayed(third, SYNCS, 600):
+            on_call.follow("SpineDiskStalled", "log_stalled [1-9]", third, meanwhile=write, instance=third.endpoint)
+            on_call.follow("SpineReplicaLagging", "applied_total", third, meanwhile=write, instance=third.endpoint)
+        on_call.prometheus.wait_cleared("SpineReplicaLagging")
+
+
+def member_id(on_call, node):
+    return on_call.prometheus.query(f'etcd_server_id{{instance="{node.endpoint}"}}')[0]["metric"]["server_id"]
+
+
+def corruption(on_call):
+    cluster = LocalCluster(on_call.folder / "corrupt", on_call.binaries / "spined", flags=["--corrupt-check-time", "2s"])
+    with on_call.watching(cluster):
+        victim, _, away = cluster.nodes
+        on_call.ctl("put", "record", "value")
+        cluster.wait_serving()
+        cluster.stop([victim])
+        integrity_test.lose_row(victim, b"record")
+        cluster.stop([away])
+        cluster.start([victim])
+        on_call.follow("SpineCorrupt", r'untrusted{keyspace="default"} 1', victim)
+        cluster.start([away])
+        on_call.prometheus.wait_cleared("SpineCorrupt")

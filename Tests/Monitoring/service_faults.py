@@ -1,0 +1,215 @@
+"""Faults of backups, security, space and FHIR that one member is enough for, each followed through the runbook."""
+
+import http.client
+import http.server
+import json
+import os
+import socket
+import subprocess
+import threading
+import time
+from contextlib import contextmanager, suppress
+
+from monitoring import PATIENCE, renew_peer_certificate, sample
+from on_call import USERS
+
+# isort: split
+from lib import etcd, fhir, processes
+from lib.backups import Spinectl, endpoints, make_identity
+from lib.cluster import LocalCluster
+from lib.secured import SecuredCluster
+
+MIB = 1 << 20
+
+
+@contextmanager
+def failing_service():
+    """An HTTP server that responds with 503 until its `body` is set."""
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.send_response(200 if server.body else 503)
+            self.send_header("Content-Length", str(len(server.body)))
+            self.end_headers()
+            self.wfile.write(server.body)
+
+        do_POST = do_GET
+
+        def log_message(self, *_):
+            pass
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        server.body, server.url = b"", f"http://127.0.0.1:{server.server_port}/"
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield server
+        finally:
+            server.shutdown()
+
+
+def backups_and_security(on_call):
+    cluster = SecuredCluster(on_call.folder / "secured", on_call.binaries, tls=False, nodes=1)
+    with failing_service() as issuer, failing_service() as hook:
+        cluster.flags[cluster.flags.index("--fhir-jwks") + 1] = issuer.url
+        cluster.flags += ["--fhir-subscription-hosts", f"127.0.0.1:{hook.server_port}"]
+        with on_call.watching(cluster):
+            cluster.enable_access_control(USERS, two_person=False)
+            on_call.prometheus.wait_cleared("SpineAuthenticationOff")
+            on_call.ctl("auth", "disable")
+            on_call.follow("SpineAuthenticationOff", "AuthDisable", user="auditor")
+
+            repository = cluster.folder / "repository"
+            settings = {"REPOSITORY": str(repository), "RECIPIENT": make_identity(cluster.folder / "identity")}
+            on_call.follow("SpineBackupsNotEnabled", r"(?s)disabled.*backups +enabled", user="recovery", variables=settings)
+            on_call.ctl("backup", "enable", "--repository", repository, "--recipient", settings["RECIPIENT"],
+                        "--full-every", "5s", "--archive-interval", "1s")
+            cluster.ctl("root").wait_archived(cluster)
+            repository.rename(cluster.folder / "unmounted")
+            repository.touch()
+
+            guesser = Spinectl(on_call.binaries, {"SPINE_USER": "operator", "SPINE_PASSWORD": "outdated"})
+            on_call.follow("SpineLoginFailures", "login-failed", user="auditor",
+                           meanwhile=lambda: guesser.run("status", *endpoints(cluster)))
+            tokens_and_subscriptions(on_call, cluster, issuer, hook)
+
+            def mount():
+                repository.unlink()
+                (cluster.folder / "unmounted").rename(repository)
+
+            for alert in ("SpineBackupFailing", "SpineAuditCopyFailing", "SpineArchiveLagging"):
+                on_call.follow(alert, "(?i)not a directory")
+            on_call.follow("SpineBackupOld", "last point", user="backup", repair=mount)
+            for alert in ("SpineBackupFailing", "SpineAuditCopyFailing", "SpineArchiveLagging", "SpineBackupOld"):
+                on_call.prometheus.wait_cleared(alert)
+
+
+def tokens_and_subscriptions(on_call, cluster, issuer, hook):
+    node = cluster.nodes[0]
+    server = fhir.Server(node.fhir, token=cluster.fhir_token())
+    on_call.follow("SpineTokenIssuerUnavailable", '"keys"', meanwhile=lambda: server.get("Patient/a"),
+                   repair=lambda: setattr(issuer, "body", cluster.fhir_key.with_name("jwks.json").read_bytes()),
+                   variables={"JWKS_URL": issuer.url})
+    processes.wait_until("the keys", lambda: server.get("Patient/a").status == 404, PATIENCE, pause=0.5)
+
+    created = server.post("Subscription", {"resourceType": "Subscription", "status": "requested", "reason": "New patients",
+                                           "criteria": "Patient", "channel": {"type": "rest-hook", "endpoint": hook.url}})
+    assert created.status == 201, created.body
+    assert server.post("Patient", {"resourceType": "Patient"}).status == 201
+    processes.wait_until("status error", lambda: b"503" in server.get("Subscription?status=error").body, PATIENCE, pause=0.5)
+    on_call.follow("SpineFHIRSubscriptionFailing", "responded with status 503")
+    hook.body = b"ok"
+    on_call.prometheus.wait_cleared("SpineFHIRSubscriptionFailing")
+    assert sample(cluster, node, 'spine_fhir_notifications_total{result="failed"}') >= 5
+    assert sample(cluster, node, 'spine_fhir_notifications_total{result="delivered"}') == 1
+
+
+def certificates(on_call):
+    with on_call.watching(SecuredCluster(on_call.folder / "tls", on_call.binaries, nodes=1)) as cluster:
+        def renew():
+            renew_peer_certificate(cluster, "n1", 730)
+            on_call.prometheus.wait_cleared("SpineCertificateExpiring")
+
+        renew_peer_certificate(cluster, "n1", 2)
+        year = time.gmtime(time.time() + 730 * 86400).tm_year
+        on_call.follow("SpineCertificateExpiring", f'use="peer"}} .* {year}', repair=renew, use="peer")
+
+
+def quota_and_upgrade(on_call):
+    level, quota = ["--max-cluster-level", "1"], ["--quota-backend-bytes", str(8 * MIB)]
+    cluster = LocalCluster(on_call.folder / "quota", on_call.binaries / "spined", nodes=1, flags=level + quota)
+    with on_call.watching(cluster):
+        node = cluster.nodes[0]
+
+        def restart(flags):
+            cluster.stop()
+            cluster.flags = flags
+            cluster.start()
+            processes.wait_until("the start", lambda: has_metadata(node), PATIENCE, pause=0.5)
+
+        assert fhir.Server(node.fhir).post("Patient", {"resourceType": "Patient"}).status == 201
+        client = etcd.Client(node.endpoint)
+
+        def fill():
+            with suppress(etcd.grpc.RpcError):
+                client.put(os.urandom(8), os.urandom(MIB // 2))
+
+        on_call.follow("SpineQuotaFilling", "(?s)BYTES.*KEEPS", meanwhile=fill)
+        processes.wait_until("NOSPACE", lambda: fill() or on_call.prometheus.alerts("SpineNoSpace"), PATIENCE, pause=0.3)
+        on_call.follow("SpineUpgradeUnfinished", "cluster level 2", repair=lambda: restart(quota))
+        # The alarm keeps the new index from being written.
+        on_call.follow("SpineFHIRIndexNotReady", r'"searchable",\s*"valueBoolean":\s*false')
+        on_call.follow("SpineNoSpace", "NOSPACE", repair=lambda: restart([]))
+        for alert in ("SpineNoSpace", "SpineFHIRIndexNotReady", "SpineUpgradeUnfinished"):
+            on_call.prometheus.wait_cleared(alert)
+
+
+def has_metadata(node):
+    try:
+        return fhir.Server(node.fhir).get("metadata").status == 200
+    except OSError:
+        return False
+
+
+def full_disk(on_call):
+    disk = on_call.folder / "disk"
+    disk.mkdir()
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=300M", "tmpfs", disk], capture_output=True, check=False).returncode:
+        on_call.followed.add("SpineDiskFilling")
+        return on_call.checks.skip("SpineDiskFilling", "file systems cannot be mounted here")
+    try:
+        cluster = LocalCluster(on_call.folder / "small", on_call.binaries / "spined", nodes=1, data_root=lambda _: disk,
+                               flags=["--disk-reserve-bytes", str(16 * MIB), "--log-bytes-kept", str(8 * MIB)])
+        with on_call.watching(cluster):
+            assert not on_call.prometheus.alerts("SpineDiskFilling")
+            with open(disk / "other", "wb") as file:
+                os.posix_fallocate(file.fileno(), 0, int(sample(cluster, cluster.nodes[0], "spine_disk_free_bytes")) - 20 * MIB)
+            on_call.follow("SpineDiskFilling", r"9\d%")
+            (disk / "other").unlink()
+            on_call.prometheus.wait_cleared("SpineDiskFilling")
+    finally:
+        subprocess.run(["umount", disk], check=True)
+
+
+def fhir_clients(on_call):
+    # With 256 open files the FHIR port takes about 12 connections.
+    cluster = LocalCluster(on_call.folder / "fhir", on_call.binaries / "spined", nodes=1, flags=["--fhir-validation", "off"],
+                           wrap=lambda _: ["prlimit", "--nofile=256"])
+    with on_call.watching(cluster):
+        node = cluster.nodes[0]
+        server = fhir.Server(node.fhir)
+
+        def upload_slowly():
+            def parts():
+                yield b'{"resourceType":'
+                time.sleep(3)
+                yield b'"Patient"}'
+            assert server.post("Patient", parts()).status == 201
+
+        on_call.follow("SpineFHIRSlow", "in_flight", meanwhile=upload_slowly, interaction="create")
+        abort_export(on_call, node, server)
+
+        idle = [fhir.Server(node.fhir) for _ in range(int(sample(cluster, node, 'spine_connections_limit{listener="fhir"}')))]
+        for client in idle:
+            with suppress(OSError):
+                client.get("Patient/a")
+        on_call.follow("SpineOverloaded", r'spine_connections{listener="fhir"} \d\d')
+
+
+def abort_export(on_call, node, server):
+    """Erases an export's history while a client has stopped reading a file that is larger than the socket buffers."""
+    for _ in range(12):
+        assert server.post("Binary", {"resourceType": "Binary", "contentType": "text/plain", "data": "A" * MIB}).status == 201
+    status = server.get("$export?_type=Binary", Prefer="respond-async").headers["content-location"]
+    url = json.loads(server.get(status.removeprefix(f"{node.fhir}/")).body)["output"][0]["url"]
+    download = http.client.HTTPConnection("127.0.0.1", node.fhir_port, timeout=PATIENCE)
+    download.connect()
+    download.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 16)
+    download.request("GET", url[url.index("/fhir/"):])
+    response = download.getresponse()
+    assert response.status == 200
+    for _ in range(3):
+        assert server.post("Patient", {"resourceType": "Patient"}).status == 201
+    on_call.ctl("retention", "set", "--keyspace", "fhir", "--revisions", 1, "--erase-history")
+    processes.wait_until("the erasure", lambda: server.get(status.removeprefix(f"{node.fhir}/")).status == 410, PATIENCE, pause=0.5)
+    with suppress(OSError, http.client.HTTPException):
+        response.read()
+    on_call.follow("SpineFHIRExportsFailing", "revision")
