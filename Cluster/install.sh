@@ -121,13 +121,14 @@ install_conda() {
         echo "$*" >"$place/installed"
 }
 
-# Puts conda-forge's Prometheus into .build/prometheus, unless there is one. Debian's package would start a system service.
+# Unpacks Debian's Prometheus into .build/prometheus, unless there is one. Installing it would start a system service,
+# and conda-forge's package lacks promtool.
 install_prometheus() {
+    local place="$ROOT/.build/prometheus"
     install_packages python3-yaml || return 1
-    [ ! -x "$ROOT/.build/prometheus/bin/promtool" ] && ! command -v promtool >/dev/null || return 0
-    command -v micromamba >/dev/null || return 1
-    echo "Installing prometheus from conda-forge"
-    mkdir -p "$ROOT/.build"
-    with_progress "$ROOT/.build/install-prometheus.log" timeout 600 \
-        micromamba create --yes --prefix "$ROOT/.build/prometheus" --override-channels --channel conda-forge prometheus
+    [ ! -x "$place/usr/bin/promtool" ] && ! command -v promtool >/dev/null || return 0
+    echo "Unpacking prometheus"
+    mkdir -p "$place"
+    (cd "$place" && with_progress download.log timeout 600 apt-get -q download prometheus &&
+        dpkg-deb --extract prometheus_*.deb . && rm prometheus_*.deb)
 }

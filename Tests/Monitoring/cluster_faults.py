@@ -1,9 +1,12 @@
 """Faults of members, zones, disks and clocks, each followed through the runbook."""
 
 import itertools
+import shutil
+import signal
 import struct
 import subprocess
 import sys
+import time
 
 from monitoring import PATIENCE, ROOT
 from on_call import USERS
@@ -11,8 +14,9 @@ from on_call import USERS
 # isort: split
 sys.path.insert(0, str(ROOT / "Tests" / "Durability"))
 import integrity_test
-from lib import auth, etcd, fhir, processes
+from lib import etcd, fhir, processes
 from lib.cluster import LocalCluster, free_base_port
+from lib.growing import GrowingCluster
 from lib.secured import SecuredCluster
 from stall_test import SYNCS, delayed
 
@@ -74,7 +78,7 @@ def disks_and_clocks(on_call):
             file.seek(0)
             file.write(bytes(8))
 
-        client = auth.connect(first.endpoint, None)
+        client = etcd.Client(first.endpoint)
 
         def write():
             client.put(b"key", b"value", timeout=PATIENCE)
@@ -104,3 +108,51 @@ def corruption(on_call):
         on_call.follow("SpineCorrupt", r'untrusted{keyspace="default"} 1', victim)
         cluster.start([away])
         on_call.prometheus.wait_cleared("SpineCorrupt")
+
+
+def quarantine(on_call):
+    """A disk that is rolled back without a restart in between loses entries of the written keyspace only."""
+    cluster = LocalCluster(on_call.folder / "rollback", on_call.binaries / "spined",
+                           flags=["--no-self-rebuild", "--disk-reserve-bytes", "0", "--log-bytes-kept", str(8 << 20)])
+    with on_call.watching(cluster):
+        leader = processes.wait_until("a leader", lambda: etcd.leader_of(cluster.nodes), PATIENCE)
+        victim = next(node for node in cluster.nodes if node is not leader)
+        processes.suspend(victim.pid)
+        shutil.copytree(victim.data, victim.folder / "copy")
+        victim.process.send_signal(signal.SIGCONT)
+        cluster.wait_serving()
+        client = etcd.Client(victim.endpoint)
+        for number in range(20):
+            client.put(b"key/%d" % number, b"value", timeout=PATIENCE)
+        time.sleep(1)  # The leader learns of the acknowledgements with the next heartbeats.
+        cluster.kill([victim])
+        shutil.rmtree(victim.data)
+        (victim.folder / "copy").rename(victim.data)
+        cluster.start([victim])
+        on_call.follow("SpineReplicaQuarantined", f"{leader.name} +{leader.name}", instance=victim.endpoint)
+
+
+def drain_and_autopilot(on_call):
+    cluster = GrowingCluster(on_call.folder / "autopilot", on_call.binaries / "spined", free_base_port(5))
+    with on_call.watching(cluster):
+        dead = cluster.nodes[2]
+        on_call.ctl("member", "drain", "n1")
+        on_call.follow("SpineMemberDrained", "drained", variables={"NAME": "n1"}, instance=cluster.endpoints[0])
+        on_call.prometheus.wait_cleared("SpineMemberDrained")
+
+        standby, successor = cluster.new_node(), cluster.new_node()
+        standby.zone = dead.zone
+        on_call.ctl("member", "add", standby.name, "--standby", "--peer-urls", standby.peer, "--zone", standby.zone)
+        cluster.nodes.append(standby)
+        cluster.joining[standby.name] = (",".join(f"{node.name}={node.peer}" for node in cluster.nodes), "existing")
+        cluster.start([standby])
+        cluster.wait_serving()
+        on_call.ctl("autopilot", "enable", "--dead-after", "5s")
+        cluster.kill([dead])
+        cluster.nodes.remove(dead)
+
+        def wait_removed():
+            processes.wait_until("the removal", lambda: dead.peer not in on_call.ctl("member", "list"), PATIENCE, pause=0.5)
+
+        on_call.follow("SpineStandbyUsed", "--initial-cluster-state", repair=wait_removed,
+                       variables={"NAME": successor.name, "PEER_URL": successor.peer, "ZONE": dead.zone})

@@ -23,7 +23,7 @@ PATIENCE = 120
 
 
 def program(name):
-    return shutil.which(name, path=f"{ROOT / '.build/prometheus/bin'}:{os.environ['PATH']}")
+    return shutil.which(name, path=f"{ROOT / '.build/prometheus/usr/bin'}:{os.environ['PATH']}")
 
 
 def begin(title, description):

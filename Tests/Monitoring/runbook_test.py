@@ -14,22 +14,17 @@ import service_faults
 from lib.cluster import LocalCluster
 from on_call import OnCall
 
-# A rolled-back disk quarantines all of a member's groups at once, and the member then exits.
-NOT_PROVOKED = {"SpineReplicaQuarantined"}
-
 
 def no_targets(on_call):
     with on_call.watching(LocalCluster(on_call.folder / "unlisted", on_call.binaries / "spined", nodes=1)) as cluster:
         processes.end(on_call.prometheus.process)
         on_call.prometheus = Prometheus(cluster.folder / "empty", {})
         on_call.follow("SpineNotScraped", "etcd_server_id")
-        for alert in NOT_PROVOKED:
-            with on_call.checks.check(f"the commands for {alert} run on a healthy member"):
-                assert "n1" in on_call.run_section(alert, cluster.nodes[0], "operator", {})
 
 
 SCENARIOS = [
     no_targets, cluster_faults.members, cluster_faults.disks_and_clocks, cluster_faults.corruption,
+    cluster_faults.quarantine, cluster_faults.drain_and_autopilot,
     service_faults.backups_and_security, service_faults.certificates, service_faults.quota_and_upgrade,
     service_faults.full_disk, service_faults.fhir_clients,
 ]
@@ -45,8 +40,8 @@ def main():
             with checks.check(f"the scenario {name} runs to its end"):
                 known[name](on_call)
         if not chosen:
-            missing = set(runbook()) - on_call.followed - NOT_PROVOKED
-            checks.expect("every other alert has been provoked", not missing, missing)
+            missing = set(runbook()) - on_call.followed
+            checks.expect("every alert has been provoked", not missing, missing)
     checks.finish()
 
 
