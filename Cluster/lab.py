@@ -20,7 +20,7 @@ except ModuleNotFoundError as missing:
     sys.exit(f"lab: {missing}. Run: apt-get install --no-install-recommends python3-grpcio")
 
 ROOT = Path(__file__).resolve().parent.parent
-FAULT_SECONDS_MAX = 120
+OPTION_MAXIMA = {"seconds": 120, "rate": 200, "timeout": 10}
 
 
 def fault_list(text: str) -> list[Fault]:
@@ -46,6 +46,8 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=secrets.randbelow(1 << 31),
                         help="chooses the victims and the requests (default: random)")
     parser.add_argument("--seconds", type=float, default=8, help="how long a fault lasts (default: 8)")
+    parser.add_argument("--rate", type=int, default=20, help="requests a second for each zone and API (default: 20)")
+    parser.add_argument("--timeout", type=int, default=1, help="seconds for a request (default: 1)")
     parser.add_argument("--dir", type=absolute, default=ROOT / ".build/lab",
                         help="for results, logs and histories; replaces an earlier run's (default: .build/lab)")
     source = parser.add_mutually_exclusive_group()
@@ -59,8 +61,9 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--needs", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("--confined", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
-    if not 1 <= options.seconds <= FAULT_SECONDS_MAX:
-        parser.error(f"--seconds must be from 1 to {FAULT_SECONDS_MAX}")
+    for name, maximum in OPTION_MAXIMA.items():
+        if not 1 <= getattr(options, name) <= maximum:
+            parser.error(f"--{name} must be from 1 to {maximum}")
     if options.package and not options.package.is_file():
         parser.error(f"--package: {options.package} is not a file")
     for flag, folder, program in (("--bin", options.bin, "spined"), ("--bin", options.bin, "spinectl"),
@@ -87,7 +90,7 @@ def run_trials(options: argparse.Namespace) -> int:
     network.prepare_router()
     binaries = options.bin or options.dir / "package/usr/bin"
     settings = Settings(options.dir, binaries, options.released, options.seed, options.seconds,
-                        options.serializable_reads)
+                        options.rate, options.timeout, options.serializable_reads)
     commands.run([binaries / "spinectl", "cert", "create", "--dir", settings.certificates, "--client", "client",
                   "--member", INITIAL_CLUSTER])
     versions = {"spine": commands.run([binaries / "spined", "--version"]).strip()}
@@ -104,7 +107,8 @@ def run_trials(options: argparse.Namespace) -> int:
               f"{count:,} operations checked: {result.evidence}")
         for problem in result.problems[:5]:
             print("        " + problem.replace("\n", "\n        "))
-        summary = {"seed": options.seed, "fault_seconds": options.seconds, "versions": versions,
+        summary = {"seed": options.seed, "fault_seconds": options.seconds, "rate": options.rate,
+                   "timeout_seconds": options.timeout, "versions": versions,
                    "trials": [asdict(result) for result in results]}
         (options.dir / "results.new").write_text(json.dumps(summary, indent=2) + "\n")
         (options.dir / "results.new").replace(options.dir / "results.json")

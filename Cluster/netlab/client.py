@@ -16,11 +16,10 @@ from pathlib import Path
 from .connections import Connection, FHIRConnection, KeyValueConnection, RequestFailed
 from .operations import KEYS, Kind, Operation
 
-TIMEOUT_SECONDS = 1.0
 # With this many steps in flight, two of three are skipped. Each FHIR timeout costs a TLS handshake, and at the full
 # rate those can keep a slow machine overloaded for good.
 BACKLOG = 5
-# Beyond this, all steps are skipped. It is more than the timeout lets accumulate.
+# Beyond this, all steps are skipped. At the default rate and timeout, fewer accumulate.
 IN_FLIGHT_MAX = 16
 # A swap without a read expects the last version that this zone saw, so it often conflicts.
 STEPS: list[tuple[Kind, ...]] = [("put",), ("read",), ("read", "swap"), ("swap",)]
@@ -55,8 +54,8 @@ class Client:
         except IndexError:
             address, certificates = self.options.address, self.options.certificates
             if self.api == "fhir":
-                return FHIRConnection(address, certificates, TIMEOUT_SECONDS)
-            return KeyValueConnection(address, certificates, TIMEOUT_SECONDS, self.options.serializable)
+                return FHIRConnection(address, certificates, self.options.timeout)
+            return KeyValueConnection(address, certificates, self.options.timeout, self.options.serializable)
 
     def step(self, kinds: tuple[Kind, ...], key: str, value: str) -> None:
         connection = self.connection()
@@ -96,6 +95,7 @@ def main() -> None:
     for name in ("--certificates", "--output"):
         parser.add_argument(name, type=Path, required=True)
     parser.add_argument("--rate", type=int, required=True, help="steps per second for each API")
+    parser.add_argument("--timeout", type=int, required=True, help="seconds for a request")
     parser.add_argument("--serializable", action="store_true")
     options = parser.parse_args()
     clients = [Client(api, options) for api in options.apis.split(",")]

@@ -27,13 +27,13 @@ class Load:
         self._clients: list[subprocess.Popen[bytes]] = []
         self._offsets = {folder / f"history-{zone.name}.jsonl": 0 for zone in zones}
 
-    def start(self, certificates: Path, seed: int, rate: int, serializable: bool) -> None:
+    def start(self, certificates: Path, seed: int, rate: int, timeout: int, serializable: bool) -> None:
         for zone, output in zip(self.zones, self._offsets, strict=True):
             output.touch()
             self._clients.append(commands.start(zone.inside([
                 "env", f"PYTHONPATH={Path(__file__).parent.parent}", sys.executable, "-B", "-m", "netlab.client",
                 "--zone", zone.name, "--address", zone.address, "--apis", ",".join(self.apis), "--seed", seed,
-                "--certificates", certificates, "--output", output, "--rate", rate,
+                "--certificates", certificates, "--output", output, "--rate", rate, "--timeout", timeout,
                 *(["--serializable"] if serializable else []),
             ]), self.log))
 

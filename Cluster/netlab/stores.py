@@ -5,6 +5,7 @@ import json
 import re
 import shlex
 import shutil
+import signal
 import subprocess
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
@@ -96,6 +97,9 @@ class Store(ABC):
     def restart(self, member: Member, server: Path | None = None) -> None:
         if not processes.end(member.process, patience=PATIENCE_SECONDS):
             raise LabError(f"{member.name} did not exit within {PATIENCE_SECONDS} s of SIGTERM")
+        # etcd ends by raising the signal again.
+        if member.process and member.process.returncode not in (0, -signal.SIGTERM):
+            raise LabError(f"{member.name} exited with {member.process.returncode}; see {self.log(member)}")
         self.kill(member)
         member.server = server or member.server
         self.start(member)
@@ -214,6 +218,10 @@ class Spine(Store):
 class Etcd(Store):
     apis = ("kv",)
     keyspaces = (None,)
+
+    def flags(self, member: Member) -> Words:
+        # spined always uses pre-vote. In etcd 3.4 it is off by default, so a returning member forces an election.
+        return [*super().flags(member), "--pre-vote"]
 
     def register_replacement(self, member: Member, old_id: str) -> str:
         etcdctl: Words = ["etcdctl", *self.connection_flags(self.others(member)), "member"]

@@ -32,6 +32,8 @@ class Settings:
     released: Path | None
     seed: int
     fault_seconds: float
+    rate: int  # steps per second, for each zone and API
+    timeout_seconds: int
     serializable_reads: bool
 
     @property
@@ -48,8 +50,13 @@ class Trial:
     random: random.Random
 
     def hold(self) -> None:
-        """Keeps the fault in place for its time, and then until the majority has acknowledged a write."""
-        time.sleep(self.settings.fault_seconds)
+        """Keeps the fault in place for its time. The majority must acknowledge writes both early and at the end.
+
+        At least half of the time follows the first write, because only then can a minority's read be stale.
+        """
+        end = time.monotonic() + self.settings.fault_seconds
+        self.load.wait_for_writes("during the fault")
+        time.sleep(max(end - time.monotonic(), self.settings.fault_seconds / 2))
         self.load.wait_for_writes("during the fault")
 
     def successor(self) -> str:
@@ -70,7 +77,7 @@ class Fault:
     prepare: Callable[[Trial], None] | None = None  # runs before the members start
     tools: tuple[str, ...] = ()
     applies_to_etcd: bool = True
-    steps_per_second: int = 20  # for each zone and API
+    rate_max: int | None = None
 
 
 def run_trial(fault: Fault, store_name: str, settings: Settings) -> Result:
@@ -100,7 +107,8 @@ def _set_up(fault: Fault, store_name: str, settings: Settings, folder: Path, sta
         store.start(member)
     store.wait_healthy()
     stack.callback(trial.load.kill)
-    trial.load.start(settings.certificates, settings.seed, fault.steps_per_second, settings.serializable_reads)
+    rate = min(settings.rate, fault.rate_max or settings.rate)
+    trial.load.start(settings.certificates, settings.seed, rate, settings.timeout_seconds, settings.serializable_reads)
     trial.load.wait_for_writes("before the fault", in_every_zone=True)
     store.move_leaders(trial.leader)
     time.sleep(WARM_UP_SECONDS)

@@ -20,7 +20,9 @@ PATIENCE = 120
 
 
 def command(binaries, folder, *words):
-    return [sys.executable, "-B", CLUSTER / "lab.py", "--bin", binaries, "--dir", folder, "--seconds", "3", *words]
+    """With a load that a debug build can take beside other tests."""
+    return [sys.executable, "-B", CLUSTER / "lab.py", "--bin", binaries, "--dir", folder,
+            "--seconds", "3", "--rate", "5", "--timeout", "5", *words]
 
 
 def run(words, path=None):
@@ -66,7 +68,8 @@ def check_faults(checks, binaries, folder):
         assert not list(folder.glob("*/data"))
 
     with checks.check("serializable reads of the member that is cut off fail the lab, which keeps the data"):
-        done = run(command(binaries, folder, "--only", "zone-cut", "--no-etcd", "--serializable-reads"))
+        done = run(command(binaries, folder, "--only", "zone-cut", "--no-etcd", "--serializable-reads",
+                           "--seconds", "20"))
         [trial] = trials(folder)
         cut_off = trial["evidence"].split("moved from n")[1][0]
         assert done.returncode == 1 and all(problem.startswith("kv: ") for problem in trial["problems"]), trial
