@@ -80,7 +80,6 @@ install_packages "${TEST_PACKAGES[@]}" || [ -z "${SPINE_CI:-}" ] || tally 0 1 0
 ! wanted terraform || { install_packages awscli e2fsprogs && install_conda terraform "${TERRAFORM_TOOLS[@]}"; } || true
 ! wanted s3 drill kubernetes || install_minio || echo "No S3 server could be installed; its tests are skipped"
 ! wanted console || install_packages "${CONSOLE_PACKAGES[@]}" || echo "Chromium could not be installed; the console's test fails"
-! wanted s3 drill || install_minio || echo "No S3 server could be installed; its tests are skipped"
 ! wanted alert-rules monitoring alert-runbook || install_prometheus ||
     echo "Prometheus could not be installed; its tests are skipped"
 
