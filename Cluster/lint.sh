@@ -28,7 +28,7 @@ mapfile -t python < <(files -name '*.py')
 mapfile -t typed < <(files -name '*.py' ! -path 'Tests/*')
 
 code=0
-find Package.swift Sources Tests Benchmarks -name '*.swift' ! -name '*.pb.swift' ! -path '*/Generated/*' -print0 |
+find Package.swift Sources Tests Benchmarks docs -name .build -prune -o -name '*.swift' ! -name '*.pb.swift' ! -path '*/Generated/*' -print0 |
     xargs -0 swift format lint --strict --parallel --configuration .swift-format || code=1
 shellcheck --external-sources "${shell[@]}" || code=1
 "$TOOLS/bin/ruff" check --quiet "${python[@]}" || code=1

@@ -52,8 +52,8 @@ extension SpineClient {
     ///
     /// ```swift
     /// let left = try await client.transact { scope in
-    ///     let stock = try await scope.get(key).flatMap { Int(String(decoding: $0, as: UTF8.self)) } ?? 0
-    ///     scope.put(key, Array("\(stock - 1)".utf8))
+    ///     let stock = try await scope.get("stock", as: Int.self) ?? 0
+    ///     try scope.put("stock", json: stock - 1)
     ///     return stock - 1
     /// }
     /// ```

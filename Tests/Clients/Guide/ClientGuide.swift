@@ -44,33 +44,47 @@ struct ClientGuide: AsyncParsableCommand {
     }
 
     private func keysAndValues(_ endpoints: [String]) async throws -> SpineClient {
-        let client = try SpineClient(endpoints: endpoints)
+        let client = try SpineClient(endpoints: endpoints)  // ["127.0.0.1:2379"]
+        try await client.put("patient/1", "Ada")
+        let name = try await client.get("patient/1")  // "Ada"
 
-        try await client.put(Array("patient/1".utf8), Array("Ada".utf8))
+        struct Allergy: Codable { var substance: String }
+        try await client.put("allergy/1", json: Allergy(substance: "penicillin"))
+        let allergy = try await client.get("allergy/1", as: Allergy.self)
+        try expect(name == "Ada" && allergy?.substance == "penicillin", "the first values differ")
+
+        try await client.put("waiting/Ada", "")
+        let isNew = try await client.put("bed/7", "free", ifModRevision: 0)
+        if let bed = try await client.entry("bed/7"), bed.value == "free" {
+            let isOurs = try await client.put("bed/7", "Ada", ifModRevision: bed.modRevision)
+            if isOurs { try await client.delete("waiting/Ada") }
+        }
+        let allergies = try await client.entries(prefix: "allergy/", as: Allergy.self)
+        let (bed, waiting) = (try await client.get("bed/7"), try await client.get("waiting/Ada"))
+        try expect(isNew && bed == "Ada" && waiting == nil, "the conditional puts failed")
+        try expect(allergies.map(\.key) == ["allergy/1"], "\(allergies)")
+
+        try await client.put("patient/1", "Ada")
         let found = try await client.get(.key("patient/1"))
-        let name = found.keyValues.first.map { String(decoding: $0.value, as: UTF8.self) }
-        try expect(name == "Ada", "\(found)")
+        let bytes: [UInt8]? = found.keyValues.first?.value
+        try expect(bytes == [0x41, 0x64, 0x61], "\(found)")
 
         let visits = try await client.transact { scope in
-            let key = Array("visits/1".utf8)
-            let text = try await scope.get(key).map { String(decoding: $0, as: UTF8.self) }
-            let count = (text.flatMap { Int($0) } ?? 0) + 1
-            scope.put(key, Array("\(count)".utf8))
+            let count = (try await scope.get("visits/1", as: Int.self) ?? 0) + 1
+            try scope.put("visits/1", json: count)
             return count
         }
         try expect(visits == 1, "\(visits) visits")
 
         var names: [String] = []
         for try await news in client.watch(.prefix("patient/"), from: found.revision) {
-            for case .put(let record, _) in news.events {
-                names.append(String(decoding: record.value, as: UTF8.self))
-            }
+            for case .put(let record, _) in news.events { names.append(try record.text()) }
             if !names.isEmpty { break }
         }
         try expect(names == ["Ada"], "\(names)")
 
         let lease = try await client.grantLease(seconds: 5)
-        try await client.put(Array("on-duty/ada".utf8), [], lease: lease)
+        try await client.put("on-duty/ada", "", lease: lease)
         let mayAct = await !lease.hasEnded
         try await lease.revoke()
         try expect(mayAct, "the lease ended at once")
@@ -84,8 +98,8 @@ struct ClientGuide: AsyncParsableCommand {
         let session = try await client.openSession()
         let term = SpineTerm("nhs-number", "9999999999")
         let outcome = try await session.put(
-            Array("fhir/Patient/1".utf8), Array("{}".utf8), contentType: "application/fhir+json",
-            terms: [term], if: [.version(0)])
+            "fhir/Patient/1", "{}", contentType: "application/fhir+json", terms: [term],
+            if: [.version(0)])
         guard case .written = outcome else { throw Surprise("\(outcome)") }
 
         var keys: [[UInt8]] = []
@@ -113,8 +127,8 @@ struct ClientGuide: AsyncParsableCommand {
         let version = try await InMemorySpine.with { client, spine in
             let session = try await client.openSession()
             await spine.fail(.lostAnswer, next: .writes)
-            _ = try await session.put(Array("prescription/1".utf8), Array("penicillin".utf8))
-            return try await client.record(Array("prescription/1".utf8))?.keyValue.version
+            _ = try await session.put("prescription/1", "penicillin")
+            return try await client.record("prescription/1")?.keyValue.version
         }
         try expect(version == 1, "version \(String(describing: version))")
     }

@@ -1,0 +1,17 @@
+// swift-tools-version: 6.2
+
+import PackageDescription
+
+// git.example.org is a placeholder. Write your repository's URL here, or set SPINE_PACKAGE_URL.
+let spine =
+    Context.environment["SPINE_PACKAGE_URL"] ?? "https://git.example.org/spine-record-store.git"
+
+let package = Package(
+    name: "allergies",
+    dependencies: [.package(url: spine, branch: "main")],
+    targets: [
+        .executableTarget(
+            name: "allergies",
+            dependencies: [.product(name: "SpineClient", package: "spine-record-store")])
+    ]
+)
