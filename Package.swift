@@ -108,6 +108,7 @@ let package = Package(
                 "StorageEngine", "RecordStore", heap,
             ]),
         pure("JSON"),
+        pure("Diagnosis"),
         pure("AccessModel", ["Primitives", "RecordModel", "JSON"]),
         .target(
             name: "FHIRCore", dependencies: ["JSON"], exclude: ["Tables/generate.py"],
@@ -321,6 +322,15 @@ let package = Package(
             ],
             swiftSettings: strict),
 
+        // What `spinectl doctor`, `debug` and `context` do.
+        .target(
+            name: "OperatorTools",
+            dependencies: [
+                "Diagnosis", "Gzip", "RPC", "SpineClient", "TransportSecurity", "WireProtocol",
+                "YAMLReading", log, nioCore, nioHTTP1, nioPosix, protobuf,
+            ],
+            swiftSettings: strict),
+
         // For the tests of services that use SpineClient, which need not install what a server needs.
         .target(
             name: "SpineTesting",
@@ -349,7 +359,7 @@ let package = Package(
                 "SpineClient", "SnapshotArchive", "RecordModel", "Primitives", "WireProtocol",
                 "FHIRTools", "Threading", "BackupRepository", "Cryptography", "ObjectStorage",
                 "RecoveryTools", "AccessModel", "AuditTrail", "BearerTokens", "CertificateTools",
-                arguments, unixSignals, "FHIRCore", "NodeRuntime", "YAMLReading",
+                arguments, unixSignals, "FHIRCore", "NodeRuntime", "Diagnosis", "OperatorTools",
             ],
             swiftSettings: strict),
 
@@ -410,6 +420,7 @@ let package = Package(
         test(
             "TransportSecurityTests",
             ["CertificateTools", "TransportSecurity", nioCore, nioPosix, log]),
+        test("OperatorToolsTests", ["Diagnosis", "OperatorTools", "Primitives"]),
         test("BoltFileTests", ["BoltFile", "Primitives"]),
         test("ConsensusTests", ["Consensus", "Primitives", deque]),
         test("MultiRaftTests", ["MultiRaft", "Consensus", "Primitives"]),

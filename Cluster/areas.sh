@@ -58,6 +58,8 @@ data-directory   full  first   Tests/Durability/data_directory_test.py
 limits           full  first   Tests/Clients/limits_test.py
 upgrades         full  first   Tests/Durability/upgrade_test.py
 clocks           full  first   Tests/Durability/clock_test.py
+contexts         full  first   Tests/Clients/contexts_test.py
+example          full  first   Tests/Clients/example_test.py
 shutdown         full  first   Tests/Clients/shutdown_test.py
 dns              full  first   Tests/Clients/dns_test.py
 messages         full  first   Tests/Clients/messages_test.py
@@ -80,6 +82,7 @@ integrity-enc    full  second  Tests/Durability/integrity_test.py --encrypted
 power-loss-enc   full  second  Tests/Durability/power_loss.py --encrypted
 leases           full  second  Tests/Durability/lease_test.py
 stalls           full  second  Tests/Durability/stall_test.py
+doctor           full  second  Tests/Clients/doctor_test.py
 space            full  second  Tests/Durability/space_test.py
 group-snapshots  full  second  Tests/Durability/snapshot_test.py
 lossyfs          full  second  Tests/Durability/lossyfs_test.py

@@ -7,7 +7,7 @@ package struct Servers: Sendable {
     package struct Base: Sendable {
         /// Without a final slash.
         let url: String
-        let isSecure: Bool
+        package let isSecure: Bool
         let host: String
         let port: Int
         let authority: String

@@ -304,8 +304,9 @@ final class ClientCore: @unchecked Sendable {
         if wasReady {
             retired(connection)
         } else {
+            let hint = target.isSecure ? "" : "; the port may require TLS"
             connectFailed(
-                refusal ?? "the connection closed before the server's SETTINGS came")
+                refusal ?? "the connection closed before the server's SETTINGS came\(hint)")
         }
     }
 

@@ -3,12 +3,13 @@
 enum ArgumentOrder {
     private static let sharedOptions: Set<String> = [
         "--endpoints", "--keyspace", "--timeout", "--output", "-o", "--cacert", "--cert", "--key",
-        "--url", "--credentials",
+        "--url", "--credentials", "--context",
     ]
     /// Verbs whose own verbs follow.
     private static let families: Set<String> = [
         "snapshot", "member", "zones", "alarm", "retention", "hold", "upgrade", "fhir", "backup",
-        "drill", "auth", "user", "role", "audit", "approval",
+        "drill", "auth", "user", "role", "audit", "approval", "context", "debug", "zone",
+        "autopilot",
     ]
 
     static func verbFirst(_ arguments: [String]) -> [String] {

@@ -64,6 +64,7 @@ struct BackupRevertCommand: AsyncParsableCommand {
     func validate() throws {
         guard from <= to else { throw ValidationError("--from is after --to") }
         _ = try repository.connection.backedUpKeyspace()
+        if !dryRun { try repository.connection.requireNamedCluster() }
         guard expectedHash.map({ Hex.decode($0)?.count == 32 }) ?? true else {
             throw ValidationError("--plan is 64 hexadecimal digits")
         }

@@ -1,6 +1,7 @@
 import ArgumentParser
 import FHIRTools
 import Foundation
+import OperatorTools
 import Threading
 
 struct FHIRCommand: AsyncParsableCommand {
@@ -30,33 +31,59 @@ struct FHIRCommand: AsyncParsableCommand {
 
 /// How the FHIR port is reached.
 struct FHIRConnectionOptions: ParsableArguments {
-    @Option(help: "Comma-separated FHIR base URLs, tried in turn. SPINE_FHIR_URL sets the default.")
-    var url = ProcessInfo.processInfo.environment["SPINE_FHIR_URL"] ?? "http://localhost:8080/fhir"
+    private static let defaultURL = "http://localhost:8080/fhir"
+
+    @Option(
+        help:
+            "Comma-separated FHIR base URLs, tried in turn. (default: $SPINE_FHIR_URL, the context's, or \(defaultURL))"
+    )
+    var url: String?
+    @Option(help: ContextSelection.help)
+    var context: String?
     @Option(help: "Seconds to wait for a response, and to keep retrying a request.")
     var timeout = 60.0
     @Option(help: "PEM file of the authorities that may have signed the server's certificate.")
-    var cacert = ""
+    var cacert: String?
     @Option(help: "PEM file of the client certificate.")
-    var cert = ""
+    var cert: String?
     @Option(help: "PEM file of that certificate's key.")
-    var key = ""
+    var key: String?
     @Option(help: "File that holds a bearer token. SPINE_FHIR_TOKEN may hold the token instead.")
     var tokenFile: String?
 
+    /// `--context` comes before the environment.
+    private var namedURL: String? {
+        url ?? (context == nil ? ProcessInfo.processInfo.environment["SPINE_FHIR_URL"] : nil)
+    }
+
     func validate() throws {
-        guard cert.isEmpty == key.isEmpty else {
+        guard (cert ?? "").isEmpty == (key ?? "").isEmpty else {
             throw ValidationError("--cert and --key must be given together")
         }
         guard timeout > 0, timeout <= 3600 else {
             throw ValidationError("--timeout is between 0 and 3600 seconds")
         }
-        do { _ = try Servers.bases(url) } catch { throw ValidationError("\(error)") }
+        guard let namedURL else { return }
+        guard url != nil || ContextSelection.variable("SPINE_CONTEXT") == nil else {
+            throw ValidationError(
+                "both SPINE_FHIR_URL and SPINE_CONTEXT are set; give --url or --context")
+        }
+        do { _ = try Servers.bases(namedURL) } catch { throw ValidationError("\(error)") }
     }
 
     func servers() throws -> Servers {
-        let variable = ProcessInfo.processInfo.environment["SPINE_FHIR_TOKEN"] ?? ""
-        let token = tokenFile.map(AccessToken.file) ?? (variable.isEmpty ? nil : .text(variable))
+        let selection = try ContextSelection.select(named: context, hasAddress: namedURL != nil)
+        let urls = try namedURL ?? selection?.required(.fhirURL, or: "--url") ?? Self.defaultURL
+        // The context's certificates may be for the client port alone.
+        let tls = try Servers.bases(urls).contains(where: \.isSecure) ? selection?.context : nil
+        let stored = selection?.context[.tokenFile]
+        let named = tokenFile ?? (selection?.isExplicit == true ? stored : nil)
+        let token =
+            named.map(AccessToken.file)
+            ?? ContextSelection.variable("SPINE_FHIR_TOKEN").map(AccessToken.text)
+            ?? stored.map(AccessToken.file)
         return try Servers(
-            urls: url, timeout: timeout, cacert: cacert, cert: cert, key: key, token: token)
+            urls: urls, timeout: timeout, cacert: cacert ?? tls?[.cacert] ?? "",
+            cert: cert ?? tls?[.cert] ?? "", key: key ?? tls?[.key] ?? "", token: token)
     }
 }

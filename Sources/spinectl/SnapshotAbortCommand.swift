@@ -21,6 +21,8 @@ struct SnapshotAbortCommand: AsyncParsableCommand {
         }
     }
 
+    func validate() throws { try connection.requireNamedCluster() }
+
     func run() async throws {
         try await connection.run { client in
             var states: [(name: String, state: RestoreState)] = []

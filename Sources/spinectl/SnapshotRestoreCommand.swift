@@ -67,9 +67,15 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             throw ValidationError(
                 "--discard-interrupted is for a running cluster; delete the --data-dir instead")
         }
-        guard dataDir.isEmpty || connection.endpoints == ConnectionOptions.defaultEndpoints else {
+        let isDefault = [nil, ConnectionOptions.defaultEndpoints].contains(
+            connection.namedEndpoints)
+        guard dataDir.isEmpty || isDefault else {
             throw ValidationError("give only one of --endpoints (online) and --data-dir (offline)")
         }
+        guard dataDir.isEmpty || connection.namedContext == nil else {
+            throw ValidationError("give only one of --context (online) and --data-dir (offline)")
+        }
+        if dataDir.isEmpty { try connection.requireNamedCluster() }
         guard Set(dataDir.map { URL(fileURLWithPath: $0).standardized.path }).count == dataDir.count
         else { throw ValidationError("a --data-dir is given twice") }
     }
@@ -210,6 +216,8 @@ struct SnapshotReleaseCommand: AsyncParsableCommand {
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
+
+    func validate() throws { try connection.requireNamedCluster() }
 
     func run() async throws {
         try await BackupCommand.change(BackupCommand.releasePath, connection, output)

@@ -16,6 +16,7 @@ enum Rings {
             "RecordStore",
         ],
         "JSON": [],
+        "Diagnosis": [],
         "AccessModel": ["Primitives", "RecordModel", "JSON"],
         "FHIRCore": ["Primitives", "JSON"],
         "FHIRSchema": ["JSON"],
@@ -72,7 +73,7 @@ enum Rings {
         "NodeRuntime", "SpineClient", "FHIRServer", "FHIRTools", "BackupRepository", "AuditTrail",
     ]
     /// Above the shell, for executables.
-    static let tools: Set<String> = ["RecoveryTools"]
+    static let tools: Set<String> = ["RecoveryTools", "OperatorTools"]
     /// What tests of other packages link: above the shell, like executables.
     static let testing: Set<String> = ["SpineTesting"]
     static let executables: Set<String> = ["spined", "spinectl", "simulate"]

@@ -1,0 +1,97 @@
+/// Why a fact could not be collected.
+package struct Unavailable: Error, Hashable, Sendable {
+    package let reason: String
+    package init(_ reason: String) { self.reason = reason }
+}
+
+package typealias Fact<Value> = Result<Value, Unavailable>
+
+extension Result where Failure == Unavailable {
+    package var value: Success? { try? get() }
+    package var reason: String? { if case .failure(let error) = self { error.reason } else { nil } }
+}
+
+/// One member, as the member list describes it and as it describes itself.
+package struct MemberFacts: Sendable {
+    package var id: UInt64
+    package var name: String
+    package var peerURLs: [String] = []
+    package var clientURLs: [String] = []
+    package var isLearner = false
+    /// The endpoint at which it responded.
+    package var endpoint: Fact<String> = .failure(Unavailable("it was not contacted"))
+    /// A scrape taken at least `ClusterFacts.sampleSeconds` before any member's `metrics`.
+    package var earlierMetrics: MetricSet?
+    package var metrics: Fact<MetricSet> = .failure(Unavailable("they were not fetched"))
+    /// Why linearizable reads through it fail; `.success(nil)` if they succeed.
+    package var readFailure: Fact<String?> = .failure(Unavailable("no read was tried"))
+
+    /// - Parameter name: empty for a member that has never started.
+    package init(id: UInt64, name: String) {
+        self.id = id
+        self.name = name.isEmpty ? String(id, radix: 16) : name
+    }
+
+    var isReachable: Bool { endpoint.value != nil }
+}
+
+package struct ZoneFacts: Sendable {
+    /// By member ID; empty for a member without `--zone`.
+    package var zones: [UInt64: String] = [:]
+    /// The voters that responded to another member.
+    package var responding: Set<UInt64> = []
+    /// The zones that a write must reach; below 2 for any majority.
+    package var required = 0
+    package var isOverridden = false
+    package var isWaiting = false
+    package init() {}
+}
+
+package struct BackupFacts: Sendable {
+    package var isEnabled = false
+    /// The cluster was restored, and `snapshot release` has not been run.
+    package var awaitsRelease = false
+    package var alarm: String?
+    package var pointAgeSeconds: Double?
+    package var archiveAgeSeconds: Double?
+    /// nil if only the metrics could be read.
+    package var fullEverySeconds: Double?
+    package var archiveIntervalSeconds: Double?
+    package init() {}
+}
+
+/// All that the rules look at.
+package struct ClusterFacts: Sendable {
+    /// The least time between the two scrapes.
+    package static let sampleSeconds = 2
+
+    /// Seconds since 1970 on the machine that collected the facts.
+    package var now: Double
+    /// Without a member list, the members that responded at the given endpoints.
+    package var members: [MemberFacts] = []
+    /// Why there is no member list.
+    package var memberListFailure: String?
+    /// Given endpoints that lead to no member of this cluster, each with the reason.
+    package var strayEndpoints: [(endpoint: String, reason: String)] = []
+    package var zones: Fact<ZoneFacts> = .failure(Unavailable("no member responded"))
+    package var backup: Fact<BackupFacts> = .failure(Unavailable("no member responded"))
+    package var isUpgradeHeld: Fact<Bool> = .failure(Unavailable("no member responded"))
+    /// The least amount by which the cluster's time is ahead of this machine's; negative if behind.
+    package var clockAheadSeconds: Double?
+
+    package init(now: Double) { self.now = now }
+
+    var voters: [MemberFacts] { members.filter { !$0.isLearner } }
+    var majority: Int { voters.count / 2 + 1 }
+    var scrapes: [MetricSet] { members.compactMap(\.metrics.value) }
+
+    /// Whether the member responded to the collector or to another member.
+    func isUp(_ member: MemberFacts) -> Bool {
+        member.isReachable || zones.value?.responding.contains(member.id) == true
+    }
+
+    /// - Parameter id: in hexadecimal, as in a metric's `server_id`.
+    func name(ofServer id: String) -> String {
+        members.first { $0.id == UInt64(id, radix: 16) }?.name ?? id
+    }
+}

@@ -1,0 +1,140 @@
+/// Time, certificates, access control and backups.
+extension Examination {
+    /// Half the offset at which a member gets the CLOCK alarm.
+    static let clockOffsetSecondsMax = 0.25
+    /// Between the cluster and the machine that runs the checks.
+    static let localClockSecondsMax = 30.0
+    static let certificateWarningSeconds = 30 * 86_400.0
+    static let certificateCriticalSeconds = 7 * 86_400.0
+    /// The default recovery point objective of `spinectl drill`.
+    static let archiveAgeSecondsMax = 900.0
+
+    mutating func checkClocks() {
+        needsMemberList()
+        let alarmed = Set(
+            facts.scrapes.flatMap { $0["etcd_debugging_server_alarms"] }
+                .filter { $0.value > 0 && $0.labels["alarm_type"] == "CLOCK" }
+                .compactMap { $0.labels["server_id"].flatMap { UInt64($0, radix: 16) } })
+        for member in facts.members where facts.members.count > 1 {
+            let offsets = facts.scrapes.compactMap {
+                $0.value("spine_clock_offset_seconds", ["server_id": String(member.id, radix: 16)])
+            }
+            // A slow link inflates one member's measurement, so the smallest counts.
+            guard let offset = offsets.min(by: { abs($0) < abs($1) }) else {
+                cannotCheck(
+                    member.isReachable
+                        ? "no member has measured the clock of \(member.name)"
+                        : "\(member.name) is unreachable")
+                continue
+            }
+            let hasAlarm = alarmed.contains(member.id)
+            guard hasAlarm || abs(offset) > Self.clockOffsetSecondsMax else { continue }
+            report(
+                hasAlarm ? .critical : .warning, member.name,
+                "the clock of \(member.name) is \(Words.duration(offset)) "
+                    + "\(offset > 0 ? "ahead of" : "behind") the other members'",
+                action: "Correct its clock, and check that NTP runs there.", .clocks)
+        }
+        if let ahead = facts.clockAheadSeconds, abs(ahead) > Self.localClockSecondsMax {
+            report(
+                .warning, nil,
+                "the cluster's time is \(Words.duration(ahead)) "
+                    + "\(ahead > 0 ? "ahead of" : "behind") this machine's",
+                action: "Check NTP on the members and on this machine.", .clocks)
+        }
+    }
+
+    mutating func checkCertificates() {
+        let metric = "spine_certificate_expiry_timestamp_seconds"
+        for (member, metrics) in scrapedMembers() {
+            let urls = member.clientURLs + member.peerURLs + [member.endpoint.value ?? ""]
+            if metrics[metric].isEmpty, urls.contains(where: { $0.hasPrefix("https://") }) {
+                lacks(metric, member)
+            }
+            for certificate in metrics[metric] {
+                let left = certificate.value - facts.now
+                guard left < Self.certificateWarningSeconds else { continue }
+                let time = Words.duration(left)
+                report(
+                    left < Self.certificateCriticalSeconds ? .critical : .warning, member.name,
+                    "the \(certificate.labels["use"] ?? "TLS") certificate of \(member.name) "
+                        + (left > 0 ? "expires in \(time)" : "expired \(time) ago"),
+                    action: "Issue a new certificate and replace the files.", .rotate)
+            }
+        }
+    }
+
+    mutating func checkTLS() {
+        needsMemberList()
+        for (port, urls) in [("clients", \MemberFacts.clientURLs), ("peers", \.peerURLs)] {
+            let clear = facts.members.filter {
+                $0[keyPath: urls].contains { $0.hasPrefix("http://") }
+            }
+            guard !clear.isEmpty else { continue }
+            report(
+                .warning, nil, "\(port) connect without TLS to \(Words.list(clear.map(\.name)))",
+                action: "Give the members certificates and https:// URLs.", .tls)
+        }
+    }
+
+    /// The setting is replicated, so any member's metric will do.
+    mutating func checkAuthentication() {
+        guard !facts.scrapes.isEmpty else {
+            return cannotCheck("no member's metrics are available")
+        }
+        // Release 0.1.0 has neither the metric nor authentication.
+        guard facts.scrapes.contains(where: { $0.value("spine_auth_enabled") != 1 }) else { return }
+        report(
+            .critical, nil, "authentication is off, so any client may read and change every record",
+            action: "Add the user root, then run `spinectl auth enable`.", .install)
+    }
+
+    mutating func checkBackups() {
+        guard let backup = facts.backup.value ?? backupFromMetrics else {
+            return cannotCheck("the backup status is unavailable: \(facts.backup.reason ?? "")")
+        }
+        if backup.awaitsRelease {
+            return report(
+                .critical, nil, "archiving and FHIR Subscriptions are paused after a restore",
+                action: "Check the restored data, then run `spinectl snapshot release`.", .recovery)
+        }
+        guard backup.isEnabled else {
+            return report(
+                .critical, nil, "scheduled backups are not running",
+                action: "Run `spinectl backup enable`.", .backup)
+        }
+        let action = "Run `spinectl backup status`, and check that members reach the repository."
+        if let alarm = backup.alarm {
+            report(.critical, nil, "alarm BACKUP is active: \(alarm)", action: action, .backup)
+        }
+        guard let point = backup.pointAgeSeconds, let archive = backup.archiveAgeSeconds else {
+            return report(
+                .warning, nil, "the first recovery point has not been written",
+                action: "Wait for it; `spinectl backup status` shows any failure.", .backup)
+        }
+        // The alarm's own limits. It cannot be raised without a quorum.
+        let overdue = backup.archiveIntervalSeconds.map { 3 * $0 + 15 } ?? 0
+        if archive > max(Self.archiveAgeSecondsMax, overdue) {
+            report(
+                .critical, nil, "the writes of the last \(Words.duration(archive)) have no backup",
+                action: action, .backup)
+        }
+        if let every = backup.fullEverySeconds, point > 2 * every + 60 {
+            report(
+                .warning, nil, "the last recovery point is \(Words.duration(point)) old",
+                action: "Run `spinectl backup now`.", .backup)
+        }
+    }
+
+    /// The status needs a quorum and a role that may monitor; the metrics need neither.
+    private var backupFromMetrics: BackupFacts? {
+        func values(_ name: String) -> [Double] { facts.scrapes.compactMap { $0.value(name) } }
+        guard let enabled = values("spine_backup_enabled").max() else { return nil }
+        var backup = BackupFacts()
+        backup.isEnabled = enabled == 1
+        backup.alarm = values("spine_backup_alarm").max() == 1 ? "backups fail or are overdue" : nil
+        backup.pointAgeSeconds = values("spine_backup_point_age_seconds").min()
+        backup.archiveAgeSeconds = values("spine_backup_archive_age_seconds").min()
+        return backup
+    }
+}

@@ -1,0 +1,87 @@
+/// The result of all checks: a pure function of the facts.
+package struct Report: Encodable, Sendable {
+    package struct Outcome: Encodable, Hashable, Sendable {
+        package enum Status: String, Encodable, Sendable {
+            case passed, failed, incomplete, skipped
+        }
+
+        package var name: Check
+        package var status: Status
+    }
+
+    /// Every check that was not skipped was made in full, and found nothing.
+    package let healthy: Bool
+    package private(set) var checks: [Outcome] = []
+    /// The critical ones first.
+    package private(set) var findings: [Finding] = []
+    package private(set) var unchecked: [Gap] = []
+
+    package init(_ facts: ClusterFacts, skipping skipped: Set<Check> = []) {
+        var found: [Finding] = []
+        for check in Check.allCases {
+            guard !skipped.contains(check) else {
+                checks.append(Outcome(name: check, status: .skipped))
+                continue
+            }
+            var examination = Examination(check, facts)
+            examination.run()
+            found += examination.findings
+            unchecked += examination.gaps
+            let status: Outcome.Status =
+                !examination.findings.isEmpty
+                ? .failed : examination.gaps.isEmpty ? .passed : .incomplete
+            checks.append(Outcome(name: check, status: status))
+        }
+        findings =
+            found.filter { $0.severity == .critical } + found.filter { $0.severity != .critical }
+        healthy = findings.isEmpty && unchecked.isEmpty
+    }
+
+    /// The report for people. The lines hold text from the cluster, which is not escaped.
+    package var lines: [String] {
+        var lines: [String] = []
+        for finding in findings {
+            let severity = finding.severity.rawValue.uppercased()
+            lines += [
+                "\(severity) \(finding.check.rawValue): \(finding.summary)",
+                "  Action:  \(finding.action)", "  Runbook: \(finding.runbook.path)", "",
+            ]
+        }
+        var reasons: [String] = []
+        for gap in unchecked where !reasons.contains(gap.reason) { reasons.append(gap.reason) }
+        for reason in reasons {
+            let names = unchecked.filter { $0.reason == reason }.map(\.check.rawValue)
+            lines += ["NOT CHECKED: \(reason)", "  Affects: \(Words.list(names))", ""]
+        }
+        for status in [Outcome.Status.passed, .skipped, .incomplete, .failed] {
+            let names = checks.filter { $0.status == status }.map(\.name.rawValue)
+            if !names.isEmpty { lines.append("\(status.rawValue): \(Words.list(names))") }
+        }
+        return lines + (healthy ? ["no findings"] : [])
+    }
+}
+
+extension Examination {
+    fileprivate mutating func run() {
+        // These two say why nothing responded.
+        if check != .members, check != .quorum, !facts.members.contains(where: \.isReachable) {
+            return cannotCheck("no member responded")
+        }
+        switch check {
+        case .quorum: checkQuorum()
+        case .members: checkMembers()
+        case .zones: checkZones()
+        case .replicas: checkReplicas()
+        case .lag: checkLag()
+        case .alarms: checkAlarms()
+        case .diskLatency: checkDiskLatency()
+        case .diskSpace: checkDiskSpace()
+        case .clocks: checkClocks()
+        case .certificates: checkCertificates()
+        case .tls: checkTLS()
+        case .authentication: checkAuthentication()
+        case .backups: checkBackups()
+        case .versions: checkVersions()
+        }
+    }
+}

@@ -1,0 +1,70 @@
+import Diagnosis
+import Foundation
+import RPC
+import SwiftProtobuf
+import WireProtocol
+
+/// The responses of one member in the last round of a survey. None of the requests reads a record.
+struct MemberDetails: Sendable {
+    let contact: MemberContact
+    let metrics: Fact<String>
+    let version: Fact<String>
+    let readFailure: Fact<String?>
+    let zones: Fact<Spine_V1_ZonesResponse>
+    let clocks: Fact<Spine_V1_ClocksResponse>
+    let alarms: Fact<Etcdserverpb_AlarmResponse>
+    let upgrade: Fact<Spine_V1_UpgradeResponse>
+    let backup: Fact<Spine_V1_BackupStatus>
+    /// This machine's time, in seconds since 1970, before and after the backup status was read.
+    let backupTime: (sent: Double, received: Double)
+
+    static func fetch(from contact: MemberContact, timeout: Duration) async -> MemberDetails {
+        let deadline = ContinuousClock.now + timeout
+        async let metrics = laterMetrics(contact, timeout: timeout)
+        async let version = contact.http.text("/version", until: deadline)
+        async let read = read(contact, until: deadline)
+        async let zones: Fact<Spine_V1_ZonesResponse> = contact.ask(
+            MethodPath.Zones.get, Spine_V1_ZonesRequest(), until: deadline)
+        async let clocks: Fact<Spine_V1_ClocksResponse> = contact.ask(
+            MethodPath.Clocks.get, Spine_V1_ClocksRequest(), until: deadline)
+        async let alarms: Fact<Etcdserverpb_AlarmResponse> = contact.ask(
+            MethodPath.Maintenance.alarm, Etcdserverpb_AlarmRequest(), until: deadline)
+        async let upgrade: Fact<Spine_V1_UpgradeResponse> = contact.ask(
+            MethodPath.Upgrade.status, Spine_V1_UpgradeRequest(), until: deadline)
+        let sent = Date().timeIntervalSince1970
+        let backup: Fact<Spine_V1_BackupStatus> = await contact.ask(
+            MethodPath.Backup.status, Spine_V1_BackupRequest(), until: deadline)
+        let received = Date().timeIntervalSince1970
+        return await MemberDetails(
+            contact: contact, metrics: metrics, version: version, readFailure: read, zones: zones,
+            clocks: clocks, alarms: alarms, upgrade: upgrade, backup: backup,
+            backupTime: (sent, received))
+    }
+
+    private static func laterMetrics(_ contact: MemberContact, timeout: Duration) async -> Fact<
+        String
+    > {
+        try? await Task.sleep(for: .seconds(ClusterFacts.sampleSeconds))
+        return await contact.http.text("/metrics", until: .now + timeout)
+    }
+
+    /// The readiness probe reads the keyspaces `default` and `fhir`, and needs no permission on any
+    /// key. The member list reads `system`.
+    private static func read(_ contact: MemberContact, until deadline: ContinuousClock.Instant)
+        async -> Fact<String?>
+    {
+        let request = Etcdserverpb_MemberListRequest.with { $0.linearizable = true }
+        async let system: Fact<Etcdserverpb_MemberListResponse> = contact.ask(
+            MethodPath.Cluster.memberList, request, until: deadline)
+        switch await contact.http.get("/readyz/linearizable_read", until: deadline) {
+        case .success(let response) where response.status == 200:
+            let reason = await system.reason
+            return .success(contact.members.value == nil ? nil : reason)
+        case .success(let response) where response.status == 503:
+            let line = response.body.prefix(200).prefix { !$0.isNewline }
+            return .success(String(line.trimmingPrefix("[-]linearizable_read failed: ")))
+        case .success(let response): return .failure(Unavailable("HTTP status \(response.status)"))
+        case .failure(let error): return .now < deadline ? .failure(error) : .success(error.reason)
+        }
+    }
+}

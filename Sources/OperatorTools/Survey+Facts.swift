@@ -1,0 +1,75 @@
+import Diagnosis
+import Foundation
+import WireProtocol
+
+extension Survey {
+    package var facts: ClusterFacts {
+        var facts = ClusterFacts(now: time.timeIntervalSince1970)
+        facts.members = members.map(\.facts)
+        (facts.memberListFailure, facts.strayEndpoints) = (memberListFailure, strayEndpoints)
+        facts.isUpgradeHeld = first(\.upgrade).map(\.held)
+        facts.backup = first(\.backup).map(BackupFacts.init)
+        facts.zones = first(\.zones).map { wire in
+            var zones = ZoneFacts()
+            for member in wire.members { zones.zones[member.id] = member.zone }
+            let all = responders.compactMap(\.zones.value)
+            zones.responding = Set(all.flatMap(\.members).filter(\.answers).map(\.id))
+            zones.required = Int(wire.inForce)
+            (zones.isOverridden, zones.isWaiting) = (wire.overridden, wire.waiting)
+            return zones
+        }
+        facts.clockAheadSeconds = responders.compactMap(\.clockAheadSeconds).min {
+            abs($0) < abs($1)
+        }
+        return facts
+    }
+
+    /// The members that reach a quorum come first, because they know the cluster's present state.
+    private var responders: [MemberDetails] {
+        let all = members.compactMap(\.details.value)
+        return all.filter(\.reachesQuorum) + all.filter { !$0.reachesQuorum }
+    }
+
+    private func first<Value>(_ fact: (MemberDetails) -> Fact<Value>) -> Fact<Value> {
+        let all = responders.map(fact)
+        return all.first { $0.value != nil } ?? all.first
+            ?? .failure(Unavailable("no member responded"))
+    }
+}
+
+extension Survey.Member {
+    fileprivate var facts: MemberFacts {
+        var facts = MemberFacts(id: listed.id, name: listed.name)
+        (facts.peerURLs, facts.clientURLs) = (listed.peerUrls, listed.clientUrls)
+        facts.isLearner = listed.isLearner
+        facts.endpoint = details.map(\.contact.endpoint)
+        facts.earlierMetrics = details.value?.contact.metrics.parsed.value
+        facts.metrics = details.flatMap(\.metrics).parsed
+        facts.readFailure = details.flatMap(\.readFailure)
+        return facts
+    }
+}
+
+extension MemberDetails {
+    fileprivate var reachesQuorum: Bool { readFailure == .success(nil) }
+
+    fileprivate var clockAheadSeconds: Double? {
+        guard let microseconds = backup.value?.nowUs, microseconds > 0 else { return nil }
+        let now = Double(microseconds) / 1e6
+        return now > backupTime.received ? now - backupTime.received : min(0, now - backupTime.sent)
+    }
+}
+
+extension BackupFacts {
+    fileprivate init(_ wire: Spine_V1_BackupStatus) {
+        self.init()
+        func age(_ microseconds: UInt64) -> Double? {
+            microseconds == 0 ? nil : max(0, (Double(wire.nowUs) - Double(microseconds)) / 1e6)
+        }
+        (isEnabled, awaitsRelease) = (wire.hasSettings, wire.paused || wire.awaitsRelease)
+        alarm = wire.alarm.isEmpty ? nil : wire.alarm
+        (pointAgeSeconds, archiveAgeSeconds) = (age(wire.lastPointUs), age(wire.archivedThroughUs))
+        fullEverySeconds = Double(wire.settings.fullEverySeconds)
+        archiveIntervalSeconds = Double(wire.settings.archiveIntervalSeconds)
+    }
+}

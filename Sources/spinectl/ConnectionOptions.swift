@@ -1,0 +1,133 @@
+import ArgumentParser
+import Foundation
+import OperatorTools
+import SpineClient
+import Synchronization
+
+/// How the cluster is reached. The same for every verb that talks to one.
+struct ConnectionOptions: ParsableArguments {
+    static let defaultEndpoints = "127.0.0.1:2379"
+
+    @Option(
+        name: .customLong("endpoints"),
+        help: ArgumentHelp(
+            "Comma-separated HOST:PORT; the first that responds is used. The current context is then ignored. (default: the context's, or \(defaultEndpoints))",
+            valueName: "endpoints"))
+    var namedEndpoints: String?
+    @Option(name: .customLong("context"), help: ContextSelection.help)
+    var namedContext: String?
+    @Option(
+        name: .customLong("keyspace"),
+        help: ArgumentHelp(
+            "The keyspace to use. (default: the context's, or default)", valueName: "keyspace"))
+    var namedKeyspace: String?
+    @Option(help: "Seconds for a call, over all endpoints.")
+    var timeout = 10.0
+    @Option(help: "PEM file of the authorities that may have signed the server's certificate.")
+    var cacert: String?
+    @Option(help: "PEM file of the certificate that is shown to the server.")
+    var cert: String?
+    @Option(help: "PEM file of that certificate's key.")
+    var key: String?
+    @Option(
+        help: ArgumentHelp(
+            "A file with one line, user:password. (default: $SPINE_CREDENTIALS_FILE, or $SPINE_USER and $SPINE_PASSWORD, or the context's)",
+            valueName: "file"))
+    var credentials: String?
+
+    /// If the context cannot be read, `run` reports it before this is used.
+    var keyspace: String { namedKeyspace ?? (try? selection())?.context[.keyspace] ?? "default" }
+
+    /// A pipe can be read only once, and some verbs make several clients.
+    private static let loaded = Mutex<SpineClient.Credentials?>(nil)
+
+    /// Later clients of this process log in with these.
+    static func use(_ credentials: SpineClient.Credentials) { loaded.withLock { $0 = credentials } }
+
+    func validate() throws {
+        guard (cert ?? "").isEmpty == (key ?? "").isEmpty else {
+            throw ValidationError("--cert and --key must be given together")
+        }
+        guard timeout > 0, timeout <= 3600 else {
+            throw ValidationError("--timeout is between 0 and 3600 seconds")
+        }
+    }
+
+    /// For the verbs that overwrite a cluster's data: a context that is merely current must not
+    /// choose the cluster.
+    func requireNamedCluster() throws {
+        guard let selection = try selection(), !selection.isExplicit else { return }
+        throw ValidationError(
+            "this command does not use the current context (\(selection.name)); "
+                + "name its cluster with --context NAME or --endpoints")
+    }
+
+    /// The options, completed from the environment and the context.
+    func resolve() throws -> (endpoints: [String], settings: SpineClient.Settings) {
+        let selection = try selection()
+        let endpoints =
+            try namedEndpoints ?? selection?.required(.endpoints, or: "--endpoints")
+            ?? Self.defaultEndpoints
+        func path(_ option: String?, _ field: ClusterContext.Field) -> String? {
+            (option ?? selection?.context[field]).flatMap { $0.isEmpty ? nil : $0 }
+        }
+        var settings = SpineClient.Settings()
+        settings.timeout = .milliseconds(Int64(timeout * 1000))
+        settings.credentials = try loadCredentials(selection)
+        let security = SpineClient.Security(
+            authorities: path(cacert, .cacert), certificate: path(cert, .cert), key: path(key, .key)
+        )
+        if security.authorities != nil || security.certificate != nil {
+            settings.security = security
+        }
+        return (endpoints.split(separator: ",").map(String.init), settings)
+    }
+
+    /// Runs the verb with a client, and turns its failures into a line and an exit code.
+    func run(keyspace: String? = nil, _ body: (SpineClient) async throws -> Void) async throws {
+        do {
+            let (endpoints, settings) = try resolve()
+            let client = try SpineClient(
+                endpoints: endpoints, keyspace: keyspace ?? self.keyspace, settings: settings)
+            do {
+                try await body(client)
+            } catch {
+                await client.close()
+                throw error
+            }
+            await client.close()
+        } catch let error as SpineError {
+            let context = (try? selection()).map { " [context \($0.name)]" } ?? ""
+            complain(error.explained + context)
+            throw ExitCode(error.code == .outcomeUnknown ? 3 : 1)
+        } catch let error as OperatorError {
+            complain(error.description)
+            throw ExitCode(1)
+        }
+    }
+
+    private func selection() throws -> ContextSelection? {
+        try ContextSelection.select(named: namedContext, hasAddress: namedEndpoints != nil)
+    }
+
+    /// The command line comes first, `--context` included; then the environment; then the rest.
+    private func loadCredentials(_ selection: ContextSelection?) throws -> SpineClient.Credentials?
+    {
+        let stored = selection?.context[.credentials]
+        let named = credentials ?? (selection?.isExplicit == true ? stored : nil)
+        return try Self.loaded.withLock { loaded in
+            if loaded == nil, let named { loaded = try SpineClient.Credentials(file: named) }
+            if loaded == nil { loaded = try SpineClient.Credentials.fromEnvironment() }
+            if loaded == nil, let stored { loaded = try SpineClient.Credentials(file: stored) }
+            return loaded
+        }
+    }
+}
+
+extension SpineError {
+    /// With advice, where etcd's words give none.
+    var explained: String {
+        if message.contains("spinectl approval sign") { return message }
+        return remedy.map { "\(self): \($0)" } ?? description
+    }
+}

@@ -1,0 +1,62 @@
+import ArgumentParser
+import Diagnosis
+import OperatorTools
+
+/// docs/operations/doctor.md. It only reads: status RPCs, `/metrics` and `/readyz` of every member.
+struct DoctorCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "doctor",
+        abstract: "Checks the health of every member, and says what to do about each finding.",
+        discussion: """
+            It needs no quorum, and takes at most three times --timeout plus two seconds. The exit code is 0 if all is \
+            well, 1 if there is a finding, and 2 if there is none but a check could not be made.
+            """)
+
+    private static let names = Check.allCases.map(\.rawValue).joined(separator: ", ")
+
+    @OptionGroup var connection: ConnectionOptions
+    @OptionGroup var output: OutputOptions
+
+    @Option(
+        help: ArgumentHelp("Comma-separated checks to leave out: \(names).", valueName: "checks"))
+    var skip: [String] = []
+
+    private func skipped() throws -> Set<Check> {
+        let checks = try skip.flatMap { $0.split(separator: ",") }.map { name in
+            guard let check = Check(rawValue: String(name)) else {
+                throw ValidationError(
+                    "--skip: no check is named \(name); choose from \(Self.names)")
+            }
+            return check
+        }
+        return Set(checks)
+    }
+
+    func validate() throws {
+        try connection.validateForSurvey()
+        guard try skipped().count < Check.allCases.count else {
+            throw ValidationError("--skip leaves nothing to check")
+        }
+    }
+
+    func run() async throws {
+        try await reportingFailures {
+            let report = Report(try await connection.survey().facts, skipping: try skipped())
+            try output.print(columns: [], rows: report.lines.map { [escaped($0)] }, json: report)
+            if !report.healthy { throw ExitCode(report.findings.isEmpty ? 2 : 1) }
+        }
+    }
+}
+
+extension ConnectionOptions {
+    func validateForSurvey() throws {
+        guard namedKeyspace == nil else {
+            throw ValidationError("--keyspace does not apply: all keyspaces are checked")
+        }
+    }
+
+    func survey() async throws -> Survey {
+        let (endpoints, settings) = try resolve()
+        return try await Survey.take(endpoints: endpoints, settings: settings)
+    }
+}

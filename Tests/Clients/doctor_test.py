@@ -1,0 +1,265 @@
+"""`spinectl doctor` and `debug bundle` on real clusters with real faults (docs/operations/doctor.md)."""
+
+import argparse
+import base64
+import json
+import os
+import shutil
+import signal
+import ssl
+import subprocess
+import sys
+import urllib.request
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path[:0] = [str(ROOT / "Cluster"), str(ROOT / "Tests/Durability")]
+from clock_test import ShiftedCluster
+from lib import processes
+from lib.backups import Spinectl, endpoints, make_identity
+from lib.certificates import Authority
+from lib.checks import Checks
+from lib.cluster import LocalCluster
+from lib.secured import SecuredCluster, write_secret
+from stall_test import SYNCS, delayed, leader
+
+PATIENCE = 90
+# These depend on the machine's own disk.
+DISKS = "disk-space,disk-latency"
+DEVELOPMENT = "authentication,tls,backups"
+MARKER = "zq7marker"
+
+
+class Doctor:
+    def __init__(self, ctl, *options):
+        self.ctl, self.options = ctl, options
+
+    def report(self, *options, skip=DISKS):
+        result = self.ctl.run("doctor", *self.options, *options, "--skip", skip, "--output", "json")
+        assert result.stdout, result
+        report = json.loads(result.stdout)
+        assert result.returncode == (1 if report["findings"] else 2 if report["unchecked"] else 0), result
+        assert report["healthy"] == (result.returncode == 0), result
+        assert all(finding["action"] and finding["runbook"] for finding in report["findings"]), result
+        return report
+
+    def finds(self, expected, *options, skip=DISKS, among_others=False):
+        """Waits for these findings, each "SEVERITY CHECK MEMBER"; for none, until all is well."""
+        last = {}
+
+        def matches():
+            last.update(self.report(*options, skip=skip))
+            found = {f"{f['severity']} {f['check']} {f.get('member', '-')}" for f in last["findings"]}
+            return found >= expected if among_others else found == expected and (expected or last["healthy"])
+
+        try:
+            processes.wait_until("the findings", matches, PATIENCE)
+        except TimeoutError:
+            raise AssertionError(f"expected {expected}, got {last}") from None
+        return last
+
+
+def status(report, check):
+    return next(outcome["status"] for outcome in report["checks"] if outcome["name"] == check)
+
+
+def unpack(archive):
+    """The files of a bundle, as tar(1) extracts them."""
+    folder = archive.with_suffix(".d")
+    folder.mkdir()
+    result = subprocess.run(["tar", "-xzf", archive, "-C", folder], capture_output=True, text=True, check=True)
+    assert not result.stderr, result.stderr
+    return {str(file.relative_to(folder / "spine-debug")): file.read_bytes() for file in folder.rglob("*") if file.is_file()}
+
+
+def check_faults(checks, binaries, folder):
+    cluster, ctl = ShiftedCluster(folder, binaries), Spinectl(binaries)
+    cluster.start()
+    cluster.wait_serving()
+    first = ["--endpoints", cluster.endpoints[0]]
+    doctor, skip = Doctor(ctl, *first), f"{DISKS},{DEVELOPMENT}"
+
+    with checks.check("a development cluster lacks authentication, TLS and backups, which can be skipped"):
+        doctor.finds({"critical authentication -", "warning tls -", "critical backups -"})
+        text = ctl.fails("doctor", *first)
+        assert "CRITICAL backups:" in text and "spinectl backup enable" in text and "docs/operations/backup.md" in text
+        assert status(doctor.finds(set(), skip=skip), "backups") == "skipped"
+        assert "no check is named backup;" in ctl.fails("doctor", *first, "--skip", "backup")
+
+    with checks.check("a wrong clock is found on a member that --endpoints does not name"):
+        cluster.shift(cluster.nodes[2], 3600)
+        report = doctor.finds({"critical clocks n3"}, skip=skip)
+        assert "60 min ahead" in report["findings"][0]["summary"], report
+    cluster.shift(cluster.nodes[2], 0)
+
+    with checks.check("a held upgrade and a member at an older level are found"):
+        older = LocalCluster(folder / "older", binaries / "spined")
+        command = older.command
+        older.command = lambda node: command(node) + (["--max-cluster-level", "1"] if node.name == "n2" else [])
+        older.start()
+        older.wait_serving()
+        ctl.ok("upgrade", "hold", *endpoints(older))
+        report = Doctor(ctl, *endpoints(older)).finds({"warning versions -"}, skip=skip)
+        assert ["level 1: n2" in report["findings"][0]["summary"], "held" in report["findings"][1]["summary"]] == [True] * 2
+        report = Doctor(ctl, "--endpoints", f"{cluster.endpoints[0]},{older.endpoints[0]}").finds({"warning members -"}, skip=skip)
+        assert "another cluster" in report["findings"][0]["summary"], report
+        older.kill()
+
+    if shutil.which("strace"):
+        slow = next(node for node in cluster.nodes[1:] if node != leader(cluster.nodes))
+        with checks.check("a replica that stops applying lags"), delayed(slow, "futex", 600, thread="spine-apply"):
+            for number in range(3):
+                ctl.ok("put", *first, f"key{number}", "value")
+            doctor.finds({f"warning lag {slow.name}"}, "--timeout", 4, skip=skip, among_others=True)
+        with checks.check("slow syncs are found"), delayed(slow, SYNCS, 0.2):
+            for number in range(10):
+                ctl.ok("put", "--endpoints", slow.endpoint, f"key{number}", "value")
+            doctor.finds({f"warning disk-latency {slow.name}"}, skip="disk-space", among_others=True)
+    else:
+        checks.skip("lag and slow syncs", "strace is not installed", 2)
+
+    lost = {"critical members n3", "warning quorum -", "warning zones -"}
+    with checks.check("a member that hangs is unreachable, and its checks are not passed"):
+        processes.suspend(cluster.nodes[2].pid)
+        report = doctor.finds(lost, "--timeout", 4, skip=skip)
+        assert [status(report, check) for check in ("lag", "replicas", "certificates")] == ["incomplete"] * 3, report
+    os.kill(cluster.nodes[2].pid, signal.SIGCONT)
+
+    with checks.check("a killed member is found, and after its restart nothing is"):
+        cluster.kill(cluster.nodes[2:])
+        doctor.finds(lost, skip=skip)
+        cluster.start()
+        report = doctor.finds(set(), skip=skip)
+        assert "disk-latency" not in [gap["check"] for gap in doctor.report(skip="disk-space")["unchecked"]]
+
+    with checks.check("with no member running, nothing passes"):
+        cluster.kill()
+        report = doctor.finds({"critical members -"})
+        assert "passed" not in [outcome["status"] for outcome in report["checks"]], report
+
+
+def check_one_zone(checks, binaries, folder):
+    with checks.check("voters in one zone, and an exceeded quota, are found"):
+        cluster, ctl = LocalCluster(folder, binaries / "spined", flags=["--quota-backend-bytes", 4 << 20]), Spinectl(binaries)
+        for node in cluster.nodes:
+            node.zone = "z1"
+        cluster.start()
+        cluster.wait_serving()
+        doctor, skip = Doctor(ctl, *endpoints(cluster)), f"{DISKS},{DEVELOPMENT}"
+        assert "all voters are in zone z1" in doctor.finds({"warning zones -"}, skip=skip)["findings"][0]["summary"]
+        processes.wait_until(
+            "the alarm", lambda: ctl.run("put", *endpoints(cluster), "k", os.urandom(60_000).hex()).returncode, PATIENCE, 0)
+        assert "NOSPACE" in doctor.report(skip=skip)["findings"][0]["summary"]
+        cluster.kill()
+
+
+def check_bundle(checks, cluster, folder):
+    ctl = cluster.ctl("operator")
+    bundle = ["debug", "bundle", *cluster.connection, "--output"]
+    with checks.check("a bundle has every member's state and logs, and no record or secret"):
+        root, token = cluster.ctl("root"), cluster.fhir_token()
+        root.ok("put", *cluster.connection, f"{MARKER}-key", f"{MARKER}-value")
+        ctl.fails("get", *cluster.connection, f"{MARKER}-denied")
+        write_secret(folder / "wrong", f"{MARKER}-user:{MARKER}-password")
+        ctl.fails("status", *cluster.connection, "--credentials", folder / "wrong")
+        patient = {"resourceType": "Patient", "id": MARKER, "name": [{"family": MARKER}]}
+        context = ssl.create_default_context(cafile=cluster.certificates / "ca.pem")
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context))
+        headers = {"content-type": "application/fhir+json", "authorization": f"Bearer {token}"}
+        for path, body, method in ((f"/{MARKER}", json.dumps(patient).encode(), "PUT"), (f"?family={MARKER}", None, "GET")):
+            request = urllib.request.Request(f"{cluster.nodes[0].fhir}/Patient{path}", body, headers, method=method)
+            assert MARKER.encode() in opener.open(request, timeout=60).read()
+        archive = folder / "bundle.tar.gz"
+        ctl.ok(*bundle, archive, *[word for node in cluster.nodes for word in ("--log", node.folder / "log")])
+        assert archive.stat().st_mode & 0o777 == 0o600
+        files = unpack(archive)
+        assert json.loads(files["manifest.json"])["missing"] == [], files["manifest.json"]
+        assert json.loads(files["doctor.json"])["checks"] and files["logs/2-n2-log"].count(b"\n") > 3
+        for name, text in (("status.json", b"raft_term"), ("metrics.txt", b"spine_raft_term"), ("members.json", b'"n3"'),
+                           ("zones.json", b'"z3"'), ("version.json", b"etcdserver"), ("upgrade.json", b"level"),
+                           ("backup.json", b"recipients"), ("alarms.json", b"header"), ("clocks.json", b"members")):
+            assert [text in data for path, data in files.items() if path.endswith(f"/{name}")] == [True] * 3, name
+        secrets = [MARKER, base64.b64encode(MARKER.encode()).decode(), MARKER.encode().hex(), token.split(".")[2],
+                   "PRIVATE KEY", cluster.encryption_key.read_text().strip(),
+                   *[cluster.password_file(user).read_text().strip() for user in ("root", "operator")]]
+        assert not [(name, secret) for name, data in files.items() for secret in secrets if secret.encode() in data]
+
+    with checks.check("a bundle overwrites nothing, and takes no other file for a log"):
+        before, listing = archive.read_bytes(), set(folder.iterdir())
+        assert "already exists" in ctl.fails(*bundle, archive) and archive.read_bytes() == before
+        assert "No such file" in ctl.fails(*bundle, folder / "absent" / "b.tar.gz")
+        for log, cause in ((cluster.certificates / "n1-key.pem", "private key"), (folder / "absent", "No such file"),
+                           (cluster.credentials_file("root"), "not a log"), (folder, "Is a directory")):
+            assert cause in ctl.fails(*bundle, folder / "b.tar.gz", "--log", log), log
+        # A limit on file size stands in for a full disk.
+        full = subprocess.run(["sh", "-c", 'trap "" XFSZ; ulimit -f 2; exec "$@"', "sh", ctl.program, *bundle, folder / "b.tar.gz"],
+                              env=os.environ | ctl.environment, capture_output=True, text=True, timeout=120, check=False)
+        assert full.returncode == 1 and "File too large" in full.stderr, full
+        assert set(folder.iterdir()) == listing
+
+    with checks.check("of a long log, a bundle takes the last whole lines and says so"):
+        line = b"2026-01-01T00:00:00+0000 info spined: [NodeRuntime] a line\n"
+        (folder / "long").write_bytes(line * 700_000 + b"the end\n")
+        assert "left out" in ctl.ok(*bundle, folder / "long.tar.gz", "--log", folder / "long").stderr
+        log, = (data for name, data in unpack(folder / "long.tar.gz").items() if name.startswith("logs/"))
+        assert log.startswith(line) and log.endswith(b"the end\n") and 15 << 20 < len(log) <= 16 << 20
+
+
+def check_secured(checks, binaries, folder):
+    cluster = SecuredCluster(folder / "cluster", binaries)
+    cluster.start()
+    cluster.wait_serving()
+    cluster.enable_access_control({"operator": ["operator"]}, limits=False, two_person=False)
+    root, ctl = cluster.ctl("root"), cluster.ctl("operator")
+    root.ok("backup", "enable", *cluster.connection, "--repository", folder / "backups", "--recipient",
+            make_identity(folder / "identity"))
+    first = ["--endpoints", cluster.endpoints[0], "--cacert", cluster.certificates / "ca.pem"]
+    doctor = Doctor(ctl, *first)
+
+    with checks.check("a secured cluster with backups has no finding, for a user who may read no key"):
+        doctor.finds(set())
+        assert not doctor.report(skip="lag")["unchecked"]
+
+    with checks.check("without a user, the checks that need one are not passed"):
+        nobody = Spinectl(binaries, {"SPINE_CREDENTIALS_FILE": "", "SPINE_USER": "", "SPINE_PASSWORD": ""})
+        report = Doctor(nobody, *first).report()
+        assert not report["findings"] and "--credentials" in report["unchecked"][0]["reason"], report
+        assert (status(report, "zones"), status(report, "authentication")) == ("incomplete", "passed"), report
+
+    check_bundle(checks, cluster, folder)
+
+    with checks.check("a certificate that expires in three days is found"):
+        cluster.stop(cluster.nodes[1:2])
+        Authority(cluster.certificates).issue("n2", days=3)
+        cluster.start()
+        summary = doctor.finds({"critical certificates n2"})["findings"][0]["summary"]
+        assert summary == "the client certificate of n2 expires in 3 days", summary
+
+    with checks.check("without a quorum, doctor logs in and reports it, and a bundle lists what is missing"):
+        cluster.kill(cluster.nodes[1:])
+        report = doctor.report("--timeout", 6)
+        critical = [f for f in report["findings"] if f["severity"] == "critical" and f["check"] != "backups"]
+        assert [(f["check"], f.get("member")) for f in critical] == [("quorum", None), ("members", "n2"), ("members", "n3")], report
+        assert "1 of 3 voters" in critical[0]["summary"] and critical[0]["runbook"].endswith("/lose-quorum.md"), report
+        assert status(report, "versions") == "incomplete", report
+        ctl.ok("debug", "bundle", *first, "--timeout", 4, "--output", folder / "down.tar.gz")
+        files = unpack(folder / "down.tar.gz")
+        missing = " ".join(entry["item"] for entry in json.loads(files["manifest.json"])["missing"])
+        assert "members/n2-" in missing and "upgrade.json" in missing and b"no quorum" in files["doctor.txt"], missing
+        assert [name for name in files if name.endswith("/status.json")]
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--bin", type=Path, required=True)
+    binaries = parser.parse_args().bin.resolve()
+    processes.exit_on_signals()
+    checks = Checks("doctor")
+    for part in (check_faults, check_one_zone, check_secured):
+        with processes.scratch() as folder:
+            part(checks, binaries, Path(folder))
+    checks.finish()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,208 @@
+import Diagnosis
+import Foundation
+import Testing
+
+/// Each test breaks one thing in a healthy cluster, and lists all findings.
+@Suite struct RuleTests {
+    private static let now = 2_000_000_000.0
+    private static let sync = "etcd_disk_wal_fsync_duration_seconds"
+    private static let applied = #"etcd_server_proposals_applied_total{keyspace="default"}"#
+    private static let committed = #"etcd_server_proposals_committed_total{keyspace="default"}"#
+    private static let expiry = #"spine_certificate_expiry_timestamp_seconds{use="peer"}"#
+
+    private func metrics(_ changes: [String: Double?] = [:]) throws -> MetricSet {
+        var values: [String: Double] = [
+            Self.applied: 100, Self.committed: 100, "spine_groups_quarantined": 0,
+            "\(Self.sync)_count": 1_000, "\(Self.sync)_bucket{le=\"0.128\"}": 1_000,
+            "spine_disk_free_bytes": 50e9, "spine_disk_total_bytes": 100e9,
+            Self.expiry: Self.now + 31 * 86_400, "spine_auth_enabled": 1,
+            "spine_cluster_level_supported": 2,
+        ]
+        for id in 1...5 { values["spine_clock_offset_seconds{server_id=\"\(id)\"}"] = 0.001 }
+        for (name, value) in changes { values[name] = value }
+        return try MetricSet(parsing: values.map { "\($0.key) \($0.value)\n" }.joined())
+    }
+
+    /// - Parameter down: the numbers of members that respond to nobody.
+    private func cluster(zones: [String] = ["a", "b", "c"], down: Set<Int> = []) throws
+        -> ClusterFacts
+    {
+        var (facts, placement, backup) = (ClusterFacts(now: Self.now), ZoneFacts(), BackupFacts())
+        for (number, zone) in zip(1..., zones) {
+            var member = MemberFacts(id: UInt64(number), name: "n\(number)")
+            (member.clientURLs, member.peerURLs) = (["https://c:1"], ["https://p:1"])
+            if !down.contains(number) {
+                (member.endpoint, member.readFailure) = (.success("https://c:1"), .success(nil))
+                (member.earlierMetrics, member.metrics) = (try metrics(), .success(try metrics()))
+            }
+            facts.members.append(member)
+            placement.zones[member.id] = zone
+        }
+        (backup.isEnabled, backup.pointAgeSeconds, backup.archiveAgeSeconds) = (true, 3_600, 5)
+        (backup.fullEverySeconds, backup.archiveIntervalSeconds) = (86_400, 5)
+        (facts.zones, facts.backup) = (.success(placement), .success(backup))
+        facts.isUpgradeHeld = .success(false)
+        return facts
+    }
+
+    private func found(_ facts: ClusterFacts) -> [String] {
+        Report(facts).findings.map {
+            "\($0.severity.rawValue) \($0.check.rawValue) \($0.member ?? "-") \($0.runbook.rawValue)"
+        }
+    }
+
+    @Test func aHealthyClusterPassesEveryCheck() throws {
+        let report = Report(try cluster())
+        #expect(report.healthy)
+        #expect(report.checks.map(\.status) == Check.allCases.map { _ in .passed })
+    }
+
+    private static let metricCases: [([String: Double?], String?)] = [
+        (["spine_groups_quarantined": 1], "critical replicas n2 replace-node"),
+        ([#"spine_state_untrusted{keyspace="fhir"}"#: 1], "critical replicas n2 integrity"),
+        ([applied: 99], "warning lag n2 stalls"),
+        ([applied: 100, committed: 9_000], nil),
+        (["spine_groups_log_stalled": 1], "critical disk-latency n2 stalls"),
+        (["\(sync)_count": 1_010], nil),
+        (["\(sync)_count": 1_011], "warning disk-latency n2 stalls"),
+        (["\(sync)_count": 10, "\(sync)_bucket{le=\"0.128\"}": 6], nil),
+        (["spine_disk_free_bytes": 15e9], nil),
+        (["spine_disk_free_bytes": 14e9], "warning disk-space n2 space"),
+        (["spine_disk_free_bytes": 4e9], "critical disk-space n2 space"),
+        ([expiry: now + 29 * 86_400], "warning certificates n2 rotate"),
+        ([expiry: now + 6 * 86_400], "critical certificates n2 rotate"),
+        ([expiry: -1e300], "critical certificates n2 rotate"),
+        (["spine_auth_enabled": 0], "critical authentication - install"),
+        (["spine_member_drained": 1], "warning members n2 membership"),
+        (["spine_cluster_level_supported": nil], "warning versions - upgrades"),
+        (
+            [#"etcd_debugging_server_alarms{server_id="3",alarm_type="NOSPACE"}"#: 1],
+            "critical alarms n3 space"
+        ),
+        (
+            [#"etcd_debugging_server_alarms{server_id="3",alarm_type="CLOCK"}"#: 1],
+            "critical clocks n3 clocks"
+        ),
+        ([#"spine_clock_offset_seconds{server_id="1"}"#: 0.4], nil),
+    ]
+
+    @Test(arguments: metricCases)
+    func aMetricOfOneMember(changes: [String: Double?], expected: String?) throws {
+        var facts = try cluster()
+        facts.members[1].metrics = .success(try metrics(changes))
+        #expect(found(facts) == (expected.map { [$0] } ?? []))
+    }
+
+    @Test(arguments: [
+        ("spine_disk_free_bytes", Check.diskSpace), (expiry, .certificates), (applied, .lag),
+        ("\(sync)_count", .diskLatency), ("spine_groups_quarantined", .replicas),
+    ])
+    func aMissingMetricIsNotAPass(metric: String, check: Check) throws {
+        var facts = try cluster()
+        facts.members[0].metrics = .success(try metrics([metric: nil]))
+        let report = Report(facts)
+        #expect(report.checks.filter { $0.status == .incomplete }.map(\.name) == [check])
+        #expect(!report.healthy && report.findings.isEmpty)
+        #expect(Report(facts, skipping: [check]).healthy)
+    }
+
+    @Test func aDiskThatHasBecomeFastIsNotReported() throws {
+        var facts = try cluster()
+        facts.members[0].earlierMetrics = try metrics(["\(Self.sync)_count": 1_500])
+        facts.members[0].metrics = .success(
+            try metrics(["\(Self.sync)_count": 1_700, "\(Self.sync)_bucket{le=\"0.128\"}": 1_200]))
+        #expect(found(facts) == [])
+    }
+
+    @Test(arguments: [
+        (["a", "a", "a"], "all voters are in zone a"), (["a"], "all voters are in zone a"),
+        (["a", "a", "b"], "losing zone a would"), (["a", "b"], "losing zone a or b would"),
+        (["a", "a", "b", "c"], "losing zone a would"), (["a", "", "c"], "voters have no zone: n2"),
+    ])
+    func aLayoutThatNeedsOneZone(zones: [String], summary: String) throws {
+        let findings = Report(try cluster(zones: zones)).findings
+        #expect(findings.map { $0.summary.hasPrefix(summary) } == [true], "\(findings)")
+    }
+
+    @Test func learnersAndTheZoneRuleCount() throws {
+        var facts = try cluster(zones: ["a", "a", "b", "c"])
+        facts.members[0].isLearner = true
+        #expect(found(facts) == [])
+        var zones = try facts.zones.get()
+        (zones.required, zones.isOverridden) = (3, true)
+        facts.zones = .success(zones)
+        #expect(found(facts) == ["warning zones - lose-zone", "warning zones - zones"])
+    }
+
+    @Test func aLostMember() throws {
+        var facts = try cluster(down: [3])
+        let lost = "critical members n3 replace-node"
+        #expect(
+            found(facts) == [lost, "warning quorum - replace-node", "warning zones - lose-zone"])
+        #expect(Report(facts).unchecked.contains { $0.check == .diskSpace })
+        #expect(
+            found(try cluster(zones: ["a", "b", "c", "c", "a"], down: [3])) == [
+                lost, "warning zones - replace-node",
+            ])
+        var zones = try facts.zones.get()
+        zones.responding = [1, 2, 3]
+        facts.zones = .success(zones)
+        #expect(found(facts) == ["warning members n3 install"])
+    }
+
+    @Test func failingReads() throws {
+        var facts = try cluster()
+        facts.members[0].readFailure = .success("no leader")
+        #expect(found(facts) == ["warning quorum n1 alerts"])
+        for index in 1...2 { facts.members[index].readFailure = .success("no leader") }
+        #expect(found(facts) == ["critical quorum - lose-quorum"])
+        facts.members[0].readFailure = .success("a keyspace is being restored")
+        #expect(found(facts) == ["critical quorum - recovery"])
+    }
+
+    @Test func nothingPassesWithoutAMember() {
+        var facts = ClusterFacts(now: Self.now)
+        facts.strayEndpoints = [("http://c:1", "connection refused")]
+        #expect(found(facts) == ["critical members - lose-quorum"])
+        #expect(!Report(facts).checks.contains { $0.status == .passed })
+    }
+
+    @Test func backups() throws {
+        func found(after change: (inout BackupFacts) -> Void) throws -> [String] {
+            var facts = try cluster()
+            var backup = try facts.backup.get()
+            change(&backup)
+            facts.backup = .success(backup)
+            return self.found(facts)
+        }
+        let (critical, warning) = (["critical backups - backup"], ["warning backups - backup"])
+        #expect(try found { $0.isEnabled = false } == critical)
+        #expect(try found { $0.alarm = "no space" } == critical)
+        #expect(try found { $0.archiveAgeSeconds = 901 } == critical)
+        #expect(try found { ($0.archiveAgeSeconds, $0.archiveIntervalSeconds) = (901, 900) } == [])
+        #expect(try found { $0.pointAgeSeconds = 3 * 86_400 } == warning)
+        #expect(try found { $0.pointAgeSeconds = nil } == warning)
+        #expect(try found { $0.awaitsRelease = true } == ["critical backups - recovery"])
+    }
+
+    @Test func clocksUpgradesAndClearText() throws {
+        var facts = try cluster()
+        for index in 0...2 {
+            facts.members[index].metrics = .success(
+                try metrics([#"spine_clock_offset_seconds{server_id="1"}"#: -0.3]))
+        }
+        (facts.clockAheadSeconds, facts.isUpgradeHeld) = (3_600, .success(true))
+        facts.members[2].peerURLs = ["http://p:1"]
+        #expect(
+            Report(facts).findings.map(\.summary) == [
+                "the clock of n1 is 300 ms behind the other members'",
+                "the cluster's time is 60 min ahead of this machine's",
+                "peers connect without TLS to n3", "an upgrade is held, so new features stay off",
+            ])
+    }
+
+    @Test(arguments: Runbook.allCases) func everyRunbookExists(runbook: Runbook) {
+        let root = #filePath.description.split(separator: "/").dropLast(3).joined(separator: "/")
+        #expect(FileManager.default.fileExists(atPath: "/\(root)/\(runbook.path)"))
+    }
+}
