@@ -141,19 +141,14 @@ extension Examination {
 
     mutating func checkVersions() {
         var names: [Double: [String]] = [:]
-        var releases: [String: [String]] = [:]
         for (member, metrics) in scrapedMembers() {
             // Release 0.1.0 has no such metric, and supports level 1.
             let level = metrics.value("spine_cluster_level_supported") ?? 1
             names[level, default: []].append(member.name)
-            if let release = metrics["spine_build_info"].first?.labels["version"] {
-                releases[release, default: []].append(member.name)
-            }
         }
-        let mixed =
-            names.count > 1
-            ? names.keys.sorted().map { "level \(Words.whole($0)): \(Words.list(names[$0] ?? []))" }
-            : releases.keys.sorted().map { "\($0): \(Words.list(releases[$0] ?? []))" }
+        let mixed = names.sorted { $0.key < $1.key }.map {
+            "level \(Words.whole($0.key)): \(Words.list($0.value))"
+        }
         if mixed.count > 1 {
             report(
                 .warning, nil, "members run different versions (\(mixed.joined(separator: "; ")))",

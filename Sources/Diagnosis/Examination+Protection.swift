@@ -4,8 +4,8 @@ extension Examination {
     static let clockOffsetSecondsMax = 0.25
     /// Between the cluster and the machine that runs the checks.
     static let localClockSecondsMax = 30.0
-    static let certificateWarningSeconds = 30 * 86_400.0
-    static let certificateCriticalSeconds = 7 * 86_400.0
+    static let certificateWarningSeconds = 21 * 86_400.0
+    static let certificateCriticalSeconds = 3 * 86_400.0
     /// The default recovery point objective of `spinectl drill`.
     static let archiveAgeSecondsMax = 900.0
 

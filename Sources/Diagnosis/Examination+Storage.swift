@@ -6,7 +6,7 @@ extension Examination {
     static let slowSyncsMin = 5.0
     /// With this many syncs between the two scrapes, earlier ones are not considered.
     static let recentSyncsMin = 100.0
-    static let freeShareWarning = 0.15
+    static let freeShareWarning = 0.1
     static let freeShareCritical = 0.05
 
     mutating func checkReplicas() {

@@ -12,13 +12,15 @@ import TransportSecurity
 struct HTTPProbe: Sendable {
     static let responseBytesMax = 16 << 20
 
+    private let socketPath: String?
     private let host: String
     private let port: Int
     private let security: ClientSecurity?
 
     init(endpoint: String, security files: SpineClient.Security?) throws {
         let address = try SpineClient.address(of: endpoint)
-        (host, port) = (address.host, address.port)
+        socketPath = address.port == 0 ? address.host : nil
+        (host, port) = address.port == 0 ? ("localhost", 80) : (address.host, address.port)
         guard address.isSecure ?? (files != nil) else {
             security = nil
             return
@@ -47,8 +49,13 @@ struct HTTPProbe: Sendable {
         let timer = loop.scheduleTask(in: TimeAmount(timeout)) {
             response.fail(Unavailable("no response in time"))
         }
-        let lookup = HostLookup(host: host, port: port, timeout: timeout, on: loop)
-        let connected = lookup.connect { bootstrap(on: loop, timeout: timeout) }
+        let connected =
+            socketPath.map {
+                bootstrap(on: loop, timeout: timeout).connect(unixDomainSocketPath: $0)
+            }
+            ?? HostLookup(host: host, port: port, timeout: timeout, on: loop).connect {
+                bootstrap(on: loop, timeout: timeout)
+            }
         connected.cascadeFailure(to: response)
         connected.whenSuccess { channel in
             response.futureResult.whenComplete { _ in channel.close(promise: nil) }

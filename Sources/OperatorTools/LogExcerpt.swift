@@ -26,7 +26,9 @@ package struct LogExcerpt: Sendable {
         guard !has("PRIVATE KEY-----"), !has("AGE-SECRET-KEY-") else {
             throw OperatorError("--log \(path) holds a private key; no bundle was written")
         }
-        guard tail.isEmpty || has(" spined:") || has(" spined[") || has("\"logger\":\"spined")
+        guard
+            tail.isEmpty || has(" spined:") || has(" spined[")
+                || (has("\"level\":") && has("\"fields\":{"))
         else {
             throw OperatorError("--log \(path) is not a log of spined; no bundle was written")
         }

@@ -113,7 +113,7 @@ package struct Survey: Sendable {
     }
 
     private static func isLocal(_ url: String) -> Bool {
-        if url.hasPrefix("unix") { return true }
+        if url.hasPrefix("unix://") || url.hasPrefix("unixs://") { return true }
         guard let host = try? SpineClient.address(of: url).host.lowercased() else { return false }
         guard let address = (try? SocketAddress(ipAddress: host, port: 0))?.ipAddress else {
             return host == "localhost"
@@ -123,9 +123,9 @@ package struct Survey: Sendable {
 
     /// With a scheme and without a final slash, so that equal endpoints compare equal.
     private static func url(_ endpoint: String, _ settings: SpineClient.Settings) -> String {
-        guard !endpoint.hasPrefix("unix:"), !endpoint.hasPrefix("unixs:"),
-            let address = try? SpineClient.address(of: endpoint)
-        else { return endpoint }
+        guard let address = try? SpineClient.address(of: endpoint), address.port != 0 else {
+            return endpoint
+        }
         let scheme = address.isSecure ?? (settings.security != nil) ? "https" : "http"
         let host = address.host.contains(":") ? "[\(address.host)]" : address.host
         return "\(scheme)://\(host):\(address.port)"

@@ -3,7 +3,7 @@ import SwiftProtobuf
 
 /// For tools that examine one member at a time.
 extension SpineClient {
-    /// The parts of an endpoint.
+    /// The parts of an endpoint. For a Unix socket, `host` is its path and `port` is 0.
     package static func address(of endpoint: String) throws(SpineError) -> (
         host: String, port: Int, isSecure: Bool?
     ) {

@@ -162,7 +162,8 @@ struct ContextSetCommand: AsyncParsableCommand {
     func run() async throws {
         try await reportingFailures {
             let given: [(ClusterContext.Field, String?)] = [
-                (.endpoints, endpoints), (.keyspace, keyspace), (.cacert, cacert), (.cert, cert),
+                (.endpoints, endpoints.map(Self.withAbsoluteSockets)), (.keyspace, keyspace),
+                (.cacert, cacert), (.cert, cert),
                 (.key, key), (.credentials, credentials), (.fhirURL, fhirURL),
                 (.tokenFile, tokenFile),
             ]
@@ -181,16 +182,28 @@ struct ContextSetCommand: AsyncParsableCommand {
         }
     }
 
-    /// The absolute path. Symbolic links are kept, because rotation may point them elsewhere.
+    private static func withAbsoluteSockets(_ endpoints: String) -> String {
+        endpoints.split(separator: ",").map { endpoint -> String in
+            guard let scheme = ["unix://", "unixs://"].first(where: { endpoint.hasPrefix($0) })
+            else { return String(endpoint) }
+            return scheme + absolute(String(endpoint.dropFirst(scheme.count)))
+        }.joined(separator: ",")
+    }
+
     private static func file(_ path: String, _ field: ClusterContext.Field) throws -> String {
-        let absolute =
-            path.hasPrefix("/") ? path : "\(FileManager.default.currentDirectoryPath)/\(path)"
-        let values = try? URL(filePath: absolute).resolvingSymlinksInPath().resourceValues(
+        let values = try? URL(filePath: absolute(path)).resolvingSymlinksInPath().resourceValues(
             forKeys: [.isRegularFileKey])
         // The value is not repeated: it could be the secret itself.
         guard values?.isRegularFile == true else {
             throw OperatorError("--\(field.rawValue) must name an existing regular file")
         }
-        return "/" + absolute.split(separator: "/").filter { $0 != "." }.joined(separator: "/")
+        return absolute(path)
+    }
+
+    /// Symbolic links are kept, because rotation may point them elsewhere.
+    private static func absolute(_ path: String) -> String {
+        let full =
+            path.hasPrefix("/") ? path : "\(FileManager.default.currentDirectoryPath)/\(path)"
+        return "/" + full.split(separator: "/").filter { $0 != "." }.joined(separator: "/")
     }
 }

@@ -113,7 +113,7 @@ def check_connections(checks, binaries, folder):
         return Spinectl(binaries, UNSET | {"SPINE_CONFIG": str(path)} | environment)
 
     def where(ctl, *options):
-        return ctl.ok("get", "where", *options).stdout.split()[-1]
+        return ctl.ok("get", "where", *options).stdout.splitlines()[1].split()[1]
 
     ctl = given()
     with checks.check("a context stores absolute paths and no secret, and replaces the options"):

@@ -228,12 +228,12 @@ def check_secured(checks, binaries, folder):
 
     check_bundle(checks, cluster, folder)
 
-    with checks.check("a certificate that expires in three days is found"):
+    with checks.check("a certificate that expires tomorrow is found"):
         cluster.stop(cluster.nodes[1:2])
-        Authority(cluster.certificates).issue("n2", days=3)
+        Authority(cluster.certificates).issue("n2", days=1)
         cluster.start()
         summary = doctor.finds({"critical certificates n2"})["findings"][0]["summary"]
-        assert summary == "the client certificate of n2 expires in 3 days", summary
+        assert summary == "the client certificate of n2 expires in 24 hours", summary
 
     with checks.check("without a quorum, doctor logs in and reports it, and a bundle lists what is missing"):
         cluster.kill(cluster.nodes[1:])
