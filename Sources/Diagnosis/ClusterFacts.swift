@@ -18,6 +18,8 @@ package struct MemberFacts: Sendable {
     package var peerURLs: [String] = []
     package var clientURLs: [String] = []
     package var isLearner = false
+    /// From the upgrade status. Unlike the metric, it takes `--max-cluster-level` into account.
+    package var supportedLevel: Double?
     /// The endpoint at which it responded.
     package var endpoint: Fact<String> = .failure(Unavailable("it was not contacted"))
     /// A scrape taken at least `ClusterFacts.sampleSeconds` before any member's `metrics`.

@@ -143,7 +143,7 @@ extension Examination {
         var names: [Double: [String]] = [:]
         for (member, metrics) in scrapedMembers() {
             // Release 0.1.0 has no such metric, and supports level 1.
-            let level = metrics.value("spine_cluster_level_supported") ?? 1
+            let level = member.supportedLevel ?? metrics.value("spine_cluster_level_supported") ?? 1
             names[level, default: []].append(member.name)
         }
         let mixed = names.sorted { $0.key < $1.key }.map {

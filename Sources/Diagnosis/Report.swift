@@ -14,7 +14,12 @@ package struct Report: Encodable, Sendable {
     package private(set) var checks: [Outcome] = []
     /// The critical ones first.
     package private(set) var findings: [Finding] = []
-    package private(set) var unchecked: [Gap] = []
+    package private(set) var gaps: [Gap] = []
+
+    private enum CodingKeys: String, CodingKey {
+        case healthy, checks, findings
+        case gaps = "unchecked"
+    }
 
     package init(_ facts: ClusterFacts, skipping skipped: Set<Check> = []) {
         var found: [Finding] = []
@@ -26,7 +31,7 @@ package struct Report: Encodable, Sendable {
             var examination = Examination(check, facts)
             examination.run()
             found += examination.findings
-            unchecked += examination.gaps
+            gaps += examination.gaps
             let status: Outcome.Status =
                 !examination.findings.isEmpty
                 ? .failed : examination.gaps.isEmpty ? .passed : .incomplete
@@ -34,7 +39,7 @@ package struct Report: Encodable, Sendable {
         }
         findings =
             found.filter { $0.severity == .critical } + found.filter { $0.severity != .critical }
-        healthy = findings.isEmpty && unchecked.isEmpty
+        healthy = findings.isEmpty && gaps.isEmpty
     }
 
     /// The report for people. The lines hold text from the cluster, which is not escaped.
@@ -48,9 +53,9 @@ package struct Report: Encodable, Sendable {
             ]
         }
         var reasons: [String] = []
-        for gap in unchecked where !reasons.contains(gap.reason) { reasons.append(gap.reason) }
+        for gap in gaps where !reasons.contains(gap.reason) { reasons.append(gap.reason) }
         for reason in reasons {
-            let names = unchecked.filter { $0.reason == reason }.map(\.check.rawValue)
+            let names = gaps.filter { $0.reason == reason }.map(\.check.rawValue)
             lines += ["NOT CHECKED: \(reason)", "  Affects: \(Words.list(names))", ""]
         }
         for status in [Outcome.Status.passed, .skipped, .incomplete, .failed] {

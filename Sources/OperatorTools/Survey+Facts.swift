@@ -5,9 +5,19 @@ import WireProtocol
 extension Survey {
     package var facts: ClusterFacts {
         var facts = ClusterFacts(now: time.timeIntervalSince1970)
-        facts.members = members.map(\.facts)
+        let upgrade: Fact<Spine_V1_UpgradeResponse> = first { $0.upgrade }
+        let levels: [Spine_V1_UpgradeMember] = upgrade.value?.members ?? []
+        facts.members = members.map { member in
+            var facts = member.facts
+            facts.supportedLevel = levels.first {
+                $0.id == member.listed.id && $0.supportedLevel > 0
+            }.map {
+                Double($0.supportedLevel)
+            }
+            return facts
+        }
         (facts.memberListFailure, facts.strayEndpoints) = (memberListFailure, strayEndpoints)
-        facts.isUpgradeHeld = first(\.upgrade).map(\.held)
+        facts.isUpgradeHeld = upgrade.map(\.held)
         facts.backup = first(\.backup).map(BackupFacts.init)
         facts.zones = first(\.zones).map { wire in
             var zones = ZoneFacts()

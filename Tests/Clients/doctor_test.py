@@ -177,7 +177,7 @@ def check_bundle(checks, cluster, folder):
         assert json.loads(files["doctor.json"])["checks"] and files["logs/2-n2-log"].count(b"\n") > 3
         for name, text in (("status.json", b"raft_term"), ("metrics.txt", b"spine_raft_term"), ("members.json", b'"n3"'),
                            ("zones.json", b'"z3"'), ("version.json", b"etcdserver"), ("upgrade.json", b"level"),
-                           ("backup.json", b"recipients"), ("alarms.json", b"header"), ("clocks.json", b"members")):
+                           ("backup.json", b"recipients"), ("alarms.json", b"{}"), ("clocks.json", b"members")):
             assert [text in data for path, data in files.items() if path.endswith(f"/{name}")] == [True] * 3, name
         secrets = [MARKER, base64.b64encode(MARKER.encode()).decode(), MARKER.encode().hex(), token.split(".")[2],
                    "PRIVATE KEY", cluster.encryption_key.read_text().strip(),

@@ -139,7 +139,7 @@ import Testing
         let lost = "critical members n3 replace-node"
         #expect(
             found(facts) == [lost, "warning quorum - replace-node", "warning zones - lose-zone"])
-        #expect(Report(facts).unchecked.contains { $0.check == .diskSpace })
+        #expect(Report(facts).gaps.contains { $0.check == .diskSpace })
         #expect(
             found(try cluster(zones: ["a", "b", "c", "c", "a"], down: [3])) == [
                 lost, "warning zones - replace-node",
