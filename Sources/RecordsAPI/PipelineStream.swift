@@ -55,6 +55,8 @@ final class PipelineStream: RPCStreamHandler, RequestStream {
         var ready: [Answer] = []
         /// The event loop will come round for what is ready.
         var isScheduled = false
+        /// It will do so after `linger`.
+        var isLingering = false
         /// Until the client has taken what was written.
         var waitingReads: [Reads] = []
         var isPaused = false
@@ -69,6 +71,17 @@ final class PipelineStream: RPCStreamHandler, RequestStream {
             open <= RequestLimits.pipelineOperations / 2
                 && openBytes <= RequestLimits.pipelineBytes / 2
         }
+    }
+
+    /// How long a write's result waits for the other writes of its request message. They are usually applied in one
+    /// batch, and an event loop that woke for each would send them one by one.
+    private static let linger = TimeAmount.milliseconds(1)
+
+    private final class Countdown: Sendable {
+        private let remaining: Atomic<Int>
+        init(_ count: Int) { remaining = Atomic(count) }
+        /// - Returns: whether any remain.
+        func decrement() -> Bool { remaining.subtract(1, ordering: .relaxed).newValue > 0 }
     }
 
     private let service: RecordsService
@@ -119,9 +132,15 @@ final class PipelineStream: RPCStreamHandler, RequestStream {
         }
         if mustPause { writer.pauseReading() }
         for reads in sorted.reads { read(reads) }
+        let pending = Countdown(sorted.writes.count)
         store.submit(
             together: sorted.writes.map { ticket, body in
-                (body: body, completion: { self.answered(.write(ticket, $0)) })
+                (
+                    body: body,
+                    completion: {
+                        self.answered(.write(ticket, $0), expectsMore: pending.decrement())
+                    }
+                )
             }, context)
         for (ticket, error) in sorted.refused { answered(.refused(ticket, error)) }
     }
@@ -198,14 +217,20 @@ final class PipelineStream: RPCStreamHandler, RequestStream {
         }
     }
 
-    private func answered(_ answer: Answer) {
+    private func answered(_ answer: Answer, expectsMore: Bool = false) {
         let mustSchedule = state.withLock { state in
             if state.hasEnded { return false }
             state.ready.append(answer)
-            defer { state.isScheduled = true }
-            return !state.isScheduled
+            if state.isScheduled || expectsMore && state.isLingering { return false }
+            if expectsMore { state.isLingering = true } else { state.isScheduled = true }
+            return true
         }
-        if mustSchedule { eventLoop.execute { self.sendReady() } }
+        guard mustSchedule else { return }
+        guard expectsMore else { return eventLoop.execute { self.sendReady() } }
+        eventLoop.scheduleTask(in: Self.linger) { [self] in
+            state.withLock { $0.isLingering = false }
+            sendReady()
+        }
     }
 
     private func sendReady() {
