@@ -105,7 +105,7 @@ package struct Survey: Sendable {
 
     /// Why a URL from the member list must not be contacted.
     static func objection(to url: String, learnedFrom origin: String) -> String? {
-        if origin.hasPrefix("https://"), url.hasPrefix("http://") {
+        if origin.hasPrefix("https://") || origin.hasPrefix("unixs://"), url.hasPrefix("http://") {
             return "its URL \(url) has no TLS, unlike the given endpoint"
         }
         guard isLocal(url), !isLocal(origin) else { return nil }

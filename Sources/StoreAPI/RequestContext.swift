@@ -39,12 +39,13 @@ package struct RequestContext: Sendable {
 
 /// The client that made a request.
 package struct Caller: Hashable, Sendable {
-    /// `host:port`; nil for a request from within the process.
+    /// `host:port`, or `unix:0` on a Unix socket; nil for a request from within the process.
     package var address: String?
 
     package init(address: String?) { self.address = address }
 
     package init(peer: SocketAddress?) {
+        if case .unixDomainSocket? = peer { address = "unix:0" }
         guard let host = peer?.ipAddress, let port = peer?.port else { return }
         address = host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)"
     }
