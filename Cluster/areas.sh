@@ -76,6 +76,8 @@ monitoring       full  second  Tests/Monitoring/scrape_test.py
 alert-runbook    full  second  Tests/Monitoring/runbook_test.py
 members          full  second  Tests/Clients/member_test.py
 replacement      full  second  Tests/Durability/replacement_test.py
+maintenance      full  second  Tests/Operations/maintenance_test.py
+self-rebuild     full  second  Tests/Operations/rebuild_test.py
 failures         full  second  Tests/Durability/failures_test.py
 integrity        full  second  Tests/Durability/integrity_test.py
 integrity-enc    full  second  Tests/Durability/integrity_test.py --encrypted

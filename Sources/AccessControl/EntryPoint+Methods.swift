@@ -130,6 +130,21 @@ extension EntryPoint {
             MethodPath.Maintenance.moveLeader,
             EntryPoint(operate, Etcdserverpb_MoveLeaderRequest.self, .queued)
         ),
+        (MethodPath.Members.get, EntryPoint(.user).withoutQuorum),
+        (
+            MethodPath.Members.change,
+            EntryPoint(operate, Spine_V1_ChangeMembersRequest.self, approved: true)
+                .refined(Spine_V1_ChangeMembersRequest.self) { entry, request, _ in
+                    // As with MemberAdd: a new member receives every record.
+                    let addsMember =
+                        switch request.change {
+                        case .addStandby: true
+                        case .replace(let replace): replace.learnerID == 0
+                        case .drain, .autopilot, nil: false
+                        }
+                    entry.needsApproval = addsMember && !request.dryRun
+                }
+        ),
         (MethodPath.Zones.require, EntryPoint(operate, Spine_V1_RequireZonesRequest.self)),
         (MethodPath.Zones.prefer, EntryPoint(operate, Spine_V1_PreferZoneRequest.self)),
         (

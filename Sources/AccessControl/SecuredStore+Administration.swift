@@ -40,6 +40,13 @@ extension SecuredStore {
         return await store.change(request, context)
     }
 
+    package func memberReport(
+        supposing request: MembershipRequest?, _ context: RequestContext
+    ) async -> Result<MemberReport, MembershipFailure> {
+        if let error = denial(isChange: false, context) { return .failure(.node(error)) }
+        return await store.memberReport(supposing: request, context)
+    }
+
     package func transferLeader(
         to target: NodeID, _ context: RequestContext,
         completion: @escaping @Sendable (Result<Void, LeaderTransferError>) -> Void

@@ -14,6 +14,8 @@ struct Probe: Hashable, Sendable {
         case serializableRead = "serializable_read"
         /// A quorum answers.
         case linearizableRead = "linearizable_read"
+        /// Not etcd's, and listed only while it fails.
+        case drain
     }
 
     var checks: [Check]
@@ -50,7 +52,7 @@ extension HTTPStatusService {
                 if let why = await failure(of: check, isForLife: probe.isForLife, context) {
                     report += "[-]\(check.rawValue) failed: \(why)\n"
                     hasFailed = true
-                } else {
+                } else if check != .drain {
                     report += "[+]\(check.rawValue) ok\n"
                 }
             }
@@ -65,6 +67,9 @@ extension HTTPStatusService {
     private func failure(of check: Probe.Check, isForLife: Bool, _ context: RequestContext) async
         -> String?
     {
+        if check == .drain {
+            return store.health(context).isDrained ? "the member is drained for maintenance" : nil
+        }
         if check == .dataCorruption {
             let health = store.health(context)
             let isActive = health.alarms.contains { $0.kind == .corrupt && concerns($0) }

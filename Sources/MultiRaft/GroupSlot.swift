@@ -31,6 +31,8 @@ struct GroupSlot: Sendable {
     var termLostByRestart: Term?
     /// The latest term in which this leader began a transfer because it is being removed.
     var removalTransferTerm: Term?
+    /// The latest term in which this leader began a transfer because it is drained.
+    var drainTransferTerm: Term?
     /// The latest round that left with a heartbeat, and its term: a later one does not wait.
     var sentRound: (term: Term, round: UInt64) = (.zero, 0)
 

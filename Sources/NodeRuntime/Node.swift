@@ -25,6 +25,7 @@ package final class Node: Sendable {
     let prober: PeerProber
     let exporter: MetricsExporter
     private let zones: ZoneMonitor
+    private let healing: SelfHealing
     private let snapshots: SnapshotManager
     private let integrity: IntegrityChecker
     private let activator: RestoreActivator
@@ -126,18 +127,21 @@ package final class Node: Sendable {
             stateGuard: stateGuard)
         membership = MembershipManager(
             context, proposer: proposer, reads: reads, transport: transport, clock: clock,
-            roster: roster, directory: directory, directories: directories, eventLoops: eventLoops,
+            roster: roster, levels: level.levels, directory: directory, directories: directories,
+            eventLoops: eventLoops,
             removed: removed)
         prober = PeerProber(
             context: context, clock: clock, level: level, transport: transport, roster: roster,
             offerChanged: { [keeper = membership.keeper] in keeper.wake() })
         zones = ZoneMonitor(context)
+        healing = SelfHealing(context, membership: membership, alarms: alarms)
         activator = RestoreActivator(
             context, proposer: proposer, clock: clock, directory: directory)
         exporter = MetricsExporter(
             context, storage: storage, proposer: proposer, reads: reads, replicator: replicator,
             watching: watching, alarms: alarms, zones: zones, prober: prober)
         later.node = self
+        addMetrics { [healing] in healing.metricsText }
         addMetrics { [rotation] in KeyRotation.metricsText(of: rotation) }
     }
 
@@ -179,7 +183,7 @@ package final class Node: Sendable {
         replicator.startConsensus(
             completions: proposer.completions, clock: prober.clock,
             membershipChanged: { [keeper = membership.keeper] in keeper.wake() },
-            in: threads.consensus)
+            mayRebuild: { [membership] in membership.mayRebuild }, in: threads.consensus)
         await replicator.replayed()
         rotation?.start(in: threads.repair)
         startTasks()
@@ -205,6 +209,8 @@ package final class Node: Sendable {
                 Task { await retention.letGoRegularly() },
                 Task { await zones.run() }, Task { await prober.run() },
                 Task { await exporter.followZones() },
+                Task { await healing.run() },
+                Task { await membership.requestRebuildWhileQuarantined() },
             ]
         }
     }

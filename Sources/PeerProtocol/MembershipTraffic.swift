@@ -16,6 +16,8 @@ package enum MembershipTraffic: Hashable, Sendable {
     /// Of the groups that the receiver leads.
     case question(id: UInt64, member: NodeID?)
     case answer(CensusAnswer)
+    /// The sender has a quarantined replica, and asks the leader of group 0 to replace it. From cluster level 2.
+    case rebuildWanted
 }
 
 /// All that a node must know to take part.
@@ -101,6 +103,7 @@ extension MembershipTraffic {
             writer.write(answer.led)
             writer.writeVarint(UInt64(answer.behind.count))
             for group in answer.behind { writer.write(group.rawValue) }
+        case .rebuildWanted: writer.write(UInt8(7))
         }
     }
 
@@ -148,6 +151,7 @@ extension MembershipTraffic {
                 behind.append(GroupID(try reader.read("group")))
             }
             self = .answer(CensusAnswer(id: id, led: led, behind: behind))
+        case 7: self = .rebuildWanted
         default: throw .invalid(field: "subject", offset: at)
         }
     }

@@ -74,6 +74,10 @@ extension MemoryStore {
         _ request: MembershipRequest, _ context: RequestContext
     ) async -> Result<Void, MembershipFailure> { .failure(.node(Self.unsupported)) }
 
+    func memberReport(
+        supposing request: MembershipRequest?, _ context: RequestContext
+    ) async -> Result<MemberReport, MembershipFailure> { .failure(.node(Self.unsupported)) }
+
     func transferLeader(
         to target: NodeID, _ context: RequestContext,
         completion: @escaping @Sendable (Result<Void, LeaderTransferError>) -> Void

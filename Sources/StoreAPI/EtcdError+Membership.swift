@@ -41,6 +41,32 @@ extension EtcdError {
         case .noZoneRule:
             self = .precondition(
                 "no write waits for a zone: there is no rule to override; see spinectl zones")
+        case .maintenance(let refusal): self = .precondition(Self.explain(refusal))
+        }
+    }
+
+    private static func explain(_ refusal: MaintenanceRefusal) -> String {
+        switch refusal {
+        case .quorumNeeded(let available, let needed):
+            "a quorum needs \(needed) of the voters, and this would leave \(available) running, "
+                + "caught up and undrained: start, undrain or add a voter first"
+        case .zonesNeeded(let available, let needed):
+            "a write must reach \(needed) zones, and this would leave voters in \(zones(available)): "
+                + "start, undrain or add a voter in another zone first"
+        case .onlyDrainedVoters:
+            "all remaining voters are drained: run spinectl member drain --undo on one first"
+        case .stillRunning:
+            "the member is running: stop it to replace it at the same address, or name a successor "
+                + "with --peer-urls or --with"
+        case .alreadyBeingReplaced(let successor):
+            "member \(successor) is already replacing this member: start it, or remove it to cancel"
+        case .isSuccessor:
+            "the member is still replacing another: remove it, and replace that one again"
+        case .wrongRoles: "only a standby or learner can replace a member, and only a voter"
+        case .notCaughtUp(let member): "member \(member) is not running or has not caught up"
+        case .autopilotOvertaken: "the member has returned, or an operator has intervened"
+        case .tooManyStandbys:
+            "the cluster has \(Membership.standbysMax) standbys, and may not have more"
         }
     }
 

@@ -16,6 +16,12 @@ package protocol StoreAdministration: Sendable {
     func change(
         _ request: MembershipRequest, _ context: RequestContext
     ) async -> Result<Void, MembershipFailure>
+    /// Needs no quorum without a request.
+    ///
+    /// - Parameter request: a change that is checked and shown, but not made.
+    func memberReport(
+        supposing request: MembershipRequest?, _ context: RequestContext
+    ) async -> Result<MemberReport, MembershipFailure>
     func transferLeader(
         to target: NodeID, _ context: RequestContext,
         completion: @escaping @Sendable (Result<Void, LeaderTransferError>) -> Void)
@@ -85,6 +91,7 @@ package struct MemberHealth: Sendable {
     package var quotaBytes: Int64
     /// Of this member, and of each peer that has sent it a probe since it started.
     package var progress: [NodeID: MemberProgress]
+    package var isDrained = false
 
     package init(
         alarms: [Alarm], wrongClocks: [NodeID], hasFoundDamage: Bool, stateBytes: Int,

@@ -13,6 +13,7 @@ extension ConsoleService {
     func cluster(_ context: RequestContext) async throws -> HTTP1Response {
         let zones = try await store.zones(context).get()
         let health = store.health(context)
+        let membership = try? await store.memberReport(supposing: nil, context).get().membership
         let principal = (context.ticket as? Admission)?.principal
         let privileges = principal?.privileges
         let rule: JSONValue = [
@@ -29,14 +30,19 @@ extension ConsoleService {
             "cluster": .string("\(store.cluster)"), "member": .string("\(store.member)"),
             "level": .integer(store.clusterLevel.rawValue),
             "user": principal.map { .string($0.name) } ?? .null, "may": permissions,
-            "members": .array(zones.members.map { member($0, health.progress[$0.member.id]) }),
+            "members": .array(
+                zones.members.map {
+                    member($0, membership?.member($0.member.id), health.progress[$0.member.id])
+                }),
             "keyspaces": .array(KeyspaceID.all.map(keyspace)), "zoneRule": rule,
             "alarms": .array(alarms(health)),
             "stateBytes": .integer(health.stateBytes), "quotaBytes": .integer(health.quotaBytes),
         ])
     }
 
-    private func member(_ seat: ZoneReport.Seat, _ progress: MemberProgress?) -> JSONValue {
+    private func member(
+        _ seat: ZoneReport.Seat, _ state: ClusterMember?, _ progress: MemberProgress?
+    ) -> JSONValue {
         let member = seat.member
         // Learners are not asked by `zones`, and members of release 0.1.0 send no probes.
         let isReachable =
@@ -48,6 +54,8 @@ extension ConsoleService {
         return [
             "id": .string("\(member.id)"), "name": .string(member.name),
             "zone": .string(member.zone), "isLearner": .bool(member.isLearner),
+            "isDrained": .bool(state?.isDrained ?? false),
+            "isStandby": .bool(state?.isStandby ?? false),
             "clientURLs": .array(member.clientURLs.map { .string($0) }),
             "isReachable": .bool(isReachable),
             "silentSeconds": progress.map { .integer($0.silence.components.seconds) } ?? .null,

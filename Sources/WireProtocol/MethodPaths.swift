@@ -113,6 +113,11 @@ package enum MethodPath {
         package static let finalize = "/spine.v1.Upgrade/Finalize"
     }
 
+    package enum Members {
+        package static let get = "/spine.v1.Members/Get"
+        package static let change = "/spine.v1.Members/Change"
+    }
+
     package enum Clocks {
         package static let get = "/spine.v1.Clocks/Get"
     }

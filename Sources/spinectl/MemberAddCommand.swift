@@ -1,5 +1,6 @@
 import ArgumentParser
 import SpineClient
+import WireProtocol
 
 /// RPC: `etcdserverpb.Cluster/MemberAdd`. Prints the options with which the new node is to be started.
 struct MemberAddCommand: AsyncParsableCommand {
@@ -12,6 +13,9 @@ struct MemberAddCommand: AsyncParsableCommand {
     var peerUrls: String
     @Flag(help: "No vote before \"member promote\"; otherwise it gets one once it has caught up.")
     var learner = false
+    @Flag(
+        help: "A learner that waits to replace a voter; see \"member replace\" and \"autopilot\".")
+    var standby = false
     @Option(help: "The new node's availability zone, printed as its --zone.")
     var zone: String?
     @Argument(help: "The new node's --name.")
@@ -26,35 +30,41 @@ struct MemberAddCommand: AsyncParsableCommand {
 
     func validate() throws {
         guard zone?.isEmpty != true else { throw ValidationError("--zone must not be empty") }
+        guard !(learner && standby) else {
+            throw ValidationError("give --learner or --standby, not both")
+        }
     }
 
     func run() async throws {
         try await connection.run { client in
             let advice = zone == nil ? await Self.zoneAdvice(client) : nil
-            let (added, members) = try await client.addMember(
-                peerURLs: peerUrls.split(separator: ",").map(String.init), asLearner: learner)
-            let cluster = members.flatMap { member in
-                let known = member.id == added.id ? name : member.name
-                return member.peerURLs.map { "\(known)=\($0)" }
-            }
-            var options = [
-                "--name \(name)", "--initial-cluster-state existing",
-                "--initial-advertise-peer-urls \(added.peerURLs.joined(separator: ","))",
-                "--initial-cluster \(cluster.joined(separator: ","))",
-            ]
-            if let zone { options.append("--zone \(Self.shellQuoted(zone))") }
+            let (id, members) = try await add(client)
+            let options = JoinOptions.make(
+                name: name, zone: zone, id: id, members: members, format: output.output)
             // A shell rejects the placeholder, so pasting it cannot create a zone by accident.
             let reminder = advice.map { [["  --zone <ZONE>"], [$0]] } ?? []
             try output.print(
                 columns: [],
-                rows: [
-                    ["OK", "member \(hexadecimal(added.id)) added"],
-                    ["Start it with an empty --data-dir and:"],
-                ] + options.map { ["  " + $0] } + reminder,
+                rows: [["OK", "member \(hexadecimal(id)) added"]] + JoinOptions.rows(options)
+                    + reminder,
                 json: Answer(
-                    id: hexadecimal(added.id), options: options,
+                    id: hexadecimal(id), options: options,
                     missingOptions: advice == nil ? nil : ["--zone"]))
         }
+    }
+
+    private func add(
+        _ client: SpineClient
+    ) async throws -> (UInt64, [(id: UInt64, name: String, peerURLs: [String])]) {
+        let urls = peerUrls.split(separator: ",").map(String.init)
+        guard standby else {
+            let (added, members) = try await client.addMember(peerURLs: urls, asLearner: learner)
+            return (added.id, members.map { ($0.id, $0.name, $0.peerURLs) })
+        }
+        var request = Spine_V1_ChangeMembersRequest.AddStandby()
+        request.peerUrls = urls
+        let after = try await client.changeMembers(.addStandby(request))
+        return (after.addedID, after.staying.map { ($0.id, $0.name, $0.peerUrls) })
     }
 
     /// How to fill in `--zone`; nil if the cluster does not use zones.
@@ -67,10 +77,5 @@ struct MemberAddCommand: AsyncParsableCommand {
             // etcd refuses the call: it has no zones.
             return error.code == .refused ? nil : "\(advice)."
         }
-    }
-
-    private static func shellQuoted(_ word: String) -> String {
-        word.allSatisfy { $0.isLetter || $0.isNumber || "-_./:".contains($0) }
-            ? word : "'\(word.replacing("'", with: "'\\''"))'"
     }
 }

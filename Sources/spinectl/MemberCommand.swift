@@ -4,10 +4,11 @@ import SpineClient
 /// Who belongs to the cluster, and how that changes: docs/operations/membership.md.
 struct MemberCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "member", abstract: "Prints, adds, removes and changes members.",
+        commandName: "member", abstract: "Lists, adds, removes, replaces and drains members.",
         subcommands: [
             MemberListCommand.self, MemberAddCommand.self, MemberRemoveCommand.self,
-            MemberUpdateCommand.self, MemberPromoteCommand.self,
+            MemberUpdateCommand.self, MemberPromoteCommand.self, MemberReplaceCommand.self,
+            MemberDrainCommand.self,
         ])
 }
 

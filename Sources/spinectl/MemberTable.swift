@@ -1,4 +1,5 @@
 import SpineClient
+import WireProtocol
 
 /// Members as people read them: who is to belong to the cluster, and how far its groups have followed.
 struct MemberTable {
@@ -13,6 +14,18 @@ struct MemberTable {
         var groups: [String: String]
         var peers: [String]
         var clients: [String]
+        /// These three are absent unless they are set.
+        var drained: Bool?
+        var standby: Bool?
+        var replaces: String?
+
+        var statusText: String {
+            let notes = [
+                drained.map { _ in "drained" }, standby.map { _ in "standby" },
+                replaces.map { "replaces \($0)" },
+            ]
+            return ([status] + notes.compactMap(\.self)).joined(separator: ", ")
+        }
     }
 
     private(set) var rows: [Row] = []
@@ -23,7 +36,16 @@ struct MemberTable {
         for keyspace in keyspaces {
             seated[keyspace] = try await client.members(seatedIn: keyspace)
         }
-        return MemberTable(members, seated: seated)
+        var table = MemberTable(members, seated: seated)
+        for state in try await client.memberStates()?.members ?? [] {
+            guard let i = table.rows.firstIndex(where: { $0.id == hexadecimal(state.id) }) else {
+                continue
+            }
+            table.rows[i].drained = state.drained ? true : nil
+            table.rows[i].standby = state.role == .standby ? true : nil
+            table.rows[i].replaces = state.replaces == 0 ? nil : hexadecimal(state.replaces)
+        }
+        return table
     }
 
     init(_ members: [Member], seated: [String: [Member]]) {
@@ -58,7 +80,7 @@ struct MemberTable {
                 + Self.keyspaces.map { $0.uppercased() },
             rows: rows.map { row in
                 [
-                    row.id, row.status, row.name, row.peers.joined(separator: ","),
+                    row.id, row.statusText, row.name, row.peers.joined(separator: ","),
                     row.clients.joined(separator: ","),
                 ] + Self.keyspaces.map { row.groups[$0] ?? "absent" }
             }, json: rows)

@@ -8,9 +8,9 @@ struct ZonesCommand: AsyncParsableCommand {
         abstract: "Prints and changes in how many zones a write must be, and which zone leads.",
         subcommands: [
             ZonesShowCommand.self, ZonesRequireCommand.self, ZonesPreferCommand.self,
-            ZonesOverrideCommand.self, ZonesRestoreCommand.self,
+            ZonesOverrideCommand.self, ZonesRestoreCommand.self, ZoneEvacuateCommand.self,
         ],
-        defaultSubcommand: ZonesShowCommand.self)
+        defaultSubcommand: ZonesShowCommand.self, aliases: ["zone"])
 }
 
 /// RPC: `spine.v1.Zones/Get`.

@@ -40,7 +40,7 @@ struct ClientListeners {
             RecordsService(store: store).methods,
             ZoneService(store: store).methods, LockService(client: local).methods,
             ElectionService(client: local).methods, UpgradeService(store: store).methods,
-            ClockService(store: store).methods,
+            ClockService(store: store).methods, MembersService(store: store).methods,
             BackupService(store: store, scheduler: scheduler).methods,
         ]
         let methods = try access.guarded(

@@ -59,7 +59,7 @@ struct EncryptionOptions: ParsableArguments {
 struct KeyReloads {
     let signals: UnixSignalsSequence
 
-    func deliver(to node: Node) {
+    func deliver(to node: Node) -> Task<Void, Never> {
         Task { [signals] in
             for await _ in signals { try? await offload { node.reloadEncryptionKey() } }
         }

@@ -98,6 +98,11 @@ struct Spined: AsyncParsableCommand {
             "Comma-separated URLs to listen on for FHIR; empty serves none. (default: port 8080 of localhost, https:// with --cert-file)"
     )
     var listenFhirUrls: String?
+    @Flag(
+        help:
+            "Keep the data of a quarantined member for an operator, instead of deleting it and rejoining."
+    )
+    var noSelfRebuild = false
     @OptionGroup var log: LogOptions
     @OptionGroup var accessOptions: AccessOptions
     @OptionGroup var console: ConsoleOptions
@@ -116,10 +121,11 @@ struct Spined: AsyncParsableCommand {
         if !Allocator.returnMemoryAtRest() {
             logger.warning("jemalloc has no threads of its own: memory is given back late")
         }
-        try await serve(until: signals, logger: logger)
+        while try await serve(until: signals, logger: logger) {}
     }
 
-    private func serve(until signals: StopSignals, logger: Logger) async throws {
+    /// - Returns: whether the member has stopped to rejoin under a new ID.
+    private func serve(until signals: StopSignals, logger: Logger) async throws -> Bool {
         var configuration = try NodeConfiguration(
             name: name, dataDirectory: dataDir, listenClientURLs: listenClientUrls,
             advertiseClientURLs: advertiseClientUrls, listenPeerURLs: listenPeerUrls,
@@ -133,6 +139,7 @@ struct Spined: AsyncParsableCommand {
                     + "\(NodeConfiguration.idleGroupsMax)")
         }
         configuration.idleGroups = measureIdleGroups
+        configuration.rebuildsItself = !noSelfRebuild
         configuration.isResourceKey = { ResourceKey($0) != nil }
         let drift = NodeConfiguration.leaseDriftPPMRange
         guard drift.contains(leaderLeaseDriftPpm) else {
@@ -206,16 +213,19 @@ struct Spined: AsyncParsableCommand {
             requestMemoryBytes: limits.requestMemoryBytes, cgroupBytes: LimitOptions.cgroupBytes,
             metricsListeners: metricsURLs.count, fhirListeners: fhirURLs.count,
             eventLoops: eventLoopCount, logger: logger)
+        let isJoining =
+            configuration.joinsExisting || RejoinMark.exists(in: configuration.dataDirectory)
         let manager = ServiceManager(logger: logger)
         manager.starting("Opening the data directory")
         let joining = try await ClusterJoining.run(
             configuration, eventLoops: eventLoops, logger: logger)
-        let (raise, format) = (signals.raise, log.format)
+        let (raise, format, directory) = (signals.raise, log.format, configuration.dataDirectory)
         let node = try Node.open(
             configuration, joining: joining, eventLoops: eventLoops, logger: logger,
             removed: { why in
                 format.say("stopping: \(why)", level: .notice)
-                manager.stopping(why)
+                // systemd would end a service that has said that it is stopping.
+                if !RejoinMark.exists(in: directory) { manager.stopping(why) }
                 raise()
             }
         ) { why in
@@ -224,10 +234,11 @@ struct Spined: AsyncParsableCommand {
             _exit(1)
         }
         try await node.start()
-        keyReloads?.deliver(to: node)
+        let reloading = keyReloads?.deliver(to: node)
+        defer { reloading?.cancel() }
         node.addCertificateMetrics(client: clientPort)
-        let stop = signals.first {
-            manager.stopping("Stopping")
+        let stop = signals.first { signal in
+            if signal != 0 { manager.stopping("Stopping") }
             node.stopWaiting()
         }
         let store = NodeStore(node)
@@ -235,7 +246,7 @@ struct Spined: AsyncParsableCommand {
             node: node, store: store, urls: metricsURLs, security: clientPort,
             eventLoops: eventLoops,
             logger: logger)
-        await manager.catchingUp(isJoining: configuration.joinsExisting) { await node.caughtUp() }
+        await manager.catchingUp(isJoining: isJoining) { await node.caughtUp() }
         let access = try await accessOptions.start(node: node, store: store, logger: logger)
         let clients = try await ClientListeners.start(
             node: node, store: store, access: access, urls: configuration.clientListeners,
@@ -264,6 +275,7 @@ struct Spined: AsyncParsableCommand {
         await status.stop()
         await node.stop()
         try await eventLoops.shutdownGracefully()
+        return signal == 0 && RejoinMark.exists(in: directory)
     }
 
     private static func listeners(_ urls: String, flag: String) throws -> [HostPort] {

@@ -23,10 +23,11 @@ struct StopSignals {
     }
 
     /// Waits for the first request and runs `then`. The task's value is the signal, or 0 for `raise`.
-    func first(then: @escaping @Sendable () -> Void) -> Task<Int32, Never> {
+    func first(then: @escaping @Sendable (Int32) -> Void) -> Task<Int32, Never> {
         Task { [stream = requests.stream] in
-            defer { then() }
-            return await stream.first { _ in true } ?? SIGTERM
+            let signal = await stream.first { _ in true } ?? SIGTERM
+            then(signal)
+            return signal
         }
     }
 }

@@ -308,7 +308,7 @@ import PeerProtocol
             .arrange([], .none),
         ]
         return [
-            .rosterWanted,
+            .rosterWanted, .rebuildWanted,
             .roster(
                 ClusterRoster(
                     cluster: ClusterID(1), idleGroups: 2, founders: [NodeID(3), NodeID(4)],

@@ -168,6 +168,7 @@ def two_people(checks, site):
     with checks.check("each destructive action needs an approval"):
         for words in (["retention", "set", "--keyspace", "fhir", "--revisions", 1, "--erase-history"], ["backup", "disable"],
                       ["audit", "set", "reads"], ["auth", "disable"], ["member", "add", "n4", "--peer-urls", "http://127.0.0.1:1", "--learner"],
+                      ["member", "add", "s", "--peer-urls", "http://127.0.0.1:1", "--standby"], ["member", "replace", "n1"],
                       ["del", "", "--prefix"], ["snapshot", "create", site.folder / "point"], ["approval", "disable"],
                       ["approval", "enrol", "third", site.folder / "stranger.pub"], ["hold", "release", "spine/backup-archive"]):
             request(*words, *site.at)

@@ -20,7 +20,7 @@ READS, WRITES, MONITORS = {"reader", "writer"}, {"writer"}, {"operator", "backup
 GROUPS = [
     (EVERYONE, "Auth/Authenticate Auth/AuthStatus"),
     (USERS, ("Cluster/MemberList Maintenance/Status Maintenance/Alarm Zones/Get Clocks/Get Upgrade/Status "
-            "Access/SubmitApproval")),
+            "Members/Get Access/SubmitApproval")),
     (READS, ("KV/Range Watch/Watch Lease/LeaseGrant Lease/LeaseRevoke Election/Leader Election/Observe Records/Get "
             "Records/History Records/Feed Records/OpenSession Records/CloseSession")),
     (READS | MONITORS, "Lease/LeaseKeepAlive Lease/LeaseTimeToLive Lease/LeaseLeases Records/KeepSession Records/Retention"),
@@ -29,7 +29,7 @@ GROUPS = [
     ({"reader"}, "Records/Query Records/Hold Records/ReleaseHold"),
     ({"operator"}, ("Cluster/MemberAdd Cluster/MemberRemove Cluster/MemberUpdate Cluster/MemberPromote Maintenance/Defragment "
                    "Maintenance/Hash Maintenance/HashKV Maintenance/MoveLeader Zones/Require Zones/Prefer Zones/Override "
-                   "Upgrade/Hold Upgrade/Finalize")),
+                   "Upgrade/Hold Upgrade/Finalize Members/Change")),
     (MONITORS, "Backup/Status Recovery/Status"),
     ({"backup", "recovery"}, "Backup/TakePoint"),
     ({"recovery"}, ("Backup/Enable Backup/Disable Backup/Sign Backup/Release Backup/Reinstate Maintenance/Snapshot "

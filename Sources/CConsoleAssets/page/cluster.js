@@ -99,7 +99,8 @@ function zoneCard(data, zone, error) {
 function memberBadges(data, member, error) {
   if (error?.status === 0 && member.id === data.member) return badge("bad", "Not responding");
   return [
-    member.isLearner && badge("info", "Learner"),
+    member.isLearner && badge("info", member.isStandby ? "Standby" : "Learner"),
+    member.isDrained && badge("warn", "Drained"),
     member.isReachable && isLagging(member) && badge("warn", "Lagging"),
     member.isReachable ? (error ? badge("info", "Was up") : badge("good", "Up")) : member.name ? badge("bad", "Lost") : badge("warn", "Not started"),
   ];

@@ -12,6 +12,7 @@ package enum MembershipRequest: Hashable, Sendable {
     case requireZones(UInt8?)
     /// `ZonePolicy.preferred`.
     case preferZone(ZoneID)
+    case maintenance(MaintenanceRequest)
 }
 
 /// What was known of the members when the request came.
@@ -26,6 +27,8 @@ package struct MembershipHealth: Hashable, Sendable {
     package var zones: [NodeID: ZoneID]
     /// Commit waits for no zone, since an operator has said so.
     package var isOverridden: Bool
+    /// Members that every group's leader has found caught up. Known only for a `MaintenanceRequest`.
+    package var caughtUp: Set<NodeID> = []
 
     package init(
         started: Set<NodeID>, alive: Set<NodeID>, isInStep: Bool = false,
@@ -60,6 +63,7 @@ package enum MembershipRefusal: Error, Hashable, Sendable {
     case nobodyInZone
     /// Nothing waits for a zone.
     case noZoneRule
+    case maintenance(MaintenanceRefusal)
 }
 
 extension Membership {
@@ -86,13 +90,14 @@ extension Membership {
                 try checkSparingZone(of: node, health)
             }
             next.set(.leaving, of: node)
+            guard next.voters.contains(where: { !$0.isDrained }) else {
+                throw .maintenance(.onlyDrainedVoters)
+            }
             if member.role == .voter { try next.checkZonesAnswer(after: self, health) }
         case .update(let node, let addresses):
             guard let member = member(node), member.role != .leaving else { throw .notFound }
             try checkNew(addresses, but: node)
-            next.members.removeAll { $0.node == node }
-            next.members.append(ClusterMember(node, role: member.role, addresses: addresses))
-            next.members.sort { $0.node < $1.node }
+            next.modify(node) { $0.addresses = addresses }
         case .promote(let node):
             guard let member = member(node), member.role != .leaving else { throw .notFound }
             guard member.role == .learner else { throw .notALearner }
@@ -109,12 +114,19 @@ extension Membership {
         case .preferZone(let zone):
             try checkPreferred(zone, health)
             next.zonePolicy.preferred = zone
+        case .maintenance(let request): try next.apply(request, health)
         }
         return next
     }
 
-    private mutating func set(_ role: ClusterMember.Role, of node: NodeID) {
-        for i in members.indices where members[i].node == node { members[i].role = role }
+    mutating func modify(_ node: NodeID, _ change: (inout ClusterMember) -> Void) {
+        for i in members.indices where members[i].node == node { change(&members[i]) }
+    }
+
+    mutating func set(_ role: ClusterMember.Role, of node: NodeID) {
+        modify(node) { ($0.role, $0.isStandby, $0.replaces) = (role, false, nil) }
+        guard role == .leaving else { return }
+        for i in members.indices where members[i].replaces == node { members[i].replaces = nil }
     }
 
     private func checkAdding(
@@ -129,7 +141,8 @@ extension Membership {
         }
         guard voters.allSatisfy(health.alive.contains) else { throw .unhealthy }
         try checkNew(addresses, but: nil)
-        if asLearner, members.count(where: { $0.role == .learner }) >= Self.learnersMax {
+        let learners = members.count { $0.role == .learner && !$0.isStandby }
+        if asLearner, learners >= Self.learnersMax {
             throw .tooManyLearners
         }
         guard asLearner || voters.count < Self.votersMax else {
@@ -140,7 +153,7 @@ extension Membership {
         }
     }
 
-    private func checkNew(
+    func checkNew(
         _ addresses: [String], but node: NodeID?
     ) throws(MembershipRefusal) {
         for member in staying where member.node != node {
@@ -150,7 +163,7 @@ extension Membership {
         }
     }
 
-    private func checkRemovingVoter(
+    func checkRemovingVoter(
         _ node: NodeID, _ health: MembershipHealth
     ) throws(MembershipRefusal) {
         let all = voters.map(\.node)

@@ -96,6 +96,7 @@ extension Membership {
             if !awaitsRule(configuration, lacking: lacks, zones) { steps.append(.order(order)) }
         case .claim(let claim): record.shrinking = claim
         }
+        record.retireReplaced(views, zones, isOverridden: isOverridden)
         record.forgetGone(views)
         if record != self { steps.append(.record(record)) }
         return steps

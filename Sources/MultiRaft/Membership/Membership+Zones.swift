@@ -103,7 +103,10 @@ extension Membership {
         var placed = member
         placed.zone = zones[member.node] ?? member.zone
         let isPreferred = placed.zone != .unknown && placed.zone == zonePolicy.preferred
-        placed.priority = isPreferred ? 1 : 0
+        // Priorities have no negative values, so a drain raises everybody else's.
+        let base: UInt8 = staying.contains(where: \.isDrained) ? 1 : 0
+        let isDrained = self.member(member.node)?.isDrained ?? false
+        placed.priority = isDrained ? 0 : base + (isPreferred ? 1 : 0)
         return placed
     }
 
@@ -159,7 +162,7 @@ extension Membership {
         Self.zoneCount(of: voters.map(\.node).filter(health.alive.contains), health)
     }
 
-    private static func zoneCount(of nodes: [NodeID], _ health: MembershipHealth) -> Int {
+    static func zoneCount(of nodes: [NodeID], _ health: MembershipHealth) -> Int {
         VoterZones(nodes.map { health.zones[$0] ?? .unknown }).count
     }
 }

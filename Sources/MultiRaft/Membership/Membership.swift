@@ -14,6 +14,8 @@ package struct Membership: Hashable, Sendable {
     /// The one group that may lose a voter now.
     package internal(set) var shrinking: Shrinking?
     package internal(set) var zonePolicy: ZonePolicy
+    /// Autopilot replaces a voter that has been unreachable for this long; nil: it is off.
+    package internal(set) var autopilotSeconds: UInt32?
 
     /// Members at most, with those that are leaving: what a configuration may hold at once.
     package static let membersMax = 64
@@ -49,6 +51,12 @@ package struct ClusterMember: Hashable, Sendable {
     package var role: Role
     /// Where the other members find it: URLs.
     package var addresses: [String]
+    /// In maintenance: it votes, but leads only if no other voter can, and reports that it is not ready.
+    package var isDrained = false
+    /// A learner that waits to replace a voter.
+    package var isStandby = false
+    /// A voter that is removed once this member votes in every group.
+    package var replaces: NodeID?
 
     package init(_ node: NodeID, role: Role, addresses: [String]) {
         self.node = node
@@ -76,10 +84,22 @@ extension Membership {
     private static let version: UInt8 = 1
     /// With `zonePolicy`. Where that is the standard, version 1 is written, which earlier members read.
     private static let versionWithZones: UInt8 = 2
+    /// With the maintenance fields. Written only if one is set, which needs cluster level 2.
+    private static let versionWithMaintenance: UInt8 = 3
+
+    private var lowestVersion: UInt8 {
+        if autopilotSeconds != nil
+            || members.contains(where: { $0.isDrained || $0.isStandby || $0.replaces != nil })
+        {
+            return Self.versionWithMaintenance
+        }
+        return zonePolicy == .standard ? Self.version : Self.versionWithZones
+    }
 
     package func encoded() -> Bytes {
         var writer = ByteWriter()
-        writer.write(zonePolicy == .standard ? Self.version : Self.versionWithZones)
+        let version = lowestVersion
+        writer.write(version)
         writer.writeVarint(UInt64(members.count))
         for member in members {
             writer.write(member.node.rawValue)
@@ -94,9 +114,17 @@ extension Membership {
             writer.write(shrinking.group.rawValue)
             writer.write(shrinking.basis.rawValue)
         }
-        if zonePolicy != .standard {
+        if version >= Self.versionWithZones {
             writer.write(zonePolicy.zonesMin ?? 0)
             writer.write(zonePolicy.preferred.rawValue)
+        }
+        if version >= Self.versionWithMaintenance {
+            writer.write(autopilotSeconds ?? 0)
+            for member in members {
+                writer.write(member.isDrained)
+                writer.write(member.isStandby)
+                writer.write(member.replaces?.rawValue ?? 0)
+            }
         }
         return writer.bytes
     }
@@ -109,7 +137,7 @@ extension Membership {
 
     package init(from reader: inout ByteReader) throws(DecodingFailure) {
         let version = try reader.read(UInt8.self, "version")
-        guard version == Self.version || version == Self.versionWithZones else {
+        guard (Self.version...Self.versionWithMaintenance).contains(version) else {
             throw .unsupportedVersion(UInt64(version))
         }
         var members: [ClusterMember] = []
@@ -144,12 +172,21 @@ extension Membership {
                 group: GroupID(try reader.read("group")), basis: LogIndex(try reader.read("basis")))
         }
         var zonePolicy = ZonePolicy.standard
-        if version == Self.versionWithZones {
+        if version >= Self.versionWithZones {
             let zonesMin = try reader.read(UInt8.self, "zones")
             zonePolicy.zonesMin = zonesMin == 0 ? nil : zonesMin
             zonePolicy.preferred = ZoneID(try reader.read("preferred zone"))
         }
         self.init(
             members: members, removed: removed, shrinking: shrinking, zonePolicy: zonePolicy)
+        guard version >= Self.versionWithMaintenance else { return }
+        let seconds = try reader.read(UInt32.self, "autopilot")
+        autopilotSeconds = seconds == 0 ? nil : seconds
+        for i in self.members.indices {
+            self.members[i].isDrained = try reader.readBool("drained")
+            self.members[i].isStandby = try reader.readBool("standby")
+            let replaced = try reader.read(UInt64.self, "replaces")
+            self.members[i].replaces = replaced == 0 ? nil : NodeID(replaced)
+        }
     }
 }

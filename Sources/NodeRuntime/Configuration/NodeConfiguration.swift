@@ -107,6 +107,8 @@ package struct NodeConfiguration: Sendable {
     package var idleGroups = 0
     /// The highest cluster level that this member offers: `--max-cluster-level`.
     package var levelMax = ClusterLevel.latest
+    /// A quarantined member has itself replaced, and stops with a `RejoinMark`. Its owner then opens it again.
+    package var rebuildsItself = false
     /// Bytes of log segments that are kept for members that are behind. Those further behind get a group
     /// snapshot.
     package var logBytesKept = 512 << 20

@@ -10,6 +10,7 @@ import Synchronization
 ///     DATA-DIR/restored    the offline restore that filled the directory (`RestoredDirectory`)
 ///     DATA-DIR/keys        the data keys, sealed with the master key (`Keyring`)
 ///     DATA-DIR/removed     why the node must not start any more
+///     DATA-DIR/rejoin      the identity under which a quarantined member starts again (`RejoinMark`)
 ///     DATA-DIR/peers       which data directory each other member has
 ///     DATA-DIR/starts      what tells the last starts apart from those of a copy
 ///     DATA-DIR/begun       the log lists every group of this node (`listsGroups`)
@@ -178,7 +179,8 @@ final class DataDirectory: Sendable {
                 }
                 identity.incarnation += 1
             } else {
-                guard try DataLayout.isUnused(path) || isRestored else {
+                guard try DataLayout.isUnused(path) || isRestored || RejoinMark.exists(in: path)
+                else {
                     throw ConfigurationError(
                         "--data-dir \(path) has files but no identity file: it is not a data "
                             + "directory of spined, or has lost a part; use an empty directory")
@@ -376,7 +378,7 @@ final class DataDirectory: Sendable {
         }
     }
 
-    private static func syncDirectory(_ path: String) throws(ConfigurationError) {
+    static func syncDirectory(_ path: String) throws(ConfigurationError) {
         let directory = Glibc.open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard directory >= 0 else { throw failure("open", path) }
         defer { Glibc.close(directory) }

@@ -26,6 +26,13 @@ struct NodeStorage: Sendable {
     static func open(
         _ configuration: NodeConfiguration, joining: ClusterOrigin?, logger: Logger
     ) throws(ConfigurationError) -> (NodeStorage, Recovered) {
+        let rejoining = try RejoinMark.prepare(configuration)
+        if let rejoining {
+            logger.notice(
+                "deleted the quarantined member's data; rejoining",
+                metadata: ["member": "\(rejoining.node)"])
+        }
+        let joining = rejoining ?? joining
         let known = try ClusterOrigin.read(in: configuration.dataDirectory)
         var founding = configuration
         let restoreID = try RestoredDirectory.restoreID(in: configuration.dataDirectory)
@@ -44,6 +51,7 @@ struct NodeStorage: Sendable {
             path: configuration.dataDirectory, cluster: origin.cluster, node: origin.node,
             isRestored: restoreID != nil, encryption: configuration.encryption)
         if known == nil { try origin.write(in: directory.path) }
+        if rejoining != nil { try RejoinMark.clear(in: directory.path) }
         // Who is a member now stands in what is to be opened.
         let members = try ClusterOrigin.addresses(in: directory.path) ?? origin.members
         let hasPeers = members.contains { $0.node != origin.node }

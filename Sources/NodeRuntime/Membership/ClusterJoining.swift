@@ -15,7 +15,7 @@ package enum ClusterJoining {
     package static func run(
         _ configuration: NodeConfiguration, eventLoops: any EventLoopGroup, logger: Logger
     ) async throws(ConfigurationError) -> ClusterOrigin? {
-        guard configuration.joinsExisting,
+        guard configuration.joinsExisting, !RejoinMark.exists(in: configuration.dataDirectory),
             try ClusterOrigin.read(in: configuration.dataDirectory) == nil
         else { return nil }
         let own = configuration.initialAdvertisePeerURLs

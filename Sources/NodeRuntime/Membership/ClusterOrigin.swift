@@ -7,7 +7,7 @@ import WireProtocol
 /// joined. Kept in `DATA-DIR/origin` (docs/formats/data-directory.md); from then on the flags that speak
 /// of the cluster's beginning mean nothing, as in etcd.
 package struct ClusterOrigin: Hashable, Sendable {
-    private static let fileName = "origin"
+    static let fileName = "origin"
     private static let removedFileName = "removed"
 
     var cluster: ClusterID
@@ -66,7 +66,9 @@ package struct ClusterOrigin: Hashable, Sendable {
     // MARK: On disk
 
     /// - Returns: nil when the directory has none: a first start, or an earlier version's directory.
-    static func read(in path: String) throws(ConfigurationError) -> ClusterOrigin? {
+    static func read(
+        in path: String, from fileName: String = fileName
+    ) throws(ConfigurationError) -> ClusterOrigin? {
         if let text = try DataDirectory.readFile("\(path)/\(removedFileName)") {
             let why = text.split(separator: "\n").first.map(String.init) ?? "it was removed"
             throw ConfigurationError(
@@ -83,8 +85,8 @@ package struct ClusterOrigin: Hashable, Sendable {
     }
 
     /// Blocks; durable when it returns.
-    func write(in path: String) throws(ConfigurationError) {
-        try DataDirectory.replace(Self.fileName, in: path, with: body)
+    func write(in path: String, as fileName: String = fileName) throws(ConfigurationError) {
+        try DataDirectory.replace(fileName, in: path, with: body)
     }
 
     /// Every later start is refused with this reason. Blocks.
@@ -176,7 +178,8 @@ enum Replacement {
         + "and the --initial-cluster that this prints, and with its --zone (docs/operations/membership.md)"
 
     static func steps(for member: NodeID) -> String {
-        "replace it: etcdctl member remove \(member), empty its --data-dir, \(addition)"
+        "replace it: run spinectl member replace \(member), and start it with an empty --data-dir and the "
+            + "flags that this prints. With etcdctl: etcdctl member remove \(member), \(addition)"
     }
 
     /// Of a cluster's only member.

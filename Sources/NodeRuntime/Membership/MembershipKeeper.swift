@@ -23,6 +23,8 @@ final class MembershipKeeper: Sendable {
     private static let handoverPause: UInt64 = 10_000_000_000
     private let nextHandover = Atomic<UInt64>(0)
 
+    private let rebuildRequests = Mutex<Set<NodeID>>([])
+
     init() {
         (changes, signals) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
     }
@@ -49,6 +51,16 @@ final class MembershipKeeper: Sendable {
         guard now >= nextHandover.load(ordering: .relaxed) else { return false }
         nextHandover.store(now + Self.handoverPause, ordering: .relaxed)
         return true
+    }
+
+    func requestRebuild(of node: NodeID) { _ = rebuildRequests.withLock { $0.insert(node) } }
+
+    /// The members that have asked for a rebuild since the last call.
+    func takeRebuildRequests() -> [NodeID] {
+        rebuildRequests.withLock { requests in
+            defer { requests = [] }
+            return requests.sorted()
+        }
     }
 
     // MARK: Censuses

@@ -39,6 +39,7 @@ extension MembershipManager {
             leave()
             return false
         }
+        if isDrained { _ = await mailboxes.withGroups { $0.transferLeadershipForDrain() } }
         let isLeaving = known.membership.member(id)?.role == .leaving
         if isLeaving {
             if await mailboxes.withGroups({ $0.hasLeftAllGroups }) == true { leave() }
@@ -136,6 +137,7 @@ extension MembershipManager {
     func received(_ traffic: MembershipTraffic, from peer: NodeID) {
         switch traffic {
         case .rosterWanted, .roster: break
+        case .rebuildWanted: keeper.requestRebuild(of: peer)
         case .refused(.removed): leave()
         case .refused(.otherDirectory): stopAsForgotten()
         // It asks the others, and is asked again.
@@ -153,20 +155,31 @@ extension MembershipManager {
     // MARK: Leaving
 
     /// This member is none any more: it says so, now and at every later start, and stops.
-    private func leave() {
+    func leave() {
         guard keeper.leave() else { return }
         let why = "member \(id) (\(configuration.name)) has been removed from the cluster"
         logger.notice("\(why)")
         Task {
             try? await Task.sleep(for: MembershipKeeper.farewell)
-            _ = DedicatedThread(name: "spine-leave") { [directory, wasRemoved, logger] in
+            let successor = await rebuiltOrigin()
+            // The next start finds out again, and may then learn of a successor.
+            if context.isStopping, mayHaveSuccessor { return }
+            _ = DedicatedThread(name: "spine-leave") { [directory, wasRemoved, logger, context] in
                 do throws(ConfigurationError) {
-                    try ClusterOrigin.markRemoved(in: directory.path, why: why)
+                    if let successor {
+                        try RejoinMark.write(successor, in: directory.path)
+                    } else {
+                        try ClusterOrigin.markRemoved(in: directory.path, why: why)
+                    }
                 } catch {
+                    // A supervisor restarts the process only if it fails.
+                    if successor != nil {
+                        return context.fatal("failed to begin the rebuild: \(error)")
+                    }
                     // The others will say it again.
                     logger.error("\(error)")
                 }
-                wasRemoved(why)
+                wasRemoved(successor.map { "\(why), and rejoins it as member \($0.node)" } ?? why)
             }
         }
     }
@@ -179,19 +192,22 @@ extension MembershipManager {
         guard keeper.beginAsking() else { return }
         Task {
             defer { keeper.endAsking() }
-            let members = roster.current.membership.members.filter { $0.node != id }
-            // And those of the flags: when all that it knew have gone, an operator can name others.
-            let addresses =
-                members.compactMap(PeerTransport.Peer.init).flatMap(\.addresses)
-                + configuration.initialCluster.flatMap(\.peerURLs)
-            let rosters = await RosterQuery.ask(
-                addresses.filter { !configuration.listenPeerURLs.contains($0) },
-                security: configuration.peerSecurity?.client, on: eventLoops, logger: logger)
-            for found in rosters where found.cluster == origin.cluster {
-                learn(found.membership, at: found.revision)
-            }
+            for found in await askForRosters() { learn(found.membership, at: found.revision) }
             try? await Task.sleep(for: configuration.electionTimeout)
         }
+    }
+
+    func askForRosters() async -> [ClusterRoster] {
+        let members = roster.current.membership.members.filter { $0.node != id }
+        // And those of the flags: when all that it knew have gone, an operator can name others.
+        let addresses =
+            members.compactMap(PeerTransport.Peer.init).flatMap(\.addresses)
+            + configuration.initialCluster.flatMap(\.peerURLs)
+        let own = configuration.listenPeerURLs + configuration.initialAdvertisePeerURLs
+        return await RosterQuery.ask(
+            addresses.filter { !own.contains($0) }, security: configuration.peerSecurity?.client,
+            on: eventLoops, logger: logger
+        ).filter { $0.cluster == origin.cluster }
     }
 
     /// What whoever asks is told: a joiner, or a member that has lost sight of the others.

@@ -15,9 +15,7 @@ extension MembershipManager {
     /// that takes longer than a request may, the answer is a time-out, and the change goes on.
     func change(_ request: MembershipRequest) async -> Result<Void, MembershipFailure> {
         let deadline = ContinuousClock.now + context.requestTimeout
-        var asked: NodeID?
-        if case .promote(let node) = request { asked = node }
-        let health = await health(of: asked)
+        let health = await health(for: request)
         while true {
             let read = await reads.read(.system) {
                 reader throws(RecordReadFailure) in try MembershipRecords.read(reader)
@@ -28,13 +26,9 @@ extension MembershipManager {
             case .success(let found): records = found
             }
             let before = records.membership ?? founding
-            var seen = health
-            seen.started = Set(records.members.map(\.id))
-            seen.zones = records.zones
-            seen.isOverridden = await zoneRuleIsOverridden()
             let next: Membership
             do throws(MembershipRefusal) {
-                next = try before.granting(request, seen)
+                next = try await granting(request, over: records, health)
             } catch {
                 return .failure(.refused(error))
             }
@@ -51,6 +45,17 @@ extension MembershipManager {
             }
             return await done(request, by: deadline)
         }
+    }
+
+    /// The membership that the request would record.
+    func granting(
+        _ request: MembershipRequest, over records: MembershipRecords, _ health: MembershipHealth
+    ) async throws(MembershipRefusal) -> Membership {
+        var seen = health
+        seen.started = Set(records.members.map(\.id))
+        seen.zones = records.zones
+        seen.isOverridden = await zoneRuleIsOverridden()
+        return try (records.membership ?? founding).granting(request, seen)
     }
 
     private func done(
@@ -78,10 +83,24 @@ extension MembershipManager {
                 }
             } ?? false
         case .requireZones, .preferZone: return await zonesAreArranged()
+        case .maintenance(.drain(let nodes)):
+            let leaders = leaders
+            return leaders.count == stores.keys.count
+                && !leaders.values.contains(where: nodes.contains)
+        case .maintenance(.replace(let node, by: .learner)): return await isDone(.remove(node))
+        case .maintenance: return true
         }
     }
 
     // MARK: Health
+
+    func health(for request: MembershipRequest) async -> MembershipHealth {
+        switch request {
+        case .promote(let node): await health(of: node)
+        case .maintenance(let request): await maintenanceHealth(withProgress: request.needsProgress)
+        default: await health(of: nil)
+        }
+    }
 
     /// Asks every voter, and this node itself: who answers is alive.
     ///

@@ -17,6 +17,7 @@ final class MembershipManager: NodeComponent {
     let transport: PeerTransport
     let clock: ClusterClock
     let roster: PeerRoster
+    let levels: LevelTracker
     let directory: DataDirectory
     let directories: MemberDirectories
     let eventLoops: any EventLoopGroup
@@ -28,7 +29,7 @@ final class MembershipManager: NodeComponent {
 
     init(
         _ context: NodeContext, proposer: Proposer, reads: ReadCoordinator,
-        transport: PeerTransport, clock: ClusterClock, roster: PeerRoster,
+        transport: PeerTransport, clock: ClusterClock, roster: PeerRoster, levels: LevelTracker,
         directory: DataDirectory, directories: MemberDirectories, eventLoops: any EventLoopGroup,
         removed: @escaping @Sendable (String) -> Void
     ) {
@@ -38,6 +39,7 @@ final class MembershipManager: NodeComponent {
         self.transport = transport
         self.clock = clock
         self.roster = roster
+        self.levels = levels
         self.directory = directory
         self.directories = directories
         self.eventLoops = eventLoops

@@ -35,6 +35,8 @@ final class ConsensusLoop: TurnTaking {
         var served: Set<GroupID>
         /// Group 0 has applied something or changed its leader, or a group has changed its members.
         var membershipChanged: @Sendable () -> Void
+        /// Whether the cluster could replace this member if it is quarantined.
+        var mayRebuild: @Sendable () -> Bool = { false }
         /// The node cannot go on.
         var fatal: @Sendable (String) -> Void
     }
@@ -364,7 +366,7 @@ extension ConsensusLoop {
         for found in effects.quarantined { report(found.value, in: found.group) }
     }
 
-    /// The other groups go on; a node that is left with none ends.
+    /// The other groups go on; a node that is left with none ends, unless it can rebuild itself.
     private func report(_ reason: QuarantineReason, in group: GroupID) {
         environment.membershipChanged()
         // One that has been removed has forgotten nothing, and its node leaves by itself.
@@ -372,6 +374,14 @@ extension ConsensusLoop {
         quarantined.insert(group)
         environment.metrics.groupsQuarantined.set(quarantined.count)
         environment.stateGuard.quarantined(group)
+        if environment.mayRebuild() {
+            return environment.logger.critical(
+                """
+                replica quarantined: this member's disk has forgotten what it had acknowledged; \
+                the member rebuilds itself once all other voters are healthy
+                """,
+                metadata: ["group": "\(group)", "cause": "\(ErrorText.describe(value: reason))"])
+        }
         let isLast = environment.served.isSubset(of: quarantined)
         let rest = isLast ? "has no group left" : "goes on with its other groups"
         let what =

@@ -73,7 +73,8 @@ final class Replicator: NodeComponent {
     /// Starts the log thread and the consensus thread.
     func startConsensus(
         completions: CompletionTable, clock: ClusterClock,
-        membershipChanged: @escaping @Sendable () -> Void, in threads: ThreadGroup
+        membershipChanged: @escaping @Sendable () -> Void,
+        mayRebuild: @escaping @Sendable () -> Bool, in threads: ThreadGroup
     ) {
         let turns = mailboxes.turns
         let committer = GroupCommitter(
@@ -90,7 +91,7 @@ final class Replicator: NodeComponent {
             transport: transport, completions: completions, board: board, metrics: metrics,
             logger: logger, stateGuard: stateGuard, clock: clock,
             tick: GroupSetup.tickNanoseconds(configuration), served: Set(stores.keys),
-            membershipChanged: membershipChanged, fatal: context.fatal)
+            membershipChanged: membershipChanged, mayRebuild: mayRebuild, fatal: context.fatal)
         threads.start("spine-log") { committer.run() }
         threads.start("spine-raft") { [opened] in
             turns.run(ConsensusLoop(environment: environment, multi: opened))

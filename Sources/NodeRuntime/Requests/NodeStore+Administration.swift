@@ -26,6 +26,12 @@ extension NodeStore {
         await node.membership.change(request)
     }
 
+    package func memberReport(
+        supposing request: MembershipRequest?, _ context: RequestContext
+    ) async -> Result<MemberReport, MembershipFailure> {
+        await node.membership.report(supposing: request)
+    }
+
     package func transferLeader(
         to target: NodeID, _ context: RequestContext,
         completion: @escaping @Sendable (Result<Void, LeaderTransferError>) -> Void
@@ -58,13 +64,15 @@ extension NodeStore {
     }
 
     package func health(_ context: RequestContext) -> MemberHealth {
-        MemberHealth(
+        var health = MemberHealth(
             alarms: node.alarms.knownAlarms, wrongClocks: node.prober.clock.alarms.map(\.member),
             hasFoundDamage: node.context.stores.keys.contains(where: node.stateGuard.isDamaged),
             stateBytes: node.storage.stateBytes,
             quotaBytes: Int64(clamping: node.configuration.quotaBytes),
             progress: node.prober.progress.report(own: node.prober.positions, of: node.id, at: .now)
         )
+        health.isDrained = node.membership.isDrained
+        return health
     }
 
     package func clocks(_ context: RequestContext) -> [QuorumClock.Report] {

@@ -1,0 +1,128 @@
+import MultiRaft
+import Primitives
+import RPC
+import RecordModel
+import ServiceSupport
+import StoreAPI
+import WireProtocol
+
+/// `spine.v1.Members` (docs/operations/membership.md).
+package struct MembersService: StoreService {
+    private static let deadAfterSeconds: ClosedRange<UInt32> = 5...604_800
+
+    package let store: any Store
+
+    package init(store: any Store) { self.store = store }
+
+    package var methods: [String: RPCMethod] {
+        [
+            MethodPath.Members.get: unary(Spine_V1_MembersRequest.self) { _, call in
+                Task { await respond(to: call, supposing: nil, added: nil) }
+            },
+            MethodPath.Members.change: unary(Spine_V1_ChangeMembersRequest.self, change),
+        ]
+    }
+
+    private func change(
+        _ wire: Spine_V1_ChangeMembersRequest, _ call: ServiceCall
+    ) throws(EtcdError) {
+        let added = NodeID(.random(in: 1 ... .max))
+        let request = try self.request(wire, newID: added)
+        let context = call.context(.system)
+        Task {
+            if request.needsLevelTwo, await !store.awaitLevel(.two, context) {
+                return call.fail(
+                    .precondition(
+                        "this change needs cluster level 2; see spinectl upgrade status")
+                        as EtcdError)
+            }
+            if wire.dryRun {
+                return await respond(to: call, supposing: .maintenance(request), added: added)
+            }
+            switch await store.change(.maintenance(request), context) {
+            case .failure(let failure): Self.fail(call, failure)
+            case .success: await respond(to: call, supposing: nil, added: added)
+            }
+        }
+    }
+
+    private func request(
+        _ wire: Spine_V1_ChangeMembersRequest, newID: NodeID
+    ) throws(EtcdError) -> MaintenanceRequest {
+        switch wire.change {
+        case .drain(let drain):
+            guard (1...Membership.membersMax).contains(drain.ids.count) else {
+                throw .malformed("a drain must name 1 to \(Membership.membersMax) members")
+            }
+            let nodes = drain.ids.map { NodeID($0) }
+            return drain.undo ? .undrain(nodes) : .drain(nodes)
+        case .replace(let replace):
+            let old = NodeID(replace.id)
+            switch (replace.peerUrls.isEmpty, replace.learnerID) {
+            case (true, 0): return .replace(old, by: .inPlace(newID))
+            case (true, let learner): return .replace(old, by: .learner(NodeID(learner)))
+            case (false, 0):
+                return .replace(old, by: .new(newID, addresses: try addresses(replace.peerUrls)))
+            default: throw .malformed("a replacement takes peer URLs or a learner, not both")
+            }
+        case .addStandby(let standby):
+            return .addStandby(newID, addresses: try addresses(standby.peerUrls))
+        case .autopilot(let autopilot):
+            let (seconds, range) = (autopilot.deadAfterSeconds, Self.deadAfterSeconds)
+            guard seconds == 0 || range.contains(seconds) else {
+                throw .malformed(
+                    "autopilot waits from \(range.lowerBound) seconds to 7 days, not \(seconds) seconds"
+                )
+            }
+            return .autopilot(deadAfterSeconds: seconds == 0 ? nil : seconds)
+        case nil: throw .malformed("the request names no change that this member knows")
+        }
+    }
+
+    private func addresses(_ urls: [String]) throws(EtcdError) -> [String] {
+        guard let addresses = store.normalized(peerURLs: urls) else { throw .memberURLsInvalid }
+        return addresses
+    }
+
+    private func respond(
+        to call: ServiceCall, supposing request: MembershipRequest?, added: NodeID?
+    ) async {
+        switch await store.memberReport(supposing: request, call.context(.system)) {
+        case .failure(let failure): Self.fail(call, failure)
+        case .success(let report):
+            var response = Spine_V1_MembersResponse()
+            response.members = report.membership.members.map { Spine_V1_MemberState($0, report) }
+            response.autopilotDeadAfterSeconds = report.membership.autopilotSeconds ?? 0
+            response.addedID = added.flatMap(report.membership.member)?.node.rawValue ?? 0
+            call.succeed(response)
+        }
+    }
+
+    private static func fail(_ call: ServiceCall, _ failure: MembershipFailure) {
+        switch failure {
+        case .refused(let refusal): call.fail(EtcdError(refusal))
+        case .node(let error): call.fail(error)
+        }
+    }
+}
+
+extension Spine_V1_MemberState {
+    fileprivate init(_ member: ClusterMember, _ report: MemberReport) {
+        self.init()
+        let record = report.records.first { $0.id == member.node }
+        id = member.node.rawValue
+        name = record?.name ?? ""
+        zone = record?.zone ?? ""
+        peerUrls = member.addresses
+        role =
+            switch member.role {
+            case .voter: .voter
+            case .learner: member.isStandby ? .standby : .learner
+            case .leaving: .leaving
+            }
+        drained = member.isDrained
+        reachable = report.reachable.contains(member.node)
+        replaces = member.replaces?.rawValue ?? 0
+        leads = report.leaders.filter { $0.value == member.node }.map { "\($0.key)" }.sorted()
+    }
+}

@@ -1,0 +1,133 @@
+import Consensus
+import Logging
+import MultiRaft
+import Primitives
+import RecordModel
+import RecordStore
+import StoreAPI
+import WireProtocol
+
+/// Replaces members without an operator while this node leads group 0: quarantined members that ask for it, and dead
+/// voters when autopilot is on (docs/decisions/0037-self-healing.md).
+final class SelfHealing: NodeComponent {
+    private static let interval: Duration = .seconds(1)
+    /// Between two log lines about a replacement that must wait.
+    private static let warningInterval: Duration = .seconds(30)
+
+    let context: NodeContext
+    private let membership: MembershipManager
+    private let alarms: AlarmManager
+    private let replacements = Counter()
+    private let rebuilds = Counter()
+
+    init(_ context: NodeContext, membership: MembershipManager, alarms: AlarmManager) {
+        self.context = context
+        self.membership = membership
+        self.alarms = alarms
+    }
+
+    /// Until the task is cancelled.
+    func run() async {
+        // Counted only while leading: a member that was cut off itself has heard nobody.
+        var silentSince: [NodeID: ContinuousClock.Instant] = [:]
+        var nextWarning = ContinuousClock.now
+        while (try? await Task.sleep(for: Self.interval)) != nil {
+            let requests = membership.keeper.takeRebuildRequests()
+            guard board.status(of: .system)?.role == .leader else {
+                silentSince = [:]
+                continue
+            }
+            let (now, reachable) = (ContinuousClock.now, membership.reachable)
+            let silent = membership.roster.current.membership.staying.map(\.node)
+                .filter { !reachable.contains($0) }
+            silentSince = Dictionary(
+                uniqueKeysWithValues: silent.map { ($0, silentSince[$0] ?? now) })
+
+            var waiting: [(member: NodeID, reason: String)] = []
+            for node in requests {
+                if let reason = await rebuild(node) { waiting.append((node, reason)) }
+            }
+            waiting += await replaceDead(
+                silentSeconds: silentSince.mapValues { UInt64((now - $0).components.seconds) })
+            guard !waiting.isEmpty, now >= nextWarning else { continue }
+            nextWarning = now + Self.warningInterval
+            for (member, reason) in waiting {
+                logger.warning(
+                    "cannot replace a member yet",
+                    metadata: ["member": "\(member)", "reason": "\(reason)"])
+            }
+        }
+    }
+
+    /// - Returns: why the member must wait.
+    private func rebuild(_ node: NodeID) async -> String? {
+        if let other = alarms.knownAlarms.first(where: { $0.kind == .corrupt && $0.member != node })
+        {
+            return "member \(other.member) has a CORRUPT alarm too"
+        }
+        switch await membership.change(.maintenance(.rebuild(node))) {
+        case .success:
+            rebuilds.add()
+            logger.warning(
+                "replacing a quarantined member; it rejoins under a new ID",
+                metadata: ["member": "\(node)", "successor": "\(Membership.rebuiltID(of: node))"])
+            return nil
+        // A repeated request.
+        case .failure(.refused(.notFound)): return nil
+        case .failure(let failure): return Self.describe(failure)
+        }
+    }
+
+    /// - Returns: the replacements that were refused.
+    private func replaceDead(silentSeconds: [NodeID: UInt64]) async -> [(NodeID, String)] {
+        guard !silentSeconds.isEmpty, membership.roster.current.membership.autopilotSeconds != nil,
+            case .success(let records) = await membership.readRecords(linearizable: false)
+        else { return [] }
+        var refused: [(NodeID, String)] = []
+        let candidates = (records.membership ?? membership.founding).autopilotReplacements(
+            silentSeconds: silentSeconds, zones: records.zones)
+        for (dead, standby) in candidates {
+            if case .failure(let failure) = await membership.change(
+                .maintenance(.autopilotReplace(dead, by: standby)))
+            {
+                refused.append((dead, Self.describe(failure)))
+                continue
+            }
+            replacements.add()
+            logger.warning(
+                "autopilot is replacing an unreachable voter with a standby",
+                metadata: ["member": "\(dead)", "standby": "\(standby)"])
+            return []
+        }
+        return refused
+    }
+
+    private static func describe(_ failure: MembershipFailure) -> String {
+        switch failure {
+        case .refused(let refusal): EtcdError(refusal).message
+        case .node(let error): "\(error)"
+        }
+    }
+
+    /// In Prometheus's text format.
+    var metricsText: String {
+        let isEnabled = membership.roster.current.membership.autopilotSeconds != nil
+        return [
+            (
+                "member_drained", "gauge", "1 while this member is drained.",
+                membership.isDrained ? 1 : 0
+            ),
+            ("autopilot_enabled", "gauge", "1 while autopilot is on.", isEnabled ? 1 : 0),
+            (
+                "autopilot_replacements_total", "counter",
+                "Dead voters that this member has replaced with a standby.", replacements.value
+            ),
+            (
+                "replicas_rejoined_total", "counter",
+                "Quarantined members that this member has re-added under a new ID.", rebuilds.value
+            ),
+        ].map { (name: String, type: String, help: String, value: Int) in
+            "# HELP spine_\(name) \(help)\n# TYPE spine_\(name) \(type)\nspine_\(name) \(value)\n"
+        }.joined()
+    }
+}

@@ -1,0 +1,22 @@
+import MultiRaft
+import Primitives
+import RecordModel
+
+/// The members with their maintenance state, as one member sees them.
+package struct MemberReport: Sendable {
+    package var membership: Membership
+    /// Of the members that have started.
+    package var records: [MemberRecord]
+    package var reachable: Set<NodeID>
+    package var leaders: [KeyspaceID: NodeID]
+
+    package init(
+        membership: Membership, records: [MemberRecord], reachable: Set<NodeID>,
+        leaders: [KeyspaceID: NodeID]
+    ) {
+        self.membership = membership
+        self.records = records
+        self.reachable = reachable
+        self.leaders = leaders
+    }
+}

@@ -1,0 +1,111 @@
+import ArgumentParser
+import SpineClient
+import WireProtocol
+
+/// RPC: `spine.v1.Members`. See docs/operations/membership.md.
+struct AutopilotCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "autopilot", abstract: "Replaces dead voters with standbys of the same zone.",
+        subcommands: [Status.self, Enable.self, Disable.self], defaultSubcommand: Status.self)
+
+    struct Status: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Prints whether autopilot is on, and which standbys could replace each voter."
+        )
+
+        @OptionGroup var connection: ConnectionOptions
+        @OptionGroup var output: OutputOptions
+
+        func run() async throws {
+            try await connection.run {
+                try AutopilotCommand.print(try await $0.requireMemberStates(), output)
+            }
+        }
+    }
+
+    struct Enable: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(abstract: "Turns autopilot on.")
+
+        @OptionGroup var connection: ConnectionOptions
+        @OptionGroup var output: OutputOptions
+        @Option(help: "How long a voter must be unreachable, from 5s to 7d.")
+        var deadAfter = TimeSpan(duration: .seconds(600))
+
+        func validate() throws {
+            guard (5...604_800).contains(deadAfter.duration.components.seconds) else {
+                throw ValidationError("--dead-after: \(deadAfter) must be from 5s to 7d")
+            }
+        }
+
+        func run() async throws {
+            try await AutopilotCommand.set(
+                UInt32(deadAfter.duration.components.seconds), connection, output)
+        }
+    }
+
+    struct Disable: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Turns autopilot off. A replacement that has begun continues.")
+
+        @OptionGroup var connection: ConnectionOptions
+        @OptionGroup var output: OutputOptions
+
+        func run() async throws { try await AutopilotCommand.set(0, connection, output) }
+    }
+
+    private struct Report: Encodable {
+        struct Voter: Encodable {
+            var id: String
+            var name: String
+            var zone: String
+            var reachable: Bool
+            var drained: Bool
+            /// The names of the reachable, undrained standbys in its zone.
+            var standbys: [String]
+        }
+
+        var enabled: Bool
+        var deadAfterSeconds: UInt32?
+        var voters: [Voter]
+    }
+
+    private static func set(
+        _ seconds: UInt32, _ connection: ConnectionOptions, _ output: OutputOptions
+    ) async throws {
+        try await connection.run { client in
+            var request = Spine_V1_ChangeMembersRequest.Autopilot()
+            request.deadAfterSeconds = seconds
+            try print(try await client.changeMembers(.autopilot(request)), output)
+        }
+    }
+
+    private static func print(_ states: Spine_V1_MembersResponse, _ output: OutputOptions) throws {
+        let standbys = states.members.filter { $0.role == .standby && $0.reachable && !$0.drained }
+        let voters = states.members.filter { $0.role == .voter }.map { voter in
+            Report.Voter(
+                id: hexadecimal(voter.id), name: voter.name, zone: voter.zone,
+                reachable: voter.reachable,
+                drained: voter.drained,
+                standbys: standbys.filter { !voter.name.isEmpty && $0.zone == voter.zone }.map(
+                    \.name))
+        }
+        let seconds = states.autopilotDeadAfterSeconds
+        let summary =
+            seconds == 0
+            ? "autopilot is off"
+            : "autopilot replaces a voter that is unreachable for \(TimeSpan(duration: .seconds(seconds)))"
+        let rows = voters.map { voter in
+            [
+                voter.id, voter.name, voter.zone,
+                (voter.reachable ? "reachable" : "unreachable")
+                    + (voter.drained ? ", drained" : ""),
+                voter.standbys.isEmpty ? "none" : voter.standbys.joined(separator: ","),
+            ].map(escaped)
+        }
+        try output.print(
+            columns: ["ID", "VOTER", "ZONE", "STATE", "STANDBYS"], rows: rows + [[summary]],
+            json: Report(
+                enabled: seconds != 0, deadAfterSeconds: seconds == 0 ? nil : seconds,
+                voters: voters))
+    }
+}

@@ -1,0 +1,104 @@
+import ArgumentParser
+import SpineClient
+import WireProtocol
+
+/// RPC: `spine.v1.Members/Change`.
+struct MemberDrainCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "drain",
+        abstract:
+            "Moves leadership and load-balanced clients off a member, so that it can be stopped.",
+        discussion: """
+            A drained member still votes and serves requests, but its /readyz fails. The drain lasts across \
+            restarts, until --undo. It is refused unless the other voters could commit writes by themselves.
+            """)
+
+    @OptionGroup var connection: ConnectionOptions
+    @OptionGroup var output: OutputOptions
+    @OptionGroup var drain: DrainOptions
+    @Argument(help: "The member's name or ID.")
+    var member: String
+
+    func run() async throws {
+        try await connection.run { client in
+            let member = try await client.requireMemberStates().member(member)
+            try await drain.run(on: [member], client, output)
+        }
+    }
+}
+
+/// RPC: `spine.v1.Members/Change`.
+struct ZoneEvacuateCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "evacuate",
+        abstract: "Drains every member of a zone, so that the zone can go down.",
+        discussion: "It is refused unless the other zones could commit writes by themselves.")
+
+    @OptionGroup var connection: ConnectionOptions
+    @OptionGroup var output: OutputOptions
+    @OptionGroup var drain: DrainOptions
+    @Argument(help: "The zone's name.")
+    var zone: String
+
+    func run() async throws {
+        try await connection.run { client in
+            let all = try await client.requireMemberStates().staying
+            let members = all.filter { !zone.isEmpty && $0.zone == zone }
+            guard !members.isEmpty else {
+                let zones = Set(all.map(\.zone)).subtracting([""]).sorted().map(escaped)
+                throw refusal(
+                    "no member is in zone \(escaped(zone)); "
+                        + (zones.isEmpty
+                            ? "no member was started with --zone"
+                            : "the zones are \(zones.joined(separator: ", "))"))
+            }
+            try await drain.run(on: members, client, output)
+        }
+    }
+}
+
+struct DrainOptions: ParsableArguments {
+    @Flag(help: "Return to service.")
+    var undo = false
+    @OptionGroup var mode: DryRunOption
+
+    private struct Report: Encodable {
+        var dryRun: Bool
+        var drained: Bool
+        var members: [String]
+        var steps: [String]
+    }
+
+    func run(on members: [Spine_V1_MemberState], _ client: SpineClient, _ output: OutputOptions)
+        async throws
+    {
+        var request = Spine_V1_ChangeMembersRequest.Drain()
+        (request.ids, request.undo) = (members.map(\.id), undo)
+        let after = try await client.changeMembers(.drain(request), dryRun: mode.dryRun)
+        var steps = members.flatMap { member -> [String] in
+            if undo {
+                return [
+                    member.drained ? "undrain \(member.label)" : "\(member.label) is not drained"
+                ]
+            }
+            let moves = member.leads.map {
+                "move the leadership of keyspace \($0) off \(member.label)"
+            }
+            return [member.drained ? "\(member.label) is already drained" : "drain \(member.label)"]
+                + moves
+        }
+        if !undo {
+            let voters = after.members.filter { $0.role == .voter }
+            let serving = voters.filter { !$0.drained && $0.reachable }
+            let spare = serving.count - (voters.count / 2 + 1)
+            steps.append(
+                "\(serving.labels) keep the quorum; with the drained members stopped, it survives "
+                    + (spare > 0 ? "\(spare) more down" : "no further failure"))
+        }
+        try output.print(
+            columns: [], rows: [mode.heading] + steps.map { ["  " + $0] },
+            json: Report(
+                dryRun: mode.dryRun, drained: !undo, members: members.map { hexadecimal($0.id) },
+                steps: steps))
+    }
+}
