@@ -59,7 +59,7 @@ class OperatedCluster(GrowingCluster):
         if node.name not in self.printed:
             return super().command(node)
         return [self.server, "--data-dir", node.data, "--listen-client-urls", node.client, "--listen-peer-urls", node.peer,
-                "--listen-fhir-urls", "", *self.printed[node.name], *self.flags]
+                "--listen-fhir-urls", node.fhir.removesuffix("/fhir"), *self.printed[node.name], *self.flags]
 
     def spinectl(self, *words, code=0, at=None):
         endpoints = ",".join(node.endpoint for node in at or self.nodes if node.running())
