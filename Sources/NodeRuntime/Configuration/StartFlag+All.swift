@@ -6,7 +6,7 @@ extension StartFlag {
 
     /// Flags that etcd does not have, and that are written as etcd's are.
     private static let own: [StartFlag] = [
-        "direct-reads", "fhir-referential-integrity", "disable-console",
+        "direct-reads", "fhir-referential-integrity", "disable-console", "no-self-rebuild",
     ].map {
         StartFlag($0, isBoolean: true, .served)
     }
