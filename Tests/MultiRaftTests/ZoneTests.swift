@@ -257,8 +257,8 @@ import Testing
                 try Membership(decoding: Bytes(bytes[..<count]))
             }
         }
-        #expect(throws: DecodingFailure.unsupportedVersion(3)) {
-            try Membership(decoding: [3] + bytes.dropFirst())
+        #expect(throws: DecodingFailure.unsupportedVersion(4)) {
+            try Membership(decoding: [4] + bytes.dropFirst())
         }
     }
 
