@@ -23,7 +23,7 @@ struct LogOptions: ParsableArguments {
         guard ["", "zap", "capnslog"].contains(logger) else {
             throw ValidationError("--logger: \"\(logger)\" must be zap or capnslog")
         }
-        guard Self.levels[logLevel] != nil else {
+        guard Self.levels[logLevel.lowercased()] != nil else {
             throw ValidationError(
                 "--log-level: \"\(logLevel)\" must be debug, info, notice, warn, error or fatal")
         }
@@ -33,7 +33,8 @@ struct LogOptions: ParsableArguments {
 
     /// Call once.
     func makeLogger() -> Logger {
-        LoggingSystem.bootstrap { [format, level = Self.levels[logLevel] ?? .info] label in
+        LoggingSystem.bootstrap {
+            [format, level = Self.levels[logLevel.lowercased()] ?? .info] label in
             var handler: any LogHandler =
                 format == .json ? JSONLogHandler() : StreamLogHandler.standardError(label: label)
             handler.logLevel = level

@@ -116,6 +116,8 @@ def check_logs(checks, binaries, folder):
             first = entries(refusal(binaries, *words, **variables))[0]
             assert first["level"] == "error" and reason in first["message"], first
         assert refusal(binaries, "--logger=zap", "--log-format=text", NEVER).startswith("spined: ")
+        # etcd and release 0.1.0 start with a level in capitals.
+        assert "neither must be" in refusal(binaries, "--log-level=INFO", NEVER)
         assert "must be text or json" in refusal(binaries, "--log-format=xml")
     with checks.check("--log-level leaves out lower levels"):
         log.unlink(missing_ok=True)
