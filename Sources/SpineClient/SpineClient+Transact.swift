@@ -66,9 +66,8 @@ extension SpineClient {
         isolation: isolated (any Actor)? = #isolation,
         _ body: (inout TransactionScope) async throws -> Value
     ) async throws -> Value {
-        let deadline = ContinuousClock.now + timeout
-        var tries = 0
-        repeat {
+        var retries = ConflictRetries(timeout: timeout)
+        while true {
             try Task.checkCancellation()
             var scope = TransactionScope(client: self)
             do {
@@ -77,15 +76,7 @@ extension SpineClient {
             } catch let error as SpineError where error.isRevisionUnavailable {
                 // What it read was compacted meanwhile: another run reads what is there now.
             }
-            tries += 1
-            // Those who meet again and again would do so for ever.
-            let longest = min(200.0, Double(1 << min(tries, 8)))
-            try await Task.sleep(for: .milliseconds(Double.random(in: 0...longest)))
-        } while ContinuousClock.now < deadline
-        throw SpineError(
-            code: .unavailable,
-            message:
-                "what the transaction reads was changed by others \(tries) times: nothing is written"
-        )
+            try await retries.backOff()
+        }
     }
 }

@@ -105,6 +105,23 @@ extension SpineClient {
         try await entries(in: .prefix(prefix)) { try $0.decode(as: type, decoder: decoder) }
     }
 
+    /// All records that a query finds, in its order and at one revision. They are held in memory.
+    /// Values are always fetched, whatever the query's `parts`.
+    public func entries<Value: Decodable>(
+        matching query: SpineQuery, as type: Value.Type, decoder: JSONDecoder = JSONDecoder()
+    ) async throws -> [SpineEntry<Value>] {
+        var (query, entries) = (query, [SpineEntry<Value>]())
+        query.parts = .everything
+        for try await record in records(query) {
+            entries.append(
+                SpineEntry(
+                    key: try record.keyValue.keyText(),
+                    value: try record.keyValue.decode(as: type, decoder: decoder),
+                    modRevision: record.modRevision))
+        }
+        return entries
+    }
+
     /// Deletes one key.
     ///
     /// - Returns: whether it existed.

@@ -13,7 +13,7 @@ public actor SpineSession {
     /// repeated.
     public private(set) var isExactlyOnce = true
 
-    private let client: SpineClient
+    nonisolated let client: SpineClient
     private let seconds: Int64
     private var seat: Seat?
     private var opening: Task<SpineError?, Never>?

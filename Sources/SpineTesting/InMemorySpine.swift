@@ -89,7 +89,28 @@ public final class InMemorySpine: Sendable {
     ///
     /// - Parameter times: each attempt counts, and clients try again where that is safe.
     public func fail(_ fault: SpineFault, next requests: SpineRequests, times: Int = 1) async {
-        await node.perform { $0.plan(fault, for: requests, times: times) }
+        await node.perform { $0.plan(.fault(fault), for: requests, times: times) }
+    }
+
+    /// Pauses the next request of a kind, runs `action` to its end, and then lets the request proceed.
+    /// This makes a race deterministic: `action` can write between another task's read and its write.
+    ///
+    /// The pause takes its turn among the faults planned with ``fail(_:next:times:)``.
+    ///
+    /// - Returns: the task that runs `action`. It throws `CancellationError` if it is cancelled, or the
+    ///   store stops, before such a request arrives.
+    public func interleave<Value: Sendable>(
+        before requests: SpineRequests, _ action: @escaping @Sendable () async throws -> Value
+    ) async -> Task<Value, any Error> {
+        let (arrivals, arrival) = AsyncStream.makeStream(of: PlannedFault.Resume.self)
+        await node.perform { $0.plan(.pause(arrival), for: requests, times: 1) }
+        return Task {
+            for await resume in arrivals {
+                defer { resume() }
+                return try await action()
+            }
+            throw CancellationError()
+        }
     }
 
     /// Requests that were held arrive, in their order (`SpineFault.heldRequest`). Nobody hears what comes of them.

@@ -82,11 +82,11 @@ final class MemoryNode: @unchecked Sendable {
         if !hasLeader { endStreams(.noLeader) }
     }
 
-    func plan(_ fault: SpineFault, for requests: SpineRequests, times: Int) {
+    func plan(_ fault: PlannedFault, for requests: SpineRequests, times: Int) {
         faults.plan(fault, for: requests, times: times)
     }
 
-    func nextFault(for requests: SpineRequests) -> SpineFault? { faults.next(for: requests) }
+    func nextFault(for requests: SpineRequests) -> PlannedFault? { faults.next(for: requests) }
 
     func hold(_ request: @escaping @Sendable (MemoryNode) -> Void) { held.append(request) }
 
@@ -110,6 +110,7 @@ final class MemoryNode: @unchecked Sendable {
 
     func stop() {
         hasStopped = true
+        faults.cancelPauses()
         endStreams(.stopping)
     }
 

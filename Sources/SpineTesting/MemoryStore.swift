@@ -59,17 +59,21 @@ final class MemoryStore: Store {
         node.run { [faultsFor] node in
             switch faultsFor.flatMap(node.nextFault) {
             case nil: completion(execute(node))
-            case .noLeader: completion(.failure(.noLeader))
-            case .lostRequest: completion(.failure(.outcomeUnknown))
-            case .lostAnswer:
+            case .fault(.noLeader): completion(.failure(.noLeader))
+            case .fault(.lostRequest): completion(.failure(.outcomeUnknown))
+            case .fault(.lostAnswer):
                 _ = execute(node)
                 completion(.failure(.outcomeUnknown))
-            case .heldRequest:
+            case .fault(.heldRequest):
                 node.hold { _ = execute($0) }
                 completion(.failure(.outcomeUnknown))
-            case .delay(let delay):
+            case .fault(.delay(let delay)):
                 let result = execute(node)
                 node.eventLoop.scheduleTask(in: TimeAmount(delay)) { completion(result) }
+            case .pause(let arrival):
+                let resume: PlannedFault.Resume = { node.run { completion(execute($0)) } }
+                // The test has cancelled the task that would resume the request.
+                if case .terminated = arrival.yield(resume) { resume() }
             }
         }
     }

@@ -38,18 +38,32 @@ public enum SpineRequests: Hashable, Sendable {
     }
 }
 
+/// An event that a test has planned for a request.
+enum PlannedFault: Sendable {
+    typealias Resume = @Sendable () -> Void
+
+    case fault(SpineFault)
+    /// The request waits until the stream's consumer calls the function that it receives.
+    case pause(AsyncStream<Resume>.Continuation)
+}
+
 /// Faults that wait for their requests, in the order in which they were planned.
 struct PlannedFaults {
-    private var planned: [(fault: SpineFault, requests: SpineRequests)] = []
+    private var planned: [(fault: PlannedFault, requests: SpineRequests)] = []
 
-    mutating func plan(_ fault: SpineFault, for requests: SpineRequests, times: Int) {
+    mutating func plan(_ fault: PlannedFault, for requests: SpineRequests, times: Int) {
         for _ in 0..<times { planned.append((fault, requests)) }
     }
 
-    mutating func next(for requests: SpineRequests) -> SpineFault? {
+    mutating func next(for requests: SpineRequests) -> PlannedFault? {
         guard let place = planned.firstIndex(where: { $0.requests == requests }) else {
             return nil
         }
         return planned.remove(at: place).fault
+    }
+
+    /// Ends the tasks that still wait for a request.
+    func cancelPauses() {
+        for case (.pause(let arrival), _) in planned { arrival.finish() }
     }
 }

@@ -105,6 +105,16 @@ struct ClientGuide: AsyncParsableCommand {
         var keys: [[UInt8]] = []
         for try await record in client.records(SpineQuery(.exact(term))) { keys.append(record.key) }
         try expect(keys == [Array("fhir/Patient/1".utf8)], "\(keys)")
+
+        let left = try await session.transact { scope in
+            let left = (try await scope.get("stock/aspirin", as: Int.self) ?? 10) - 1
+            let level = SpineTerm("stock-level", left < 10 ? "low" : "normal")
+            try scope.put("stock/aspirin", json: left, terms: [level])
+            return left
+        }
+        let low = try await client.entries(
+            matching: SpineQuery(.exact("stock-level", "low")), as: Int.self)
+        try expect(left == 9 && low.map(\.value) == [9], "\(left) left, \(low) low")
         await session.close()
     }
 
@@ -131,6 +141,15 @@ struct ClientGuide: AsyncParsableCommand {
             return try await client.record("prescription/1")?.keyValue.version
         }
         try expect(version == 1, "version \(String(describing: version))")
+
+        let (first, second) = try await InMemorySpine.with { client, spine in
+            let rival = await spine.interleave(before: .writes) {
+                try await client.put("bed/7", "Grace", ifModRevision: 0)
+            }
+            let isOurs = try await client.put("bed/7", "Ada", ifModRevision: 0)
+            return (try await rival.value, isOurs)  // (true, false)
+        }
+        try expect(first && !second, "the interleaved write did not come first")
     }
 
     private func expect(_ isSo: Bool, _ found: String) throws {
