@@ -60,6 +60,7 @@ upgrades         full  first   Tests/Durability/upgrade_test.py
 clocks           full  first   Tests/Durability/clock_test.py
 contexts         full  first   Tests/Clients/contexts_test.py
 example          full  first   Tests/Clients/example_test.py
+prescriptions    full  first   Tests/Clients/prescriptions_test.py
 shutdown         full  first   Tests/Clients/shutdown_test.py
 dns              full  first   Tests/Clients/dns_test.py
 messages         full  first   Tests/Clients/messages_test.py
