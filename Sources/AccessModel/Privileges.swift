@@ -7,6 +7,7 @@ package struct Privileges: Sendable {
         ["audit/", "auth/", "backup/signing-key"].map { .prefix(Array($0.utf8)) })
 
     package private(set) var duties: Set<Duty> = []
+    package private(set) var services = ServiceGrant()
     private var isRoot = false
     private var readable: [KeyspaceID: KeySet] = [:]
     private var writable: [KeyspaceID: KeySet] = [:]
@@ -17,6 +18,7 @@ package struct Privileges: Sendable {
         let builtIn = roles.compactMap(BuiltInRole.init)
         duties = Set(builtIn.flatMap(\.duties))
         isRoot = builtIn.contains(.root)
+        services = ServiceGrant(names: roles)
         let permissions = roles.flatMap { policy.roles[$0] ?? [] }
         for (keyspace, granted) in Dictionary(grouping: permissions, by: \.keyspace) {
             readable[keyspace] = KeySet(granted.filter { $0.kind != .write }.map(\.range))

@@ -111,6 +111,7 @@ extension SMARTGrant {
             reads: privileges.readable(in: .fhir).isEverything,
             writes: privileges.writable(in: .fhir).isEverything,
             mayExpunge: privileges.duties.contains(.expunge))
+        services = privileges.services
     }
 }
 

@@ -4,7 +4,7 @@ import Synchronization
 /// their arrival, up to a number of them; beyond, they are refused at once.
 ///
 /// Shared by all requests; its state is behind a lock that is never held over a suspension.
-final class AdmissionGate: Sendable {
+package final class AdmissionGate: Sendable {
     private struct Waiter {
         var weight: Int
         var continuation: CheckedContinuation<Void, Never>
@@ -37,7 +37,7 @@ final class AdmissionGate: Sendable {
     private let waitersMax: Int
     private let state: Mutex<State>
 
-    init(capacity: Int, waitersMax: Int) {
+    package init(capacity: Int, waitersMax: Int) {
         precondition(capacity > 0, "admission capacity \(capacity)")
         self.capacity = capacity
         self.waitersMax = waitersMax
@@ -49,7 +49,7 @@ final class AdmissionGate: Sendable {
 
     /// Runs the body once there is room for its weight; one above the capacity counts as all of
     /// it. false: the queue is full, and the body did not run.
-    func withAdmission(weight: Int, _ body: () async -> Void) async -> Bool {
+    package func withAdmission(weight: Int, _ body: () async -> Void) async -> Bool {
         let weight = min(max(weight, 1), capacity)
         guard await enter(weight) else { return false }
         await body()

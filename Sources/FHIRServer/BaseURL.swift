@@ -47,6 +47,13 @@ package enum BaseURL {
         return "\(scheme)://\(authority.host)\(port)\(prefix)/\(FHIRResponder.mount)"
     }
 
+    /// The URL below which `/fhir` and the facades are mounted: the base without `/fhir`, or else its origin.
+    static func root(of base: String) -> String {
+        let parts = base.split(separator: "/", omittingEmptySubsequences: false)
+        let isMounted = parts.count > 3 && parts[parts.count - 1] == FHIRResponder.mount
+        return parts.prefix(isMounted ? parts.count - 1 : 3).joined(separator: "/")
+    }
+
     private static func invalid(_ subject: String, _ form: String) -> FHIRFailure {
         FHIRFailure(400, .value, "\(subject) must be \(form)")
     }

@@ -32,6 +32,8 @@ package struct FHIRFailure: Error, Sendable {
     /// Methods that a 405 names.
     package var allow: [String] = []
     package var retryAfterSeconds: Int?
+    /// The store did not respond, and nothing was done.
+    package var isStoreUnavailable = false
     /// The validator's errors, which the OperationOutcome lists in place of `diagnostics`.
     var issues: [ValidationIssue] = []
     /// `WWW-Authenticate`.
@@ -58,6 +60,7 @@ package struct FHIRFailure: Error, Sendable {
         case .unavailable(let reason):
             self.init(
                 503, .transient, "Not done, try again later: \(reason)", retryAfterSeconds: 1)
+            isStoreUnavailable = true
         case .outcomeUnknown(let reason):
             self.init(
                 504, .timeout,

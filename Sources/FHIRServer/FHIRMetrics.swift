@@ -1,6 +1,6 @@
 import Synchronization
 
-/// The FHIR server's metrics (docs/operations/monitoring.md). Any thread may record, without a lock.
+/// The FHIR server's metrics (docs/operations/monitoring.md). Any thread may record.
 ///
 /// `/metrics` is public, so every label value comes from a fixed set.
 package final class FHIRMetrics: Sendable {
@@ -29,6 +29,7 @@ package final class FHIRMetrics: Sendable {
         uniqueKeysWithValues: FHIRInteraction.allCases.map { ($0, Requests()) })
     /// Preflights, and requests that name no interaction.
     private let otherRequests = Requests()
+    private let facadeRequests = Mutex<[String: Requests]>([:])
     let inFlight = Count()
     let invalidRejected = Count()
     let invalidAccepted = Count()
@@ -40,7 +41,20 @@ package final class FHIRMetrics: Sendable {
     init() {}
 
     func record(_ interaction: FHIRInteraction?, status: Int, duration: Duration) {
-        let row = interaction.flatMap { requests[$0] } ?? otherRequests
+        record(in: interaction.flatMap { requests[$0] } ?? otherRequests, status, duration)
+    }
+
+    func record(facadeOperation name: String, status: Int, duration: Duration) {
+        let row = facadeRequests.withLock { rows in
+            if let row = rows[name] { return row }
+            let row = Requests()
+            rows[name] = row
+            return row
+        }
+        record(in: row, status, duration)
+    }
+
+    private func record(in row: Requests, _ status: Int, _ duration: Duration) {
         let status = Requests.statuses.contains(status) ? status : 500
         row.byStatus[status - Requests.statuses.lowerBound].wrappingAdd(1, ordering: .relaxed)
         let microseconds = Int(duration / .microseconds(1))
@@ -51,7 +65,9 @@ package final class FHIRMetrics: Sendable {
 
     /// The samples of the request counter and of the histogram. An interaction has none before its first request.
     private var requestSamples: (counts: [String], durations: [String]) {
-        let rows = requests.map { ($0.key.rawValue, $0.value) } + [("other", otherRequests)]
+        let rows =
+            requests.map { ($0.key.rawValue, $0.value) } + [("other", otherRequests)]
+            + facadeRequests.withLock { $0.map { ($0.key, $0.value) } }
         var (counts, durations) = ([String](), [String]())
         for (name, row) in rows.sorted(by: { $0.0 < $1.0 }) {
             let buckets = row.buckets.map(\.value)

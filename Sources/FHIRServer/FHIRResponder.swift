@@ -7,7 +7,7 @@ import NIOCore
 import ResourceLimits
 
 /// HTTP's side of the FHIR service: content negotiation, bodies, headers and status codes (FHIR R4
-/// "RESTful API"). Paths outside `/fhir` are 404.
+/// "RESTful API"). Paths outside `/fhir` and the facades are 404.
 struct FHIRResponder: HTTPResponder {
     typealias Context = FHIRRequestContext
 
@@ -20,6 +20,13 @@ struct FHIRResponder: HTTPResponder {
     private var limits: FHIRLimits { service.limits }
 
     private var cors: CORSPolicy { service.settings.cors }
+
+    var tooManyWaiting: FHIRFailure {
+        FHIRFailure(
+            503, .throttled,
+            "Not done: more than \(limits.waitingRequestsMax) requests are waiting",
+            retryAfterSeconds: 1)
+    }
 
     func respond(to request: Request, context: Context) async throws -> Response {
         let head = RequestHead(request.head)
@@ -41,8 +48,12 @@ struct FHIRResponder: HTTPResponder {
         let (metrics, start) = (service.settings.metrics, ContinuousClock.now)
         metrics.inFlight.add()
         defer { metrics.inFlight.add(-1) }
+        var facadeOperation: String?
         do throws(FHIRFailure) {
-            if let preflight = try cors.preflight(head) {
+            if let facade = service.settings.facades.first(where: { head.isUnder($0.mount) }) {
+                (response, facadeOperation) = await serve(
+                    facade, head, &upload, http: request.head, requestID: requestID)
+            } else if let preflight = try cors.preflight(head) {
                 response = preflight
             } else {
                 let parsed = Result { () throws(FHIRFailure) -> FHIRRequest in
@@ -71,7 +82,12 @@ struct FHIRResponder: HTTPResponder {
         // The client may or may not send the body now (RFC 9110 §10.1.1).
         if upload.isIncomplete { response.headers[.connection] = "close" }
         if head.hasBody, head.fields[.connection] == "close" { upload.discardRest() }
-        metrics.record(interaction, status: response.status.code, duration: .now - start)
+        let (status, duration) = (response.status.code, ContinuousClock.now - start)
+        if let facadeOperation {
+            metrics.record(facadeOperation: facadeOperation, status: status, duration: duration)
+        } else {
+            metrics.record(interaction, status: status, duration: duration)
+        }
         context.logger.debug(
             "fhir request",
             metadata: [
@@ -84,7 +100,7 @@ struct FHIRResponder: HTTPResponder {
     /// A responder that acts for the request's caller.
     ///
     /// - Parameter request: nil if it is malformed.
-    private func admit(
+    func admit(
         _ request: FHIRRequest?, _ head: RequestHead, _ peer: SocketAddress?, _ requestID: String
     ) async throws(FHIRFailure) -> FHIRResponder {
         guard let gatekeeper = service.settings.gatekeeper else { return self }
@@ -121,7 +137,7 @@ struct FHIRResponder: HTTPResponder {
         return withheld.map { encoder.response($0) } ?? response
     }
 
-    private func baseURL(_ head: HTTPRequest) throws(FHIRFailure) -> String {
+    func baseURL(_ head: HTTPRequest) throws(FHIRFailure) -> String {
         if let configured = service.settings.baseURL { return configured }
         return try BaseURL.of(head, isSecure: service.settings.security != nil)
     }
@@ -131,7 +147,11 @@ struct FHIRResponder: HTTPResponder {
         _ head: RequestHead, _ target: RequestHead.Target, base: String
     ) throws(FHIRFailure) -> FHIRRequest {
         guard target.path.first == Self.mount else {
-            throw FHIRFailure(404, .notFound, "The FHIR service is at /\(Self.mount)")
+            let others = service.settings.facades.map(\.mount).joined(separator: ", ")
+            throw FHIRFailure(
+                404, .notFound,
+                "The FHIR service is at /\(Self.mount)"
+                    + (others.isEmpty ? "" : "; other APIs are at \(others)"))
         }
         let route = try FHIRRoute(Array(target.path.dropFirst()))
         guard let method = head.method, route.allowedMethods.contains(method) else {
@@ -193,12 +213,7 @@ struct FHIRResponder: HTTPResponder {
                 response = encoder.response(error)
             }
         }
-        guard let response else {
-            throw FHIRFailure(
-                503, .throttled,
-                "Not done: more than \(limits.waitingRequestsMax) requests are waiting",
-                retryAfterSeconds: 1)
-        }
+        guard let response else { throw tooManyWaiting }
         // The response to a write is the only record of its outcome, so it is never dropped.
         return try response.reserved(
             in: memory, channel: upload.channel, mayDrop: method == .get || route.isSearchByPost)

@@ -19,6 +19,8 @@ package struct FHIRServerSettings: Sendable {
     package var gatekeeper: (any FHIRGatekeeper)?
     /// nil if the server accepts no SMART tokens.
     package var smart: SMARTConfiguration?
+    /// The APIs beside `/fhir`.
+    package var facades: [any FHIRFacade] = []
     package var limits: FHIRLimits
     /// As the CapabilityStatement names it.
     package var softwareVersion: String
@@ -64,6 +66,8 @@ package enum ValidationMode: String, CaseIterable, Sendable {
 package struct FHIRLimits: Sendable {
     /// A larger request body is 413.
     package var bodyBytesMax = 16 << 20
+    /// The same for a facade.
+    package var facadeBodyBytesMax = 256 << 10
     /// Entries of one transaction or batch; more are 413.
     package var bundleEntriesMax = 10_000
     /// Entries of one batch that are worked on at a time.

@@ -12,6 +12,8 @@ struct WriteSet: Sendable {
     /// Their results come first.
     var deletions: [Bytes] = []
     var resources: [KeptResource] = []
+    /// Puts of records that are not resources.
+    var records: [PutRequest] = []
     var guards: [WriteGuard] = []
 }
 
@@ -103,7 +105,8 @@ extension FHIRService {
         let txn = TxnRequest(
             compares: writes.compares,
             success: deletions.map { .deleteRange($0) }
-                + writes.resources.map { .put($0.put) } + writes.cursorOperations(base: base),
+                + writes.resources.map { .put($0.put) } + writes.cursorOperations(base: base)
+                + writes.records.map { .put($0) },
             guards: writes.guards.compactMap(\.query))
         let guards = writes.guards.flatMap(\.derived)
         guard let definition = settings.caches.definition, records.status.supportsDerivedIndex
@@ -122,7 +125,8 @@ extension FHIRService {
         }
         do {
             return try await send(
-                writes.resources.map { definition.terms(of: $0.tree, key: $0.key) })
+                writes.resources.map { definition.terms(of: $0.tree, key: $0.key) }
+                    + writes.records.map { DerivedTerms(key: $0.key, terms: []) })
         } catch  where error.status == 413 {
             // The resources may fit into a log entry without their terms. The indexer then adds those.
             return try await send([])

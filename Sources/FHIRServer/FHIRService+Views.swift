@@ -113,7 +113,7 @@ struct StoredDefinitions: DefinitionSource {
 
 extension Resource {
     /// The resource as clients get it.
-    var rendered: JSONValue {
+    package var rendered: JSONValue {
         KeptResource.rendered(tree, version: record.modRevision, timestamp: record.timestamp)
     }
 }

@@ -38,6 +38,13 @@ struct RequestHead: Sendable {
         return Target(path: Array(target.path.dropFirst()), query: target.query)
     }
 
+    /// Whether the path is the mount or lies below it.
+    func isUnder(_ mount: String) -> Bool {
+        path.utf8.starts(with: mount.utf8)
+            && [nil, UInt8(ascii: "/"), UInt8(ascii: "?")].contains(
+                path.utf8.dropFirst(mount.utf8.count).first)
+    }
+
     /// For logs: nothing of the path but a resource type.
     var typeName: String {
         let segments = path.prefix { $0 != "?" }.split(separator: "/")

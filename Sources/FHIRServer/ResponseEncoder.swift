@@ -146,7 +146,7 @@ struct ResponseEncoder {
         return response(status, headers, try FHIRXML.write(body, pretty: isPretty))
     }
 
-    private func response(_ status: Int, _ headers: HTTPFields, _ bytes: [UInt8]) -> Response {
+    func response(_ status: Int, _ headers: HTTPFields, _ bytes: [UInt8]) -> Response {
         var headers = headers
         var bytes = bytes
         if acceptsGzip, bytes.count >= Self.compressedBytesMin {

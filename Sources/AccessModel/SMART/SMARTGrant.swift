@@ -16,6 +16,7 @@ package struct SMARTGrant: Hashable, Sendable {
     package let mayExpunge: Bool
     /// Unlike a grant of all scopes, this one also reaches the export jobs of other callers.
     package let isUnrestricted: Bool
+    package var services = ServiceGrant()
 
     private init(scopes: [SMARTScope], patient: String?, mayExpunge: Bool, isUnrestricted: Bool) {
         self.scopes = scopes
@@ -47,6 +48,7 @@ package struct SMARTGrant: Hashable, Sendable {
         self.init(
             scopes: scopes, patient: patient,
             mayExpunge: words.contains(Self.expungeScope) && !isConfined, isUnrestricted: false)
+        services = ServiceGrant(names: words)
     }
 
     /// The scopes that give one permission on some resources of a type.

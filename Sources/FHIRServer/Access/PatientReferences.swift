@@ -24,6 +24,13 @@ enum PatientReferences {
         }
         visit(.object(resource))
         if resource["resourceType"] == "Patient", let id = resource["id"]?.string { ids.insert(id) }
+        // A record pointer names its patient by the NHS number alone, which is the Patient's id.
+        if let subject = resource["subject"], subject["reference"] == nil,
+            subject["identifier"]?["system"]?.string == NHSNumber.system,
+            let number = subject["identifier"]?["value"]?.string, NHSNumber.isValid(number)
+        {
+            ids.insert(number)
+        }
         return ids
     }
 }

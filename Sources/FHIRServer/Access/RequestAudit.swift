@@ -67,10 +67,17 @@ final class RequestAudit: Sendable {
     /// Ignores a failure that is not a denial by scope.
     func noteFailure(_ failure: FHIRFailure, of request: FHIRRequest) {
         guard failure.isDeniedByScope else { return }
-        let kind = Self.kind(request, isWrite: request.isWrite, status: failure.status)
+        noteDenial(
+            of: Self.name(request), isWrite: request.isWrite, status: failure.status,
+            resource: failure.deniedResource)
+    }
+
+    /// - Parameter resource: the `Type/id` that was asked for.
+    func noteDenial(of interaction: String, isWrite: Bool, status: Int, resource: String?) {
+        let kind = Kind(interaction: interaction, isWrite: isWrite, status: status)
         state.withLock { state in
             var subjects = state.denied.removeValue(forKey: kind) ?? Subjects()
-            if let name = failure.deniedResource { subjects.add(name, patients: []) }
+            if let resource { subjects.add(resource, patients: []) }
             state.denied[kind] = subjects
         }
     }
@@ -80,6 +87,12 @@ final class RequestAudit: Sendable {
     /// - Parameter isFirst: the request gets an event even if it touched no resource.
     /// - Returns: the failure to send instead of the response, if the gatekeeper withholds the data.
     func flush(_ request: FHIRRequest, status: Int, isFirst: Bool = true) async -> FHIRFailure? {
+        await flush(Self.name(request), isWrite: request.isWrite, status: status, isFirst: isFirst)
+    }
+
+    func flush(_ interaction: String, isWrite: Bool, status: Int, isFirst: Bool = true) async
+        -> FHIRFailure?
+    {
         var noted = state.withLock { state in
             defer { state = State() }
             return state
@@ -92,16 +105,19 @@ final class RequestAudit: Sendable {
         }) {
             _ = await record(kind, subjects, isDenied: true)
         }
-        if admission.auditsWrites, hasWritten || needsEvent && request.isWrite {
-            _ = await record(Self.kind(request, isWrite: true, status: status), noted.written)
+        if admission.auditsWrites, hasWritten || needsEvent && isWrite {
+            _ = await record(
+                Kind(interaction: interaction, isWrite: true, status: status), noted.written)
         }
         guard admission.auditsReads,
-            !noted.read.resources.isEmpty || needsEvent && !request.isWrite && !hasWritten,
+            !noted.read.resources.isEmpty || needsEvent && !isWrite && !hasWritten,
             let denial = await record(
-                Self.kind(request, isWrite: false, status: status), noted.read),
+                Kind(interaction: interaction, isWrite: false, status: status), noted.read),
             status < 400
         else { return nil }
-        guard request.isWrite || request.interaction == .bundle else { return FHIRFailure(denial) }
+        guard isWrite || interaction == FHIRInteraction.bundle.rawValue else {
+            return FHIRFailure(denial)
+        }
         // 503 would tell the client that nothing was written.
         return FHIRFailure(.outcomeUnknown(reason: denial.message))
     }
@@ -116,10 +132,8 @@ final class RequestAudit: Sendable {
         return await gatekeeper.record(event, admission)
     }
 
-    private static func kind(_ request: FHIRRequest, isWrite: Bool, status: Int) -> Kind {
-        Kind(
-            interaction: request.interaction?.rawValue ?? "unknown", isWrite: isWrite,
-            status: status)
+    private static func name(_ request: FHIRRequest) -> String {
+        request.interaction?.rawValue ?? "unknown"
     }
 
     private static func content(_ record: Record) -> JSONObject? {

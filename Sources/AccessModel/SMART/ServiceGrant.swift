@@ -1,0 +1,72 @@
+/// A caller's access to the demographics and record locator APIs (docs/reference/nhs-access.md). It allows nothing at
+/// `/fhir`. A token carries it as scopes, and a user as roles of the same names.
+package struct ServiceGrant: Hashable, Sendable {
+    /// The access modes of the Personal Demographics Service.
+    package enum DemographicsMode: String, Sendable {
+        case worker, application, patient
+    }
+
+    /// The right to act for one organisation at one of the record locator's APIs.
+    package struct Locator: Hashable, Sendable {
+        package enum Side: String, Sendable { case producer, consumer }
+
+        package var side: Side
+        /// An ODS code.
+        package var organisation: String
+        /// The codes of the pointer types that it covers; nil for all.
+        package var types: Set<String>?
+    }
+
+    package private(set) var demographics: Set<DemographicsMode> = []
+    package private(set) var locators: Set<Locator> = []
+
+    package var isEmpty: Bool { demographics.isEmpty && locators.isEmpty }
+
+    /// Other names, and malformed ones, grant nothing.
+    package init(names: some Sequence<String> = []) {
+        for name in names {
+            if let mode = Self.suffix(of: name, after: "spine/pds.").flatMap(DemographicsMode.init)
+            {
+                demographics.insert(mode)
+            } else if let locator = Self.suffix(of: name, after: "spine/nrl.").flatMap(Self.locator)
+            {
+                locators.insert(locator)
+            }
+        }
+    }
+
+    /// Whether the text has the form of an ODS code: 3 to 10 capitals and digits.
+    package static func isOrganisation(_ text: some StringProtocol) -> Bool {
+        (3...10).contains(text.utf8.count) && text.utf8.allSatisfy(isCapitalOrDigit)
+    }
+
+    /// Parses `producer:Y05868` or `consumer:Y05868?type=736253002,736373009`.
+    private static func locator(_ text: String) -> Locator? {
+        let name = text.prefix { $0 != "?" }
+        let parts = name.split(separator: ":", omittingEmptySubsequences: false)
+        guard parts.count == 2, let side = Locator.Side(rawValue: String(parts[0])),
+            isOrganisation(parts[1])
+        else { return nil }
+        var locator = Locator(side: side, organisation: String(parts[1]))
+        guard name.endIndex < text.endIndex else { return locator }
+        guard let list = suffix(of: String(text[name.endIndex...]), after: "?type=") else {
+            return nil
+        }
+        let types = list.split(separator: ",", omittingEmptySubsequences: false)
+        guard types.allSatisfy({ !$0.isEmpty && $0.utf8.allSatisfy(isCapitalOrDigit) }) else {
+            return nil
+        }
+        locator.types = Set(types.map(String.init))
+        return locator
+    }
+
+    private static func suffix(of text: String, after prefix: String) -> String? {
+        text.utf8.starts(with: prefix.utf8)
+            ? String(decoding: text.utf8.dropFirst(prefix.utf8.count), as: UTF8.self) : nil
+    }
+
+    private static func isCapitalOrDigit(_ byte: UInt8) -> Bool {
+        (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains(byte)
+            || (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte)
+    }
+}

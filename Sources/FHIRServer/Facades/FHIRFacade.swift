@@ -1,0 +1,79 @@
+import AccessModel
+import HTTPTypes
+import JSON
+
+/// An API on the FHIR port that has its own routes, errors and access rules, over the same resources as `/fhir`.
+///
+/// The server authenticates, throttles and audits its requests. The facade decides what the caller may do, because the
+/// `ResourceStore` that it gets is not confined by SMART scopes.
+package protocol FHIRFacade: Sendable {
+    /// The path of its base, such as `/personal-demographics/FHIR/R4`.
+    var mount: String { get }
+    /// Of all its responses.
+    var contentType: String { get }
+
+    /// Routes a request, whose caller has been authenticated.
+    func operation(for request: FacadeRequest) throws -> FacadeOperation
+
+    /// - Parameter error: one that the facade threw, or a `FHIRFailure` of the server or the store.
+    func response(for error: any Error) -> FacadeResponse
+}
+
+/// The head of a request to a facade.
+package struct FacadeRequest: Sendable {
+    /// HEAD appears as GET.
+    package let method: String
+    /// The decoded segments below the mount.
+    package let path: [String]
+    package let query: [(name: String, value: String)]
+    /// The facade's URL, without a slash at the end.
+    package let base: String
+    package let grant: SMARTGrant
+    /// nil while authentication is off.
+    package let actor: String?
+    let fields: HTTPFields
+
+    /// Repeated fields are joined by commas.
+    package func header(_ name: String) -> String? { HTTPField.Name(name).flatMap { fields[$0] } }
+
+    /// The body's media type in lower case; nil if it is missing or its charset is not UTF-8.
+    package var mediaType: String? {
+        fields[.contentType].map { HeaderElement($0) }.flatMap { $0.allowsUTF8 ? $0.name : nil }
+    }
+}
+
+package struct FacadeOperation: Sendable {
+    /// Takes the body, which is empty unless the method is POST, PUT or PATCH.
+    package typealias Handler = @Sendable (ResourceStore, [UInt8]) async throws -> FacadeResponse
+
+    /// The interaction in metrics and audit events. It must come from a fixed set.
+    package var name: String
+    package var isWrite: Bool
+    /// The `Type/id` that the request names, for the audit event of a denial.
+    package var resource: String?
+    /// Checks the caller's rights and the headers, before the body is received.
+    package var prepare: @Sendable () throws -> Handler
+
+    package init(
+        _ name: String, isWrite: Bool = false, resource: String? = nil,
+        prepare: @escaping @Sendable () throws -> Handler
+    ) {
+        self.name = name
+        self.isWrite = isWrite
+        self.resource = resource
+        self.prepare = prepare
+    }
+}
+
+package struct FacadeResponse: Sendable {
+    /// 401 and 403 are audited as denials.
+    package var status: Int
+    package var body: JSONValue
+    package var headers: [String: String]
+
+    package init(_ status: Int, _ body: JSONValue, headers: [String: String] = [:]) {
+        self.status = status
+        self.body = body
+        self.headers = headers
+    }
+}

@@ -1,0 +1,130 @@
+import AccessModel
+import HTTPTypes
+import Hummingbird
+import JSON
+import NIOCore
+import ResourceLimits
+
+extension FHIRResponder {
+    private static let correlationID = HTTPField.Name("X-Correlation-Id")!
+
+    /// Serves a request under a facade's mount.
+    ///
+    /// - Returns: the response, and the operation's name if the request named one.
+    func serve(
+        _ facade: any FHIRFacade, _ head: RequestHead, _ upload: inout Upload, http: HTTPRequest,
+        requestID: String
+    ) async -> (response: Response, operation: String?) {
+        var operation: FacadeOperation?
+        var result: FacadeResponse
+        var audit: RequestAudit?
+        do {
+            if let preflight = try service.settings.cors.preflight(head) { return (preflight, nil) }
+            let peer = upload.channel.remoteAddress
+            let admitted = try await admit(nil, head, peer, requestID).service
+            audit = admitted.audit
+            let base = try baseURL(http)
+            let request = try Self.request(to: facade, head, base: base, access: admitted.access)
+            let routed = try facade.operation(for: request)
+            operation = routed
+            let handler = try routed.prepare()
+            var unconfined = admitted
+            unconfined.access = FHIRAccess(grant: .unrestricted, actor: admitted.access.actor)
+            let body = try await receiveBody(head, &upload)
+            let caller = FHIRCaller(peer: peer, requestID: requestID, admission: audit?.admission)
+            result = try await FHIRCaller.$current.withValue(caller) {
+                try await run(handler, ResourceStore(service: unconfined, base: base), body)
+            }
+        } catch {
+            result = Self.response(of: facade, for: error)
+        }
+        let (name, isWrite) = (operation?.name ?? "unknown", operation?.isWrite ?? false)
+        if result.status == 401 || result.status == 403 {
+            audit?.noteDenial(
+                of: name, isWrite: isWrite, status: result.status, resource: operation?.resource)
+        }
+        if let withheld = await audit?.flush(name, isWrite: isWrite, status: result.status) {
+            result = Self.response(of: facade, for: withheld)
+        }
+        return (encode(result, facade, head, channel: upload.channel), operation?.name)
+    }
+
+    private static func request(
+        to facade: any FHIRFacade, _ head: RequestHead, base: String, access: FHIRAccess
+    ) throws(FHIRFailure) -> FacadeRequest {
+        let target = try head.target()
+        return FacadeRequest(
+            method: head.method?.rawValue ?? head.methodName,
+            path: Array(target.path.dropFirst(facade.mount.utf8.count { $0 == UInt8(ascii: "/") })),
+            query: target.query.map { ($0.name, $0.value) },
+            base: BaseURL.root(of: base) + facade.mount, grant: access.grant, actor: access.actor,
+            fields: head.fields)
+    }
+
+    private func receiveBody(_ head: RequestHead, _ upload: inout Upload) async throws(FHIRFailure)
+        -> [UInt8]
+    {
+        if upload.expectation == .unsupported {
+            throw FHIRFailure(417, .notSupported, "Not done: \(HTTPExpectation.unsupportedMessage)")
+        }
+        guard [.post, .put, .patch].contains(head.method) else { return [] }
+        guard
+            HeaderElement.list(head.fields[.contentEncoding]).allSatisfy({ $0.name == "identity" })
+        else { throw FHIRFailure(415, .notSupported, "The body must have no Content-Encoding") }
+        var limits = service.limits
+        limits.bodyBytesMax = limits.facadeBodyBytesMax
+        return Array(buffer: try await upload.receive(limits: limits, memory: memory))
+    }
+
+    private func run(_ handler: FacadeOperation.Handler, _ store: ResourceStore, _ body: [UInt8])
+        async throws -> FacadeResponse
+    {
+        let processing = MemoryReservation(.processing, in: memory)
+        processing.forceResize(to: body.count)
+        defer { processing.forceResize(to: 0) }
+        let weight = body.isEmpty ? 0 : BodyDecoder.weight(of: ByteBuffer(bytes: body))
+        var result: Result<FacadeResponse, any Error>?
+        _ = await gate.withAdmission(weight: max(service.limits.requestBytesMin, weight)) {
+            do { result = .success(try await handler(store, body)) } catch {
+                result = .failure(error)
+            }
+        }
+        guard let result else { throw tooManyWaiting }
+        return try result.get()
+    }
+
+    private static func response(of facade: any FHIRFacade, for error: any Error) -> FacadeResponse
+    {
+        var response = facade.response(for: error)
+        let failure = error as? FHIRFailure
+        if let seconds = failure?.retryAfterSeconds {
+            response.headers["Retry-After"] = "\(seconds)"
+        }
+        if response.status == 401 {
+            response.headers["WWW-Authenticate"] =
+                failure?.challenge ?? #"Bearer error="insufficient_scope""#
+        }
+        return response
+    }
+
+    private func encode(
+        _ result: FacadeResponse, _ facade: any FHIRFacade, _ head: RequestHead,
+        channel: any Channel
+    ) -> Response {
+        func plain(_ result: FacadeResponse) -> Response {
+            var headers = HTTPFields()
+            headers[.contentType] = facade.contentType
+            headers[Self.correlationID] = head.fields[Self.correlationID]
+            for (name, value) in result.headers where HTTPField.isValidValue(value) {
+                if let name = HTTPField.Name(name) { headers[name] = value }
+            }
+            return ResponseEncoder(head).response(result.status, headers, result.body.serialized())
+        }
+        do {
+            return try plain(result).reserved(
+                in: memory, channel: channel, mayDrop: head.method == .get)
+        } catch {
+            return plain(Self.response(of: facade, for: error))
+        }
+    }
+}
