@@ -11,7 +11,7 @@ import RecordStore
 /// the same ones.
 package struct IndexDefinition: Sendable {
     /// Raise it, at a new cluster level, when any resource would get other terms. That starts a reindex.
-    static let extractorVersion = 1
+    static let extractorVersion = 2
     /// A resource whose terms take more is not indexed; every search of its type examines it.
     static let termBytesMax = 4 << 20
 
@@ -73,6 +73,7 @@ package struct IndexDefinition: Sendable {
                 Term.add(value, id: parameter.id, to: &terms)
             }
         }
+        if type == "Patient" { terms += TraceTerms.terms(of: resource) }
         terms += Self.referencedKeys(in: node.json).map(Term.referring)
         guard terms.reduce(0, { $0 + $1.count }) <= Self.termBytesMax else {
             return DerivedTerms(key: key, terms: nil)

@@ -121,7 +121,7 @@ extension SearchView {
     ///
     /// - Parameter streams: false refuses a search with more than `candidatesMax` candidates.
     /// - Returns: the last position examined, if the work limit was reached.
-    private func visit(
+    func visit(
         _ type: String, _ criteria: [Criterion], after: VersionPosition? = nil,
         descending: Bool = false,
         streams: Bool = true, workMax: Int? = nil, _ body: (Hit) throws -> Bool

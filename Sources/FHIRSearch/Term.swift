@@ -13,6 +13,7 @@ enum Term {
     // The byte after the type.
     static let typeOrdinal: UInt8 = 1
     static let firstOrdinal: UInt8 = 2
+    static let traceOrdinal: UInt8 = 0xFE
     static let customOrdinal: UInt8 = 0xFF
     /// In place of a type: the term names the target of any reference.
     static let anyReference: UInt8 = 0xFE

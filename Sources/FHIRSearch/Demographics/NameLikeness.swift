@@ -1,0 +1,85 @@
+import Primitives
+
+/// Compares normalised names, with wildcards or by sound and spelling.
+package enum NameLikeness {
+    package static let wildcard = UInt8(ascii: "*")
+
+    /// 1 for the same name, less for one that sounds or is spelt alike, and nil for any other.
+    package static func score(_ wanted: Bytes, _ stored: Bytes) -> Double? {
+        if wanted == stored { return 1 }
+        let (first, second) = (spellings(wanted), spellings(stored))
+        var best: Double?
+        for (i, a) in first.enumerated() {
+            for (j, b) in second.enumerated() {
+                guard let score = wordScore(a, b) else { continue }
+                // One part of a compound name counts for less than the whole.
+                best = max(best ?? 0, score * (i + j == 0 ? 0.98 : 0.85))
+            }
+        }
+        return best
+    }
+
+    /// The Soundex codes of a name as a whole and of each of its parts.
+    static func sounds(_ name: Bytes) -> [Bytes] { spellings(name).map(sound) }
+
+    /// Whether the text fits a pattern in which `*` stands for any run of bytes.
+    static func fits(_ text: Bytes, pattern: Bytes) -> Bool {
+        var (at, next) = (0, 0)
+        var resume: (at: Int, next: Int)?
+        while at < text.count {
+            if next < pattern.count, pattern[next] == wildcard {
+                next += 1
+                resume = (at, next)
+            } else if next < pattern.count, pattern[next] == text[at] {
+                (at, next) = (at + 1, next + 1)
+            } else if let last = resume {
+                (at, next) = (last.at + 1, last.next)
+                resume = (at, next)
+            } else {
+                return false
+            }
+        }
+        return pattern[next...].allSatisfy { $0 == wildcard }
+    }
+
+    /// Longer names are compared by their start, and only by so many parts.
+    private static let bytesMax = 70
+    private static let partsMax = 4
+
+    /// The name without punctuation, followed by its parts if it has several.
+    private static func spellings(_ name: Bytes) -> [Bytes] {
+        let parts = name.prefix(bytesMax)
+            .filter { $0 != UInt8(ascii: "'") && $0 != UInt8(ascii: ".") }
+            .split { $0 == UInt8(ascii: " ") || $0 == UInt8(ascii: "-") }.map(Bytes.init)
+        return parts.count > 1 ? [Bytes(parts.joined())] + parts.prefix(partsMax) : parts
+    }
+
+    private static func sound(_ word: Bytes) -> Bytes { Soundex.code(of: word[...]) }
+
+    private static func wordScore(_ a: Bytes, _ b: Bytes) -> Double? {
+        let (shorter, longer) = a.count <= b.count ? (a, b) : (b, a)
+        let edits = distance(a, b)
+        let isAlike =
+            edits <= (longer.count < 7 ? 1 : 2) && edits < longer.count
+            || shorter.count >= 3 && longer.starts(with: shorter) || sound(a) == sound(b)
+        return isAlike ? max(0.4, 1 - Double(edits) / Double(longer.count)) : nil
+    }
+
+    /// Insertions, deletions, substitutions and swaps of neighbours (optimal string alignment).
+    private static func distance(_ a: Bytes, _ b: Bytes) -> Int {
+        var (older, last) = ([Int](), Array(0...b.count))
+        for i in a.indices {
+            var row = [i + 1]
+            row.reserveCapacity(b.count + 1)
+            for j in b.indices {
+                var cost = min(last[j + 1] + 1, row[j] + 1, last[j] + (a[i] == b[j] ? 0 : 1))
+                if i > 0, j > 0, a[i] == b[j - 1], a[i - 1] == b[j] {
+                    cost = min(cost, older[j - 1] + 1)
+                }
+                row.append(cost)
+            }
+            (older, last) = (last, row)
+        }
+        return last[b.count]
+    }
+}

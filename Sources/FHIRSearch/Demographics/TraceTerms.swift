@@ -1,0 +1,110 @@
+import FHIRCore
+import FHIRValidation
+import JSON
+import Primitives
+import RecordModel
+
+/// The index terms of a Patient whose id is an NHS number (docs/formats/derived-index.md, "Trace terms").
+///
+/// Each name term joins the name to the birth date, so the cost of a trace follows its matches, not the population.
+enum TraceTerms {
+    private enum Kind: UInt8 {
+        case family = 1
+        case initials, sound, postcode, contact, practice
+    }
+
+    /// Texts are cut here, which keeps a term within `Term.bytesMax`.
+    private static let textBytesMax = 80
+    private static let id: Bytes = [Term.typeByte("Patient"), Term.traceOrdinal]
+
+    static func terms(of patient: JSONObject) -> [Bytes] {
+        guard patient["id"]?.string.map(NHSNumber.isValid) == true else { return [] }
+        let details = Demographics(patient)
+        guard let born = details.birth.map(bytes) else { return [] }
+        var terms: [Bytes] = []
+        for name in details.names {
+            let rest = born + ended(name.family) + ended(name.given.first ?? [])
+            terms.append(start(.family, name.family) + rest)
+            terms.append(start(.initials, Bytes(name.family.prefix(2))) + rest)
+            terms += name.sounds.map { start(.sound, Bytes($0.prefix(8))) + rest }
+        }
+        terms += details.postcodes.map { start(.postcode, $0.value) + born }
+        terms += (details.phones + details.emails).map { start(.contact, $0.value) + born }
+        return terms + details.practices.map { start(.practice, $0) + born }
+    }
+
+    /// A match has a term in one filter of each list.
+    static func filters(for trace: Trace) -> [[TermFilter]] {
+        let family = trace.family ?? []
+        let starts =
+            if trace.isFuzzy {
+                trace.sounds.map { start(.sound, Bytes($0.prefix(8))) }
+            } else if family.contains(NameLikeness.wildcard) {
+                [start(.initials, Bytes(family.prefix(2)))]
+            } else {
+                [start(.family, family)]
+            }
+        var filters = [starts.map { nameFilter($0, trace) }]
+        if let postcode = trace.postcode {
+            let known = postcode.prefix { $0 != NameLikeness.wildcard }
+            filters.append([
+                known.count == postcode.count
+                    ? born(start(.postcode, postcode), trace)
+                    : .prefix(
+                        id + [Kind.postcode.rawValue] + known.prefix(textBytesMax), isExact: false)
+            ])
+        }
+        for contact in [trace.phone, trace.email].compactMap({ $0 }) {
+            filters.append([born(start(.contact, contact), trace)])
+        }
+        if let practice = trace.practice, !trace.isFuzzy {
+            filters.append([born(start(.practice, practice), trace)])
+        }
+        return filters
+    }
+
+    private static func nameFilter(_ start: Bytes, _ trace: Trace) -> TermFilter {
+        var filter = born(start, trace)
+        filter.accepts = { term in
+            let names = term.dropFirst(start.count + 3).split(
+                separator: 0, omittingEmptySubsequences: false)
+            return names.contains { $0.count == textBytesMax }
+                || trace.score(family: Bytes(names[0]), given: Bytes(names[1])) != nil
+        }
+        return filter
+    }
+
+    private static func born(_ start: Bytes, _ trace: Trace) -> TermFilter {
+        .between(start, bytes(trace.birth.lowerBound), bytes(trace.birth.upperBound))
+    }
+
+    private static func start(_ kind: Kind, _ text: Bytes) -> Bytes {
+        id + [kind.rawValue] + ended(text)
+    }
+
+    private static func ended(_ text: Bytes) -> Bytes { text.prefix(textBytesMax) + [0] }
+
+    private static func bytes(_ day: Int) -> Bytes {
+        Bytes(Term.bytes(UInt64(clamping: day - Trace.allDays.lowerBound)).suffix(3))
+    }
+}
+
+extension SearchView {
+    /// Calls `body` with each Patient that matches, and its score, until it returns false.
+    ///
+    /// - Throws: `SearchError.tooCostly` if there are too many candidates.
+    package func trace(_ trace: Trace, _ body: (Resource, Demographics, Double) throws -> Bool)
+        throws
+    {
+        let criteria = TraceTerms.filters(for: trace).map {
+            Criterion(matches: { _ in true }, filters: $0)
+        }
+        let stoppedAt = try visit("Patient", criteria, streams: false) { hit in
+            let patient = try hit.resource(in: self)
+            guard NHSNumber.isValid(patient.key.id) else { return true }
+            let details = Demographics(patient.tree)
+            return try trace.score(of: details).map { try body(patient, details, $0) } ?? true
+        }
+        guard stoppedAt == nil else { throw SearchError.tooCostly("it examines too many patients") }
+    }
+}
