@@ -132,6 +132,13 @@ let package = Package(
                 "RecordModel", "RecordStore",
             ]),
 
+        pure(
+            "NHSRecords",
+            [
+                "AccessModel", "FHIRCore", "FHIRPatch", "FHIRSearch", "FHIRValidation", "JSON",
+                "Primitives",
+            ]),
+
         // Edge ring: one door each to C libraries and to the wire.
         .systemLibrary(
             name: "CRocksDB", pkgConfig: "rocksdb", providers: [.apt(["librocksdb-dev"])]),
@@ -249,6 +256,13 @@ let package = Package(
                 "Primitives", "RecordModel", "RecordStore", "ResourceLimits", "WireProtocol",
                 nioCore,
             ]),
+        .target(
+            name: "NHSAPI",
+            dependencies: [
+                "AccessModel", "Cryptography", "FHIRCore", "FHIRSearch", "FHIRServer",
+                "FHIRValidation", "JSON", "NHSRecords", "Primitives", "RecordModel", "RecordStore",
+            ],
+            swiftSettings: strict),
         // The console's HTML, CSS and JavaScript, as constants in the binary.
         .target(name: "CConsoleAssets", exclude: ["page"]),
         api(
@@ -350,7 +364,7 @@ let package = Package(
                 "RecordStore", "Primitives", "ResourceLimits", "CJemalloc", "StoreAPI",
                 "ServiceSupport", "EtcdAPI", "RecordsAPI", "AdminAPI", "FHIRAPI", "AccessControl",
                 "AccessModel", "AuditTrail", "BearerTokens", "WebConsole", nioCore, nioPosix,
-                arguments, log, unixSignals, "Threading", "JSON",
+                arguments, log, unixSignals, "Threading", "JSON", "NHSAPI",
             ],
             swiftSettings: strict),
         .executableTarget(

@@ -28,7 +28,7 @@ package struct Servers: Sendable {
         }
     }
 
-    let bases: [Base]
+    private(set) var bases: [Base]
     let security: ClientSecurity?
     /// Seconds to wait for a response, and to keep retrying a request.
     let timeout: Double
@@ -62,6 +62,15 @@ package struct Servers: Sendable {
             certificate: cert.isEmpty ? nil : CertificateFiles(certificate: cert, key: key),
             protocols: ["http/1.1"],
             logger: Logger(label: "spinectl") { _ in SwiftLogNoOpLogHandler() })
+    }
+
+    /// The same servers with another API's base. It is mounted beside `/fhir`, or else at the origin.
+    func beside(_ mount: String) throws -> Servers {
+        var other = self
+        other.bases = try bases.map {
+            try Base($0.url.dropLast($0.path.hasSuffix("/fhir") ? 5 : $0.path.count) + mount)
+        }
+        return other
     }
 
     /// The part of a URL from the server that follows the base. Other hosts are never contacted.

@@ -9,7 +9,7 @@ enum ArgumentOrder {
     private static let families: Set<String> = [
         "snapshot", "member", "zones", "alarm", "retention", "hold", "upgrade", "fhir", "backup",
         "drill", "auth", "user", "role", "audit", "approval", "context", "debug", "zone",
-        "autopilot",
+        "autopilot", "pds",
     ]
 
     static func verbFirst(_ arguments: [String]) -> [String] {
@@ -26,7 +26,8 @@ enum ArgumentOrder {
         guard !leading.isEmpty, let verb = rest.first, !verb.hasPrefix("-") else {
             return arguments
         }
-        let depth = rest.starts(with: ["fhir", "package"]) ? 3 : families.contains(verb) ? 2 : 1
+        let isNested = [["fhir", "package"], ["pds", "block"]].contains { rest.starts(with: $0) }
+        let depth = isNested ? 3 : families.contains(verb) ? 2 : 1
         let words = rest.prefix(depth).prefix { !$0.hasPrefix("-") }
         return words + leading + rest.dropFirst(words.count)
     }

@@ -39,11 +39,17 @@ struct FHIRTokenCommand: AsyncParsableCommand {
             throw ValidationError("--patient takes the id of a Patient, without 'Patient/'")
         }
         for text in scopes where text != SMARTGrant.expungeScope {
+            let services = ServiceGrant(names: [text])
+            if services.demographics.contains(.patient), patient == nil {
+                throw ValidationError("the scope \(text) needs --patient")
+            }
+            guard services.isEmpty else { continue }
             guard let parsed = SMARTScope(text),
                 parsed.type.map({ ResourceType.exists($0) }) ?? true
             else {
                 throw ValidationError(
-                    "'\(printable(text))' is not a scope such as system/*.rs, patient/Observation.cruds or "
+                    "'\(printable(text))' is not a scope such as system/*.rs, patient/Observation.cruds, "
+                        + "spine/pds.worker, spine/nrl.producer:Y05868 or "
                         + SMARTGrant.expungeScope)
             }
             if parsed.context == .patient, patient == nil {

@@ -19,7 +19,7 @@ struct Spinectl: AsyncParsableCommand {
             MemberCommand.self, ZonesCommand.self, AutopilotCommand.self, AlarmCommand.self,
             RetentionCommand.self,
             HoldCommand.self, SnapshotCommand.self, BackupCommand.self, DrillCommand.self,
-            UpgradeCommand.self, FHIRCommand.self, CertCommand.self,
+            UpgradeCommand.self, FHIRCommand.self, PDSCommand.self, CertCommand.self,
             DoctorCommand.self, DebugCommand.self, ContextCommand.self,
         ])
 

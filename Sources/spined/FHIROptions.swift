@@ -2,6 +2,7 @@ import ArgumentParser
 import BearerTokens
 import FHIRServer
 import Logging
+import NHSAPI
 import NodeRuntime
 
 /// The flags of the FHIR layer (docs/fhir.md). Give every member the same ones.
@@ -60,6 +61,7 @@ struct FHIROptions: ParsableArguments {
     var settings: FHIRServerSettings {
         var settings = FHIRServerSettings()
         settings.baseURL = fhirBaseUrl
+        settings.facades = NHSFacades.all()
         settings.cors = fhirCorsOrigins ?? CORSPolicy()
         settings.validation = fhirValidation
         settings.subscriptions.hosts = fhirSubscriptionHosts ?? []

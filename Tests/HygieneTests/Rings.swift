@@ -30,6 +30,10 @@ enum Rings {
             "FHIRCore", "FHIRPath", "FHIRSchema", "FHIRValidation", "JSON", "Primitives",
             "RecordModel", "RecordStore",
         ],
+        "NHSRecords": [
+            "AccessModel", "FHIRCore", "FHIRPatch", "FHIRSearch", "FHIRValidation", "JSON",
+            "Primitives",
+        ],
     ]
 
     static let pureLibraries: Set = ["Synchronization", "DequeModule", "HeapModule"]
@@ -67,6 +71,7 @@ enum Rings {
         "AccessControl": ["ServiceSupport", "AuditTrail", "BackupRepository"],
         "AdminAPI": ["ServiceSupport", "BackupRepository", "AccessControl", "AuditTrail"],
         "FHIRAPI": ["FHIRServer", "AccessControl"],
+        "NHSAPI": ["FHIRServer"],
         "WebConsole": ["ServiceSupport", "AccessControl", "AdminAPI", "FHIRAPI", "FHIRServer"],
     ]
     static let shell: Set<String> = [

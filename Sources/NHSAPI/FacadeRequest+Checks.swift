@@ -1,0 +1,95 @@
+import AccessModel
+import FHIRServer
+import JSON
+import NHSRecords
+
+extension FacadeRequest {
+    /// `X-Request-ID` in lower case.
+    func requestID(missing: ServiceError.Code, invalid: ServiceError.Code) throws(ServiceError)
+        -> String
+    {
+        guard let text = header("X-Request-ID") else {
+            throw ServiceError(missing, "The header X-Request-ID must be supplied, with a UUID")
+        }
+        let groups = text.split(separator: "-", omittingEmptySubsequences: false)
+        guard groups.map(\.utf8.count) == [8, 4, 4, 4, 12],
+            groups.joined().allSatisfy({ $0.isASCII && $0.isHexDigit })
+        else {
+            throw ServiceError(
+                invalid, "Invalid value - \(quoted(text)) in header X-Request-ID. It must be a UUID"
+            )
+        }
+        return text.lowercased()
+    }
+
+    func requireNoQuery(_ code: ServiceError.Code) throws(ServiceError) {
+        guard let name = query.first?.name else { return }
+        throw ServiceError(code, "This request takes no parameters, but has \(quoted(name))")
+    }
+
+    func requireMediaType(_ types: [String], _ code: ServiceError.Code) throws(ServiceError) {
+        guard mediaType.map(types.contains) == true else {
+            throw ServiceError(
+                code, "The header Content-Type must be \(types.joined(separator: " or ")), in UTF-8"
+            )
+        }
+    }
+
+    /// Identifies the caller, so that one client's request IDs mean nothing to another. One actor can act for many
+    /// patients.
+    var owner: String { "\(grant.patient ?? "") \(actor ?? "")" }
+}
+
+extension JSONValue {
+    /// Parses a request's body. RFC 8259 §8.1 lets a parser skip a byte order mark.
+    init(body: [UInt8], _ code: ServiceError.Code) throws(ServiceError) {
+        do {
+            self = try JSONParser.parse(
+                body.starts(with: [0xEF, 0xBB, 0xBF]) ? body.dropFirst(3) : body[...])
+        } catch {
+            throw ServiceError(code, "The body is not JSON: \(error)")
+        }
+    }
+}
+
+extension ServiceError {
+    /// How often a write starts again because a record that it depends on has changed.
+    static let attemptsMax = 20
+
+    static let contended = ServiceError(
+        .serviceUnavailable,
+        "Not done: other writes changed the records \(attemptsMax) times in a row. Try again")
+
+    /// Any error of a request in an API's terms.
+    ///
+    /// - Parameter invalid: the API's code for a request that the FHIR layer rejects.
+    init(_ error: any Error, invalid: Code) {
+        guard let failure = error as? FHIRFailure else {
+            self = error as? ServiceError ?? ServiceError(.internalError, "\(error)")
+            return
+        }
+        switch failure.status {
+        case 401, 403: self.init(.accessDenied, failure.diagnostics, status: failure.status)
+        case 408: self.init(.unableToCallService, failure.diagnostics)
+        case 429: self.init(.tooManyRequests, failure.diagnostics)
+        case 400, 422: self.init(invalid, failure.diagnostics)
+        case ..<500: self.init(invalid, failure.diagnostics, status: failure.status)
+        case 500: self.init(.internalError, failure.diagnostics)
+        case 504:
+            self.init(
+                .serviceUnavailable,
+                "The request timed out, and may or may not have been applied. Send it again with the same X-Request-ID"
+            )
+        default:
+            self.init(
+                failure.isStoreUnavailable ? .unableToCallService : .serviceUnavailable,
+                failure.diagnostics)
+        }
+    }
+
+    func response(system: String) -> FacadeResponse {
+        FacadeResponse(
+            status, operationOutcome(system: system),
+            headers: status == 408 || status == 503 ? ["Retry-After": "1"] : [:])
+    }
+}

@@ -1,0 +1,140 @@
+import FHIRCore
+import FHIRSearch
+import FHIRServer
+import JSON
+import NHSRecords
+import RecordModel
+
+extension LocatorAPI {
+    /// Creates a pointer, and deletes those that it supersedes in the same log entry.
+    func create(_ call: Call) throws -> FacadeOperation.Handler {
+        { store, bytes in
+            let body = try JSONValue(body: bytes, .notWellFormed)
+            let pointer = try Self.submitted(body, call)
+            for id in pointer.superseded {
+                guard ResourceID.isValid(id) else { throw Self.notFound(id) }
+                try call.requireOwn(id)
+            }
+            // The body is part of the identity, because one correlation ID can span several requests.
+            let repeatable = call.request.header("X-Correlation-ID") ?? call.requestID
+            let receipt = try Receipt(
+                identity: [
+                    "nrl", call.request.owner, repeatable,
+                    String(decoding: body.serialized(), as: UTF8.self),
+                ],
+                content: [])
+            let id = "\(call.organisation)-\(store.newID())"
+            let resource = pointer.created(id: id, date: Moment.instant(microseconds: store.now))
+            for _ in 0..<ServiceError.attemptsMax {
+                let (earlier, removals) = try await store.read { view in
+                    let earlier = try receipt.outcome(in: view)?.id
+                    return (
+                        earlier, earlier == nil ? try Self.superseding(pointer, in: view) : .init()
+                    )
+                }
+                if let earlier { return Self.created(earlier, call) }
+                var changes = removals
+                changes.require(Self.key(id), at: nil)
+                try changes.put(resource, type: "DocumentReference", id: id, method: "POST")
+                receipt.add(to: &changes, id: id)
+                if try await store.commit(changes) != nil { return Self.created(id, call) }
+            }
+            throw ServiceError.contended
+        }
+    }
+
+    func update(_ id: String, _ call: Call) throws -> FacadeOperation.Handler {
+        try call.requireOwn(id)
+        return { store, bytes in
+            let body = try JSONValue(body: bytes, .notWellFormed)
+            let pointer = try Pointer(submitted: body)
+            guard pointer.id == id else {
+                throw ServiceError(.badRequest, "The pointer's id must be the one in the URL")
+            }
+            for _ in 0..<ServiceError.attemptsMax {
+                guard
+                    let (previous, stored) = try await store.read({ try Self.pointer(id, in: $0) })
+                else {
+                    throw Self.notFound(id)
+                }
+                try call.require(type: previous.type)
+                var changes = ResourceStore.Changes()
+                changes.require(Self.key(id), at: stored.record.modRevision)
+                try changes.put(
+                    try pointer.replacing(previous), type: "DocumentReference", id: id,
+                    method: "PUT")
+                if try await store.commit(changes) != nil {
+                    return FacadeResponse(
+                        200,
+                        Self.outcome("NRLF-SuccessCode", "RESOURCE_UPDATED", "Resource updated"))
+                }
+            }
+            throw ServiceError.contended
+        }
+    }
+
+    /// Succeeds for a missing pointer too, so that it can be repeated.
+    func delete(_ id: String, _ call: Call) throws -> FacadeOperation.Handler {
+        try call.requireOwn(id)
+        return { store, _ in
+            let done = FacadeResponse(
+                200, Self.outcome("NRLF-SuccessCode", "RESOURCE_REMOVED", "Resource removed"))
+            for _ in 0..<ServiceError.attemptsMax {
+                guard let (pointer, stored) = try await store.read({ try Self.pointer(id, in: $0) })
+                else { return done }
+                try call.require(type: pointer.type)
+                var changes = ResourceStore.Changes()
+                changes.require(Self.key(id), at: stored.record.modRevision)
+                changes.delete(Self.key(id))
+                if try await store.commit(changes) != nil { return done }
+            }
+            throw ServiceError.contended
+        }
+    }
+
+    private static func submitted(_ body: JSONValue, _ call: Call) throws(ServiceError) -> Pointer {
+        let pointer = try Pointer(submitted: body)
+        guard pointer.custodian == call.organisation else {
+            throw ServiceError(
+                .accessDenied,
+                "The custodian must be \(call.organisation), the organisation in the request's header"
+            )
+        }
+        try call.require(type: pointer.type)
+        return pointer
+    }
+
+    private static func superseding(_ pointer: Pointer, in view: SearchView) throws
+        -> ResourceStore.Changes
+    {
+        var changes = ResourceStore.Changes()
+        for id in pointer.superseded {
+            guard let (old, stored) = try Self.pointer(id, in: view) else { throw notFound(id) }
+            guard old.subject == pointer.subject, old.type == pointer.type else {
+                throw ServiceError(
+                    .unprocessable, "The superseded pointer \(id) has another subject or type")
+            }
+            changes.require(key(id), at: stored.record.modRevision)
+            changes.delete(key(id))
+        }
+        return changes
+    }
+
+    private static func created(_ id: String, _ call: Call) -> FacadeResponse {
+        FacadeResponse(
+            201, outcome("NRLF-ResponseCode", "RESOURCE_CREATED", "Resource created"),
+            headers: ["Location": "\(call.request.base)/DocumentReference/\(id)"])
+    }
+
+    private static func outcome(_ system: String, _ code: String, _ display: String) -> JSONValue {
+        let coding: JSONValue = [
+            "system": .string("https://fhir.nhs.uk/CodeSystem/" + system), "code": .string(code),
+            "display": .string(display),
+        ]
+        let issue: JSONValue = [
+            "severity": "information", "code": "informational", "details": ["coding": [coding]],
+            "diagnostics": .string(display),
+        ]
+        return ["resourceType": "OperationOutcome", "issue": [issue]]
+    }
+}

@@ -1,0 +1,96 @@
+import FHIRSearch
+import FHIRServer
+import JSON
+import NHSRecords
+import RecordModel
+
+extension DemographicsAPI {
+    func create(_ call: Call) throws -> FacadeOperation.Handler {
+        let request = call.request
+        try request.requireNoQuery(.additionalProperties)
+        try request.requireMediaType(
+            ["application/json", "application/fhir+json"], .validationError)
+        return { store, bytes in
+            let body = try JSONValue(body: bytes, .validationError)
+            let (patient, dropped) = try PatientUpdate.create(body, Self.context(call, store))
+            let receipt = try Receipt(
+                identity: ["pds", request.owner, call.requestID], content: [body])
+            var result: Result<FacadeResponse, any Error> = .failure(
+                ServiceError(
+                    .serviceUnavailable, "Not done: too many creates are waiting. Try again"))
+            _ = await allocations.withAdmission(weight: 1) {
+                do { result = .success(try await Self.register(patient, receipt, store)) } catch {
+                    result = .failure(error)
+                }
+            }
+            var response = try result.get()
+            response.headers["Location"] = response.body["id"]?.string.map {
+                "\(request.base)/Patient/\($0)"
+            }
+            if !dropped.isEmpty {
+                response.headers["Warning"] =
+                    "299 - \"Extensions that are not stored: \(dropped.joined(separator: ", "))\""
+            }
+            return response
+        }
+    }
+
+    /// Every create changes the block in use, so no other can come between the duplicate check and the commit.
+    private static func register(_ patient: JSONValue, _ receipt: Receipt, _ store: ResourceStore)
+        async throws
+        -> FacadeResponse
+    {
+        for attempt in 0..<ServiceError.attemptsMax {
+            // Creates at other nodes compete for the block.
+            if attempt > 0 {
+                try await Task.sleep(for: .milliseconds(Int.random(in: 0...5 * attempt)))
+            }
+            let found: Found<NumberBlocks.Allocation> = try await store.read { view in
+                if let response = try PatientRecord.repeated(201, receipt, in: view, store) {
+                    return .repeated(response)
+                }
+                try checkNew(patient, in: view, store)
+                return .new(try NumberBlocks(in: view).allocate(in: view))
+            }
+            switch found {
+            case .repeated(let response): return response
+            case .new(let allocation):
+                var changes = allocation.changes
+                guard let number = allocation.number else {
+                    _ = try await store.commit(changes)
+                    continue
+                }
+                let numbered = PatientUpdate.numbered(patient, number)
+                try changes.put(numbered, type: "Patient", id: number, method: "POST")
+                receipt.add(to: &changes, id: number)
+                guard let version = try await store.commit(changes) else { continue }
+                return PatientRecord.response(
+                    201, numbered.object ?? JSONObject(), version, .unrestricted)
+            }
+        }
+        throw ServiceError.contended
+    }
+
+    private static func checkNew(_ patient: JSONValue, in view: SearchView, _ store: ResourceStore)
+        throws
+    {
+        guard let check = DuplicateCheck(patient) else { return }
+        var matches: [String: Resource] = [:]
+        try view.trace(check.trace) { candidate, details, _ in
+            guard let record = try PatientRecord.surviving(candidate, in: view) else { return true }
+            var details = details
+            if record.confidentiality != .unrestricted { details.postcodes = [] }
+            if check.isDuplicate(details) { matches[record.number] = record.resource }
+            return matches.count < 2
+        }
+        guard let (number, resource) = matches.first else { return }
+        let prefix = "Unable to create new patient. "
+        guard matches.count == 1 else {
+            throw ServiceError(
+                .multipleMatches, prefix + "Multiple matches found for supplied demographic data.")
+        }
+        store.noteRead(resource)
+        throw ServiceError(
+            .singleMatch, prefix + "NHS number \(number) found for supplied demographic data.")
+    }
+}

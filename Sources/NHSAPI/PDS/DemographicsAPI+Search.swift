@@ -1,0 +1,68 @@
+import AccessModel
+import FHIRSearch
+import FHIRServer
+import JSON
+import NHSRecords
+import RecordModel
+
+extension DemographicsAPI {
+    func search(_ call: Call) throws -> FacadeOperation.Handler {
+        let query = try PatientQuery(call.request.query)
+        let modeMax = call.mode == .application ? 1 : PatientQuery.resultsMax
+        let most = query.resultsMax ?? modeMax
+        guard most <= modeMax else {
+            throw ServiceError(
+                .invalidValue, "Application-restricted access allows only _max-results=1",
+                status: 403)
+        }
+        return { store, _ in
+            let matches = try await store.read { try Self.matches(query, most: most, in: $0) }
+            let entries = matches.map { record, score -> JSONValue in
+                store.noteRead(record.resource)
+                return [
+                    "fullUrl": .string("\(call.request.base)/Patient/\(record.number)"),
+                    "search": ["score": .number(Self.text(score))],
+                    "resource": PatientView.resource(
+                        record.resource.tree, version: record.version.rawValue,
+                        confidentiality: record.confidentiality,
+                        for: .search),
+                ]
+            }
+            return FacadeResponse(200, Self.bundle(entries, store))
+        }
+    }
+
+    /// The surviving records of the matches, the best first.
+    private static func matches(_ query: PatientQuery, most: Int, in view: SearchView) throws -> [(
+        record: PatientRecord, score: Double
+    )] {
+        var best: [String: (record: PatientRecord, score: Double)] = [:]
+        do {
+            try view.trace(query.trace) { patient, details, score in
+                guard score == 1 || !query.isExact, details.confidentiality != .veryRestricted,
+                    let record = try PatientRecord.surviving(patient, in: view),
+                    // A superseded record must not give away the address of its restricted successor.
+                    record.confidentiality
+                        <= (query.trace.usesLocation ? .unrestricted : .restricted)
+                else { return true }
+                if score > best[record.number]?.score ?? 0 { best[record.number] = (record, score) }
+                return best.count <= most
+            }
+        } catch let error as SearchError where error.kind == .tooCostly {
+            throw ServiceError(
+                .tooManyMatches,
+                "The search has too many candidates. Narrow the name or the birth date")
+        }
+        guard best.count <= most else {
+            throw ServiceError(
+                .tooManyMatches, "More than \(most) patients match. Add or narrow search parameters"
+            )
+        }
+        return best.values.sorted { ($1.score, $0.record.number) < ($0.score, $1.record.number) }
+    }
+
+    /// Four decimals, rounded down so that only an exact match shows 1.
+    private static func text(_ score: Double) -> String {
+        score == 1 ? "1" : "\(min(9_999, (score * 10_000 + 1e-6).rounded(.down)) / 10_000)"
+    }
+}

@@ -1,0 +1,101 @@
+import AccessModel
+import FHIRSearch
+import FHIRServer
+import JSON
+import NHSRecords
+import RecordModel
+
+extension DemographicsAPI {
+    /// The result of a write's read phase.
+    enum Found<Value: Sendable>: Sendable {
+        case repeated(FacadeResponse)
+        case new(Value)
+    }
+
+    func update(_ number: String, _ call: Call) throws -> FacadeOperation.Handler {
+        let request = call.request
+        let expected = try Self.version(request.header("If-Match"))
+        try request.requireMediaType(["application/json-patch+json"], .validationError)
+        return { store, bytes in
+            let body = try JSONValue(body: bytes, .invalidUpdate)
+            let patch = try PatientPatch(body)
+            // Without If-Match, because a client may read the patient again before it repeats the request.
+            let receipt = try Receipt(
+                identity: ["pds", request.owner, call.requestID], content: [.string(number), body])
+            for _ in 0..<ServiceError.attemptsMax {
+                let found: Found<PatientRecord> = try await store.read { view in
+                    try PatientRecord.repeated(200, receipt, in: view, store).map(Found.repeated)
+                        ?? .new(try PatientRecord(number: number, in: view))
+                }
+                switch found {
+                case .repeated(let response): return Self.warned(response, request)
+                case .new(let record):
+                    let patient = try Self.patched(
+                        record, expected, patch, Self.context(call, store))
+                    var changes = ResourceStore.Changes()
+                    for each in record.superseded + [record.resource] {
+                        changes.require(each.record.key, at: each.record.modRevision)
+                    }
+                    try changes.put(
+                        .object(patient), type: "Patient", id: record.number, method: "PATCH")
+                    receipt.add(to: &changes, id: record.number)
+                    guard let version = try await store.commit(changes) else { continue }
+                    return Self.warned(
+                        PatientRecord.response(200, patient, version, .unrestricted), request)
+                }
+            }
+            throw ServiceError.contended
+        }
+    }
+
+    static func context(_ call: Call, _ store: ResourceStore) -> UpdateContext {
+        UpdateContext(now: Int64(clamping: store.now), isByPatient: call.mode == .patient) {
+            String(store.newID().filter { $0 != "-" }.suffix(12)).uppercased()
+        }
+    }
+
+    private static func patched(
+        _ record: PatientRecord, _ expected: Revision, _ patch: PatientPatch,
+        _ context: UpdateContext
+    )
+        throws(ServiceError) -> JSONObject
+    {
+        // Before the patch is applied: the outcome of a `test` would reveal what is hidden.
+        guard record.confidentiality == .unrestricted else {
+            throw ServiceError(
+                .forbiddenUpdate, "Only an administrator can update a restricted patient")
+        }
+        guard record.version == expected else {
+            throw ServiceError(
+                .versionMismatch,
+                "If-Match is not the patient's current version. Read the patient again")
+        }
+        return try PatientUpdate.apply(
+            patch, to: record.resource.tree, version: record.version.rawValue, context
+        )
+        .object ?? JSONObject()
+    }
+
+    private static func version(_ header: String?) throws(ServiceError) -> Revision {
+        guard let header, header.hasPrefix("W/\""), header.hasSuffix("\""),
+            case let digits = header.dropFirst(3).dropLast(), digits.isDigits,
+            let version = Int64(digits)
+        else {
+            throw ServiceError(
+                .preconditionFailed,
+                "The header If-Match must hold the patient's ETag, such as W/\"2\"")
+        }
+        return Revision(version)
+    }
+
+    private static func warned(_ response: FacadeResponse, _ request: FacadeRequest)
+        -> FacadeResponse
+    {
+        var response = response
+        if request.header("X-Sync-Wait") != nil {
+            response.headers["Warning"] =
+                #"299 - "X-Sync-Wait is not supported; the server's own timeout applies""#
+        }
+        return response
+    }
+}

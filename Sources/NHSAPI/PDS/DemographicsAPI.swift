@@ -1,0 +1,99 @@
+import AccessModel
+import FHIRServer
+import FHIRValidation
+import NHSRecords
+
+/// The Personal Demographics Service (docs/reference/pds.md): routes, access modes and headers.
+struct DemographicsAPI: FHIRFacade {
+    typealias Mode = ServiceGrant.DemographicsMode
+
+    static let codeSystem = "https://fhir.nhs.uk/R4/CodeSystem/Spine-ErrorOrWarningCode"
+
+    let mount = "/personal-demographics/FHIR/R4"
+    let contentType = "application/fhir+json"
+    /// Creates on this node run one at a time, because each changes the record of the block in use.
+    let allocations = AdmissionGate(capacity: 1, waitersMax: 256)
+
+    /// A request whose caller and headers have been checked.
+    struct Call: Sendable {
+        let request: FacadeRequest
+        let mode: Mode
+        let requestID: String
+    }
+
+    func operation(for request: FacadeRequest) throws -> FacadeOperation {
+        // The description's base URLs end in a slash, which clients sometimes double.
+        let path = request.path.filter { !$0.isEmpty }
+        let number = path.count > 1 ? path[1] : nil
+        func operation(
+            _ name: String, _ modes: [Mode], isWrite: Bool = false,
+            _ prepare: @escaping @Sendable (Call) throws -> FacadeOperation.Handler
+        ) -> FacadeOperation {
+            let resource = number.flatMap { NHSNumber.isValid($0) ? "Patient/\($0)" : nil }
+            return FacadeOperation("pds-" + name, isWrite: isWrite, resource: resource) {
+                try prepare(try Self.call(request, modes: modes, number: number))
+            }
+        }
+        switch (request.method, path.first, number, Array(path.dropFirst(2))) {
+        case ("GET", "Patient", nil, []):
+            return operation("search", [.worker, .application], search)
+        case ("POST", "Patient", nil, []):
+            return operation("create", [.worker], isWrite: true, create)
+        case ("GET", "Patient", let number?, []):
+            return operation("read", [.worker, .application, .patient]) { try read(number, $0) }
+        case ("PATCH", "Patient", let number?, []):
+            return operation("update", [.worker, .patient], isWrite: true) {
+                try update(number, $0)
+            }
+        case ("GET", "Patient", let number?, ["RelatedPerson"]):
+            return operation("related-people", [.worker, .application, .patient]) {
+                try relatedPeople(number, $0)
+            }
+        default:
+            throw ServiceError(
+                .unsupportedService,
+                "The operations are GET and POST /Patient, GET and PATCH /Patient/NHS-NUMBER, and "
+                    + "GET /Patient/NHS-NUMBER/RelatedPerson")
+        }
+    }
+
+    func response(for error: any Error) -> FacadeResponse {
+        ServiceError(error, invalid: .validationError).response(system: Self.codeSystem)
+    }
+
+    /// - Parameter modes: those that allow the operation, the widest first.
+    private static func call(_ request: FacadeRequest, modes: [Mode], number: String?)
+        throws(ServiceError) -> Call
+    {
+        let held = request.grant.isUnrestricted ? [.worker] : request.grant.services.demographics
+        guard let mode = modes.first(where: held.contains) else {
+            let scopes = modes.map { "spine/pds.\($0)" }.joined(separator: " or ")
+            throw ServiceError(
+                .accessDenied, "This operation needs the scope or role \(scopes)",
+                status: held.contains(.patient) ? 403 : 401)
+        }
+        let requestID = try request.requestID(missing: .missingValue, invalid: .invalidValue)
+        if mode == .worker, let role = request.header("NHSD-Session-URID"),
+            !role.isDigits
+        {
+            throw ServiceError(
+                .invalidValue,
+                "Invalid value - \(quoted(role)) in header NHSD-Session-URID. It must be digits")
+        }
+        if let number {
+            guard NHSNumber.isValid(number) else {
+                throw ServiceError(
+                    .invalidResourceID,
+                    "\(quoted(number)) is not an NHS number: 10 digits, the last a valid check digit"
+                )
+            }
+            guard mode != .patient || request.grant.patient == number else {
+                throw ServiceError(
+                    .accessDenied,
+                    "Patient access covers only the NHS number in the token's patient claim")
+            }
+            try request.requireNoQuery(.additionalProperties)
+        }
+        return Call(request: request, mode: mode, requestID: requestID)
+    }
+}

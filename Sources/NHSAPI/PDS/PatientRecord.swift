@@ -1,0 +1,93 @@
+import FHIRCore
+import FHIRSearch
+import FHIRServer
+import JSON
+import NHSRecords
+import Primitives
+import RecordModel
+
+/// The record that an NHS number stands for: its own, or the one that has superseded it.
+struct PatientRecord: Sendable {
+    /// A longer chain of superseded records is taken for a cycle.
+    private static let linksMax = 10
+
+    let resource: Resource
+    let confidentiality: Demographics.Confidentiality
+    /// The records that lead to it.
+    let superseded: [Resource]
+
+    var number: String { resource.key.id }
+    var version: Revision { resource.record.modRevision }
+
+    static func key(_ number: String) -> Bytes { Bytes("Patient/\(number)".utf8) }
+
+    /// - Throws: 404 if there is no such record, or it has been invalidated.
+    init(number: String, in view: SearchView) throws {
+        guard let first = try view.resource(Self.key(number)) else {
+            throw ServiceError(.notFound, "No patient has the NHS number \(number)")
+        }
+        try self.init(first, in: view)
+    }
+
+    init(_ first: Resource, in view: SearchView) throws {
+        var (current, passed) = (first, [Resource]())
+        while let number = try PatientView.successor(of: current.tree) {
+            passed.append(current)
+            guard passed.count <= Self.linksMax, let next = try view.resource(Self.key(number))
+            else {
+                throw ServiceError(
+                    .invalidated,
+                    "The record has been superseded, and its links lead to no other record")
+            }
+            current = next
+        }
+        (resource, confidentiality, superseded) = (
+            current, Demographics.Confidentiality(current.tree), passed
+        )
+        guard confidentiality != .invalidated else {
+            throw ServiceError(
+                .invalidated, "The record has been invalidated, and no other has superseded it")
+        }
+    }
+
+    /// nil in place of the 404.
+    static func surviving(_ first: Resource, in view: SearchView) throws -> PatientRecord? {
+        do { return try PatientRecord(first, in: view) } catch is ServiceError { return nil }
+    }
+
+    /// The response to a read or a write.
+    static func response(
+        _ status: Int, _ stored: JSONObject, _ version: Revision,
+        _ confidentiality: Demographics.Confidentiality
+    )
+        -> FacadeResponse
+    {
+        FacadeResponse(
+            status,
+            PatientView.resource(
+                stored, version: version.rawValue, confidentiality: confidentiality),
+            headers: ["ETag": "W/\"\(version)\""])
+    }
+
+    /// The response that a request got when it was applied; nil if it has not been. A restriction or invalidation since
+    /// then applies to it too.
+    static func repeated(
+        _ status: Int, _ receipt: Receipt, in view: SearchView, _ store: ResourceStore
+    ) throws
+        -> FacadeResponse?
+    {
+        guard let (number, version) = try receipt.outcome(in: view) else { return nil }
+        let present = try PatientRecord(number: number, in: view)
+        guard let written = try view.resource(key(number), at: version) else {
+            throw ServiceError(
+                .notFound, "The request was applied, but the version that it wrote has been erased")
+        }
+        store.noteRead(written)
+        let labels =
+            present.superseded.map { Demographics.Confidentiality($0.tree) } + [
+                present.confidentiality
+            ]
+        return response(
+            status, written.tree, version, min(labels.max() ?? .veryRestricted, .veryRestricted))
+    }
+}

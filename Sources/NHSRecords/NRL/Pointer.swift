@@ -1,0 +1,92 @@
+import AccessModel
+import FHIRValidation
+import JSON
+
+/// A record pointer: a DocumentReference that the producer API has written.
+package struct Pointer: Sendable {
+    /// Tells pointers from the other DocumentReferences at `/fhir`.
+    package static let tag = (system: "urn:spine:nrl", code: "pointer")
+    /// Pointers that one new pointer can supersede.
+    package static let supersededMax = 100
+
+    package private(set) var resource: JSONValue
+
+    package var id: String? { resource["id"]?.string }
+    package var custodian: String { resource["custodian"]?["identifier"]?["value"]?.string ?? "" }
+    package var subject: String { resource["subject"]?["identifier"]?["value"]?.string ?? "" }
+    package var type: String { resource["type"]?.firstCode ?? "" }
+    package var category: String { resource.items("category").first?.firstCode ?? "" }
+
+    /// The ids of the pointers that it supersedes.
+    package var superseded: [String] {
+        resource.items("relatesTo").filter { $0["code"] == "replaces" }
+            .compactMap { $0["target"]?["identifier"]?["value"]?.string }
+    }
+
+    /// nil for a DocumentReference that is not a pointer.
+    package init?(stored: JSONValue) {
+        resource = stored
+        guard stored["meta"]?.items("tag").contains(where: Self.isTag) == true,
+            id.flatMap(Self.owner(ofID:)) == custodian
+        else { return nil }
+    }
+
+    /// Checks a producer's request. FHIR's own rules are checked when it is stored.
+    package init(submitted: JSONValue) throws(ServiceError) {
+        do { try PointerRules.shape.check(submitted, at: "") } catch {
+            throw ServiceError(.notWellFormed, error.diagnostics)
+        }
+        resource = submitted
+        try PointerRules.check(self)
+    }
+
+    /// A pointer's id starts with its custodian's ODS code.
+    package static func owner(ofID id: String) -> String? {
+        let prefix = id.prefix { $0 != "-" }
+        return prefix.count < id.count && ServiceGrant.isOrganisation(prefix) ? String(prefix) : nil
+    }
+
+    /// The resource to store for a new pointer.
+    package func created(id: String, date: String) -> JSONValue {
+        Self.tagged(resource.withID(id).with("date", .string(date)))
+    }
+
+    /// The resource to store in place of `previous`. A missing `date` keeps its value.
+    package func replacing(_ previous: Pointer) throws(ServiceError) -> JSONValue {
+        let updated =
+            resource["date"] == nil ? resource.with("date", previous.resource["date"]) : resource
+        for field in ["subject", "custodian", "type", "masterIdentifier", "date"] {
+            guard
+                updated[field]?.isEquivalent(to: previous.resource[field])
+                    ?? (previous.resource[field] == nil)
+            else {
+                throw ServiceError(
+                    .unprocessable, "The field '\(field)' of a pointer cannot be changed")
+            }
+        }
+        guard superseded.allSatisfy(previous.superseded.contains) else {
+            throw ServiceError(
+                .unprocessable, "An update cannot supersede a pointer. Create a new pointer instead"
+            )
+        }
+        return Self.tagged(updated)
+    }
+
+    /// The pointer as the APIs return it.
+    package var shown: JSONValue {
+        let meta = resource["meta"] ?? [:]
+        return resource.with(
+            "meta", meta.with("tag", items: meta.items("tag").filter { !Self.isTag($0) }))
+    }
+
+    private static func tagged(_ resource: JSONValue) -> JSONValue {
+        let meta = resource["meta"] ?? [:]
+        let own: JSONValue = ["system": .string(tag.system), "code": .string(tag.code)]
+        return resource.with(
+            "meta", meta.with("tag", items: meta.items("tag").filter { !isTag($0) } + [own]))
+    }
+
+    private static func isTag(_ coding: JSONValue) -> Bool {
+        coding["system"]?.string == tag.system && coding["code"]?.string == tag.code
+    }
+}

@@ -1,0 +1,123 @@
+import FHIRSearch
+import JSON
+
+/// One of a patient's lists. PDS shows the items that its schema can hold, and names each by an id or a URL.
+enum PatientList: String, CaseIterable {
+    case name, address, telecom, contact, generalPractitioner, `extension`
+
+    /// Marks a name, address or telecom that an update has replaced or removed. `_history` still finds it.
+    static let formerMark = "urn:spine:pds:former"
+
+    /// An item as PDS shows it, and its index in the stored list.
+    struct Item {
+        var shown: JSONValue
+        var index: Int
+    }
+
+    /// The member that identifies an item.
+    var key: String { self == .extension ? "url" : "id" }
+
+    var shape: Shape {
+        switch self {
+        case .name: PatientShapes.name
+        case .address: PatientShapes.address
+        case .telecom: PatientShapes.telecom
+        case .contact: PatientShapes.contact
+        case .generalPractitioner: PatientShapes.organisation
+        case .extension: PatientShapes.patientExtension
+        }
+    }
+
+    /// An item without an id of its own gets one from its index. An update pins the version, and stores those ids.
+    func items(shownOf stored: [JSONValue]) -> [Item] {
+        var items: [Item] = []
+        for (index, item) in adapted(stored) {
+            guard var shown = shape.pruned(item) else { continue }
+            let own = shown[key]
+            if own == nil || items.contains(where: { $0.shown[key] == own }) {
+                if self == .extension { continue }
+                var id = "\(index + 1)"
+                while stored.contains(where: { $0["id"]?.string == id }) { id = "0" + id }
+                shown = shown.withID(id)
+            }
+            items.append(Item(shown: shown, index: index))
+            if self == .generalPractitioner || items.count == PatientShapes.itemsMax { break }
+        }
+        return items
+    }
+
+    /// The items that are in use, with the FHIR elements that PDS lacks expressed in those that it has.
+    func adapted(_ stored: [JSONValue]) -> [(index: Int, item: JSONValue)] {
+        let standIn: Int? =
+            switch self {
+            case .name: Demographics.usualName(among: stored)
+            case .address where !stored.contains(where: { $0["use"] == "home" }):
+                stored.firstIndex { $0["use"] == nil }
+            default: nil
+            }
+        return stored.enumerated().compactMap { index, item in
+            switch self {
+            case .name:
+                guard item.part(Self.formerMark) == nil else { return nil }
+                return (index, index == standIn ? item.with("use", "usual") : item)
+            case .address:
+                let places = ["city", "district"].compactMap { item[$0] }
+                let lined =
+                    places.isEmpty ? item : item.with("line", items: item.items("line") + places)
+                return (index, index == standIn ? lined.with("use", "home") : lined)
+            case .telecom: return item["use"] == "old" ? nil : (index, item)
+            case .contact, .generalPractitioner, .extension: return (index, item)
+            }
+        }
+    }
+
+    /// The list to store once the shown items have become `updated`. Items that PDS does not show stay, and unchanged
+    /// ones keep the elements that it does not show.
+    func merge(_ updated: [JSONValue], into stored: [JSONValue], today: String) -> [JSONValue] {
+        let before = items(shownOf: stored)
+        let current = updated.map { item in
+            guard let old = before.first(where: { $0.shown[key] == item[key] }),
+                old.shown.isEquivalent(to: item)
+            else { return item }
+            return self == .extension ? stored[old.index] : stored[old.index].with("id", item["id"])
+        }
+        var hidden = stored.indices.filter { index in !before.contains { $0.index == index } }
+            .map { stored[$0] }
+        if self == .extension {
+            // A repetition of a changed extension would otherwise take its place.
+            hidden.removeAll { item in
+                before.contains {
+                    $0.shown[key] == item[key] && !updated.contains(where: $0.shown.isEquivalent)
+                }
+            }
+        }
+        var former = hidden.filter { $0.part(Self.formerMark) != nil }
+        for old in before.map(\.shown) where !searchable.isEmpty {
+            let new = updated.first { $0[key] == old[key] }
+            if searchable.contains(where: { old[$0] != new?[$0] }) {
+                former.append(Self.retired(old, today: today))
+            }
+        }
+        return current + hidden.filter { $0.part(Self.formerMark) == nil }
+            + former.suffix(PatientShapes.itemsMax)
+    }
+
+    /// The members by which a search finds a patient.
+    private var searchable: [String] {
+        switch self {
+        case .name: ["family", "given"]
+        case .address: ["postalCode"]
+        case .telecom: ["value"]
+        case .contact, .generalPractitioner, .extension: []
+        }
+    }
+
+    private static func retired(_ item: JSONValue, today: String) -> JSONValue {
+        var period = item["period"] ?? [:]
+        let end = min(period["end"]?.string ?? today, today)
+        period = period.with("end", .string(max(end, period["start"]?.string ?? end)))
+        let mark: JSONValue = ["url": .string(formerMark), "valueBoolean": true]
+        return item.with("id", nil).with("use", "old").with("period", period)
+            .with("extension", items: item.items("extension") + [mark])
+    }
+}

@@ -1,0 +1,101 @@
+import JSON
+
+/// An error as the NHS's APIs report it: an HTTP status and a code of `Spine-ErrorOrWarningCode`.
+///
+/// Its diagnostics can quote the request, so they are never logged.
+package struct ServiceError: Error, Equatable, Sendable {
+    package enum Code: String, Sendable {
+        case accessDenied = "ACCESS_DENIED"
+        case accessDeniedLevel = "ACCESS_DENIED_LEVEL"
+        case additionalProperties = "ADDITIONAL_PROPERTIES"
+        case badRequest = "BAD_REQUEST"
+        case forbiddenUpdate = "FORBIDDEN_UPDATE"
+        case internalError = "INTERNAL_SERVER_ERROR"
+        case invalidParameter = "INVALID_PARAMETER"
+        case invalidResourceID = "INVALID_RESOURCE_ID"
+        case invalidSearchData = "INVALID_SEARCH_DATA"
+        case invalidUpdate = "INVALID_UPDATE"
+        case invalidValue = "INVALID_VALUE"
+        case invalidated = "INVALIDATED_RESOURCE"
+        case missingValue = "MISSING_VALUE"
+        case multipleMatches = "MULTIPLE_MATCHES"
+        case notFound = "RESOURCE_NOT_FOUND"
+        case notWellFormed = "MESSAGE_NOT_WELL_FORMED"
+        case preconditionFailed = "PRECONDITION_FAILED"
+        case serviceUnavailable = "SERVICE_UNAVAILABLE"
+        case singleMatch = "SINGLE_MATCH"
+        case tooFewValues = "TOO_FEW_VALUES_SUBMITTED"
+        case tooManyMatches = "TOO_MANY_MATCHES"
+        case tooManyRequests = "TOO_MANY_REQUESTS"
+        case tooManyValues = "TOO_MANY_VALUES_SUBMITTED"
+        case unableToCallService = "UNABLE_TO_CALL_SERVICE"
+        case unprocessable = "UNPROCESSABLE_ENTITY"
+        case unsupportedCharacters = "UNSUPPORTED_CHARACTERS_IN_FIELD"
+        case unsupportedService = "UNSUPPORTED_SERVICE"
+        case unsupportedValue = "UNSUPPORTED_VALUE"
+        case validationError = "VALIDATION_ERROR"
+        case versionMismatch = "RESOURCE_VERSION_MISMATCH"
+    }
+
+    package var status: Int
+    package var code: Code
+    package var diagnostics: String
+
+    /// - Parameter status: nil for the code's usual one.
+    package init(_ code: Code, _ diagnostics: String, status: Int? = nil) {
+        self.status = status ?? code.details.status
+        self.code = code
+        self.diagnostics = diagnostics
+    }
+
+    /// - Parameter system: the URL under which the API publishes the codes.
+    package func operationOutcome(system: String) -> JSONValue {
+        let coding: JSONValue = [
+            "system": .string(system), "version": "1", "code": .string(code.rawValue),
+            "display": .string(code.details.display),
+        ]
+        let issue: JSONValue = [
+            "severity": code == .tooManyMatches ? "information" : "error",
+            "code": .string(code.details.issueType), "details": ["coding": [coding]],
+            "diagnostics": .string(diagnostics),
+        ]
+        return ["resourceType": "OperationOutcome", "issue": [issue]]
+    }
+}
+
+extension ServiceError.Code {
+    fileprivate var details: (status: Int, issueType: String, display: String) {
+        switch self {
+        case .accessDenied: (403, "forbidden", "Access denied")
+        case .accessDeniedLevel: (403, "forbidden", "Higher level permissions are needed")
+        case .additionalProperties: (400, "value", "Additional properties are not allowed")
+        case .badRequest: (400, "invalid", "Bad request")
+        case .forbiddenUpdate: (403, "forbidden", "Update is forbidden")
+        case .internalError: (500, "exception", "Internal server error")
+        case .invalidParameter: (400, "invalid", "Invalid search parameter")
+        case .invalidResourceID: (400, "value", "Resource Id is invalid")
+        case .invalidSearchData: (400, "value", "Search data is invalid")
+        case .invalidUpdate: (400, "structure", "Update is invalid")
+        case .invalidValue: (400, "value", "Provided value is invalid")
+        case .invalidated: (404, "not-found", "Resource has been invalidated")
+        case .missingValue: (400, "required", "Required value is missing")
+        case .multipleMatches: (200, "structure", "Multiple matches found")
+        case .notFound: (404, "not-found", "Resource not found")
+        case .notWellFormed: (400, "invalid", "Message not well formed")
+        case .preconditionFailed: (412, "structure", "Required condition was not fulfilled")
+        case .serviceUnavailable: (503, "timeout", "Service unavailable")
+        case .singleMatch: (200, "structure", "Single match found")
+        case .tooFewValues: (400, "value", "Too few values submitted")
+        case .tooManyMatches: (200, "multiple-matches", "Too many matches")
+        case .tooManyRequests: (429, "throttled", "Too many requests")
+        case .tooManyValues: (400, "value", "Too many values submitted")
+        case .unableToCallService: (408, "timeout", "Unable to call service")
+        case .unprocessable: (422, "business-rule", "Unprocessable entity")
+        case .unsupportedCharacters: (400, "value", "Unsupported characters in field")
+        case .unsupportedService: (400, "processing", "Unsupported service")
+        case .unsupportedValue: (400, "value", "Provided value is unsupported")
+        case .validationError: (400, "invalid", "Validation error")
+        case .versionMismatch: (409, "conflict", "Resource version mismatch")
+        }
+    }
+}
