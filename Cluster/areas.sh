@@ -22,6 +22,8 @@ fhir-cases       test  first   Tests/FHIR/cases_test.py
 fhir-http        test  first   Tests/FHIR/http_test.py
 fhir-clients     test  first   Tests/FHIR/clients_test.py
 fhir-cli         test  second  Tests/FHIR/cli_test.py
+pds              test  first   Tests/NHS/pds_test.py
+nrl              test  first   Tests/NHS/nrl_test.py
 sealed           test  first   Tests/Recovery/sealed_test.py
 s3               test  first   Tests/Recovery/s3_test.py
 archive          test  second  Tests/Recovery/archive_test.py
@@ -71,6 +73,8 @@ watches          full  first   Tests/Clients/watch_test.py
 fhir-export      full  first   Tests/FHIR/export_test.py
 fhir-reindex     full  first   Tests/FHIR/reindex_test.py
 fhir-hooks       full  second  Tests/FHIR/subscriptions_test.py
+nhs-access       full  first   Tests/NHS/access_test.py
+nhs-failover     full  second  Tests/NHS/failover_test.py
 console          full  second  Tests/Console/browser_test.py
 secure-restore   full  second  Tests/Security/restore_test.py
 alert-rules      full  first   Tests/Monitoring/rules_test.py

@@ -74,6 +74,8 @@ install_packages "${BUILD_PACKAGES[@]}" || exit 1
 install_packages "${TEST_PACKAGES[@]}" || [ -z "${SPINE_CI:-}" ] || tally 0 1 0
 
 ! wanted lab || install_packages "${LAB_PACKAGES[@]}" || echo "The lab's tools could not be installed; its test is skipped"
+! wanted pds nrl nhs-access nhs-failover || install_packages "${NHS_PACKAGES[@]}" ||
+    echo "The schema validator could not be installed; PDS and NRL responses are not validated"
 ! wanted package || install_packages "${PACKAGE_TEST_PACKAGES[@]}" || true
 ! wanted charts kubernetes terraform || install_packages python3-yaml shellcheck || true
 ! wanted charts kubernetes || install_conda kubernetes "${KUBERNETES_TOOLS[@]}" || true

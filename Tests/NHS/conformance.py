@@ -1,0 +1,62 @@
+"""The checks that end each test: its responses were validated, and it saw its share of the documented errors."""
+
+import copy
+
+import clients
+import descriptions
+
+# docs/reference/nrl.md: "A search that finds nothing returns an empty bundle, never 404."
+NEVER_RETURNED = {("producer", "searchDocumentReference", 404, "RESOURCE_NOT_FOUND"),
+                  ("producer", "searchPostDocumentReference", 404, "RESOURCE_NOT_FOUND")}
+# Any operation can be oversized, time out, be throttled or find the server not ready.
+ALWAYS_ALLOWED = (408, 413, 429, 503)
+# Errors that the operation's own table lacks.
+ADDED = {
+    # The example under that table has it.
+    ("pds", "create-patient", 400, "INVALID_UPDATE"),
+    # "Patient cannot perform this action", as for the other operations.
+    ("pds", "search-patient", 403, "ACCESS_DENIED"), ("pds", "get-related-people", 403, "ACCESS_DENIED"),
+    # docs/reference/nrl.md: another organisation's ODS code, or a pointer type that the credentials do not cover.
+    ("consumer", "searchDocumentReference", 403, "ACCESS_DENIED"),
+    ("consumer", "searchPostDocumentReference", 403, "ACCESS_DENIED")}
+
+
+def area_of(row):
+    """The test area that must see a documented error. Every row has one."""
+    api, _, status, code = row
+    if status in (408, 503):
+        return "nhs-failover"
+    if status in (401, 403, 429) and code != "FORBIDDEN_UPDATE":
+        return "nhs-access"
+    return "pds" if api == "pds" else "nrl"
+
+
+def check(checks, area):
+    if descriptions.UNAVAILABLE:
+        checks.skip("schema validation and the error tables", descriptions.UNAVAILABLE, count=3)
+        return
+    checks.expect(f"all {len(clients.validated)} responses match the OpenAPI schemas",
+                  clients.validated and not clients.violations, "\n".join(sorted(clients.violations)) or "none was sent")
+    documented = descriptions.documented_errors()
+    wanted = {row for row in documented - NEVER_RETURNED if area_of(row) == area}
+    checks.expect(f"{len(wanted)} of the {len(documented)} documented errors belong here, and each was returned",
+                  wanted and wanted <= clients.errors, f"never returned: {sorted(wanted - clients.errors)}")
+    others = {row for row in clients.errors - (documented - NEVER_RETURNED) - ADDED if row[2] not in ALWAYS_ALLOWED}
+    checks.expect("no operation returned an error that its description lacks", not others, sorted(others))
+
+
+def check_validator(checks, response, changes):
+    """`changes`: by name, functions that make a valid body invalid."""
+    name = "the validator rejects doctored responses"
+    if descriptions.UNAVAILABLE:
+        checks.skip(name, descriptions.UNAVAILABLE)
+        return
+    with checks.check(name):
+        real = response()
+        assert not descriptions.violations(real.operation, 200, real.headers, real.json)
+        assert descriptions.violations(real.operation, 202, real.headers, real.json)
+        assert descriptions.violations(real.operation, 200, real.headers | {"x-request-id": "1"}, real.json)
+        for what, change in changes.items():
+            body = copy.deepcopy(real.json)
+            change(body)
+            assert descriptions.violations(real.operation, 200, real.headers, body), f"accepted {what}"

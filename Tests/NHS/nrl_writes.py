@@ -1,0 +1,154 @@
+"""NRL: create, update, delete and supersede, and who may do them."""
+
+import people as p
+import pointers as n
+from clients import new_id
+from harness import together
+from pointers import about, pointer
+
+MALFORMED, UNPROCESSABLE = (400, "MESSAGE_NOT_WELL_FORMED"), (422, "UNPROCESSABLE_ENTITY")
+# (a path in a valid pointer, its new value or None to remove it, the error)
+INVALID = [
+    *[(field, None, MALFORMED) for field in (
+        "resourceType", "status", "subject", "custodian", "type", "category", "author", "content", "context",
+        "context/practiceSetting", "content/0/attachment", "content/0/format", "content/0/extension",
+        "content/0/attachment/url", "content/0/attachment/contentType", "type/coding/0/display")],
+    ("resourceType", "Patient", MALFORMED), ("status", "superseded", MALFORMED), ("docStatus", "draft", MALFORMED),
+    ("content", [], MALFORMED), ("pets", "cat", MALFORMED), ("content/0/attachment/creation", "today", MALFORMED),
+    ("author", [n.identified(p.ODS, n.OURS)] * 2, MALFORMED), ("content/0/format/code", "urn:other", MALFORMED),
+    ("subject/identifier/system", "https://example.org/mrn", MALFORMED),
+    ("subject/identifier/value", p.INVALID_NUMBER, UNPROCESSABLE), ("category/0", n.snomed(n.OBSERVATIONS), UNPROCESSABLE),
+    ("type", n.snomed("22232009"), UNPROCESSABLE), ("context/related", None, UNPROCESSABLE),
+    ("content/0/attachment/url", "https://example.org/plan.pdf", UNPROCESSABLE),
+    # Either class of error fits these.
+    ("content/0/extension/0", None, None), ("content/0/attachment/contentType", "pdf", None),
+    ("content/0/extension/0/valueCodeableConcept/coding/0/code", "liquid", None), ("author/0/identifier/value", "?", None),
+]
+
+
+def changed(body, path, value):
+    *steps, last = [int(step) if step.isdigit() else step for step in path.split("/")]
+    parent = body
+    for step in steps:
+        parent = parent[step]
+    if value is None:
+        del parent[last]
+    else:
+        parent[last] = value
+    return body
+
+
+def check_changes(checks, ours, theirs, fhir):
+    with checks.check("a create assigns the id and date, and stores the pointer at /fhir"):
+        body = pointer(p.number(), description="Zoë's plan")
+        response = ours.create(body | {"id": "Y05868-mine", "date": "2001-01-01T00:00:00Z"}).ok(201)
+        base, _, created = response.headers["location"].rpartition("/DocumentReference/")
+        assert (base, response.code) == (ours.base, "RESOURCE_CREATED") and created.startswith("Y05868-")
+        found = ours.read(created).ok().json
+        assert found == body | {key: found[key] for key in ("id", "date", "meta")}, found
+        assert created != "Y05868-mine" and found["date"][:10] >= p.day(-1)
+        assert fhir.get(f"DocumentReference/{created}")["meta"]["tag"] == [{"system": "urn:spine:nrl", "code": "pointer"}]
+
+    with checks.check("an invalid pointer is neither created nor updated"):
+        number = p.number()
+        target = ours.add(pointer(number))
+        for path, value, error in INVALID:
+            for response in (ours.create(changed(pointer(number), path, value)),
+                             ours.update(target, changed(pointer(number, id=target), path, value))):
+                assert (response.status, response.code) in ([error] if error else [MALFORMED, UNPROCESSABLE]), (path, response)
+        ours.create(pointer(number), {"Content-Type": "application/fhir+xml"}).error(400, "BAD_REQUEST", "Content-Type")
+        assert ours.search(about(number)).ids == [target] and fhir.versions(f"DocumentReference/{target}") == 1
+
+    with checks.check("a repeated create writes nothing, even after the pointer is deleted"):
+        number = p.number()
+        for headers in ({"X-Correlation-ID": new_id()}, {"X-Request-ID": new_id()}):
+            created, = set(together([lambda headers=headers: ours.add(pointer(number), headers)] * 4))
+            assert ours.search(about(number)).ids == [created]
+            ours.delete(created).ok()
+            assert ours.add(pointer(number), headers) == created and ours.search(about(number)).ids == []
+
+    with checks.check("different pointers may share an X-Correlation-ID"):
+        number, headers = p.number(), {"X-Correlation-ID": "one admission"}
+        created = [ours.add(pointer(number, kind), headers) for kind in (n.CRISIS_PLAN, n.NEWS2)]
+        assert sorted(ours.search(about(number)).ids) == sorted(created)
+
+    with checks.check("an update changes a pointer, except for its fixed fields"):
+        number, master = p.number(), {"system": "urn:ietf:rfc:3986", "value": "urn:oid:1.2.3"}
+        target = ours.add(pointer(number, masterIdentifier=master))
+        before = ours.read(target).ok().json
+        for change in ({"subject": n.identified(p.NHS_NUMBER, p.number())}, {"type": n.snomed(n.END_OF_LIFE_PLAN)},
+                       {"masterIdentifier": master | {"value": "urn:oid:1.2.4"}}, {"date": "2001-01-01T00:00:00Z"}):
+            ours.update(target, before | change).error(*UNPROCESSABLE, naming=next(iter(change)))
+        assert ours.update(target, before | {"custodian": n.identified(p.ODS, n.THEIRS)}).status in (403, 422)
+        ours.update(target, before | {"id": "Y05868-other"}).error(400, "BAD_REQUEST")
+        assert ours.read(target).json == before
+        ours.update(target, before | {"docStatus": "amended"}).ok()
+        ours.update(target, pointer(number, id=target, masterIdentifier=master, docStatus="final")).ok()
+        after = ours.read(target).json
+        assert after == before | {"docStatus": "final", "meta": after["meta"]}, after
+
+    with checks.check("a deleted pointer is gone, cannot be updated, and stays in the history"):
+        number = p.number()
+        target = ours.add(pointer(number))
+        for missing in (target, target, "Y05868-never"):
+            ours.delete(missing).ok()
+            ours.read(missing).error(404, "RESOURCE_NOT_FOUND")
+            ours.update(missing, pointer(number, id=missing)).error(404, "RESOURCE_NOT_FOUND")
+        assert ours.search(about(number)).ids == [] and fhir.versions(f"DocumentReference/{target}") == 2
+
+    with checks.check("an organisation reaches only its own pointers, even if its code is a prefix of another"):
+        number = p.number()
+        target = ours.add(pointer(number))
+        for code in (n.THEIRS, n.OURS[:-1]):
+            headers = {"NHSD-End-User-Organisation-ODS": code}
+            for response in (theirs.read(target, headers), theirs.delete(target, headers),
+                             theirs.update(target, pointer(number, id=target), headers),
+                             theirs.update(target, pointer(number, custodian=code, id=target), headers),
+                             theirs.create(pointer(number), headers),
+                             theirs.create(pointer(number, custodian=code, replaces=[target]), headers)):
+                response.error(403, "ACCESS_DENIED")
+            assert theirs.search(about(number), headers).ids == []
+        assert fhir.versions(f"DocumentReference/{target}") == 1
+
+
+def check_supersede(checks, ours, consumer):
+    with checks.check("a supersede replaces several pointers, and can be repeated"):
+        number, headers = p.number(), {"X-Request-ID": new_id()}
+        kept, *old = [ours.add(pointer(number)) for _ in range(3)]
+        new = ours.add(pointer(number, replaces=old), headers)
+        assert ours.add(pointer(number, replaces=old), headers) == new
+        assert consumer.search(about(number)).ids == [new, kept]
+        consumer.read(old[0]).error(404, "RESOURCE_NOT_FOUND")
+        ours.update(new, ours.read(new).json | {"docStatus": "final"}).ok()
+
+    with checks.check("a supersede with one bad target changes nothing"):
+        number = p.number()
+        good, other_type = ours.add(pointer(number)), ours.add(pointer(number, n.END_OF_LIFE_PLAN))
+        for bad, error in (("Y05868-never", (404, "RESOURCE_NOT_FOUND")), (other_type, UNPROCESSABLE),
+                           (ours.add(pointer(p.number())), UNPROCESSABLE)):
+            ours.create(pointer(number, replaces=[good, bad])).error(*error)
+        assert ours.create(pointer(number, replaces=[good] + [f"Y05868-{i}" for i in range(100)])).status in (400, 422)
+        assert consumer.search(about(number)).ids == [other_type, good]
+
+    with checks.check("neither another relation nor an update supersedes"):
+        number = p.number()
+        first = ours.add(pointer(number))
+        second = ours.add(changed(pointer(number, replaces=[first]), "relatesTo/0/code", "appends"))
+        ours.update(second, pointer(number, id=second, replaces=[first])).error(*UNPROCESSABLE)
+        assert consumer.search(about(number)).ids == [second, first]
+
+    with checks.check("of racing supersedes one wins, and a consumer always sees exactly one pointer"):
+        check_race([ours] * 4, consumer)
+
+
+def check_race(producers, consumer):
+    number = p.number()
+    current = producers[0].add(pointer(number))
+    for _ in range(4):
+        body = pointer(number, replaces=[current])
+        *responses, seen = together([*[lambda nrl=nrl, body=body: nrl.create(body) for nrl in producers],
+                                     lambda: [consumer.search(about(number)).ids for _ in range(4)]])
+        assert sorted(response.status for response in responses) == [201] + [404] * (len(producers) - 1), responses
+        assert all(len(ids) == 1 for ids in seen), seen
+        current, = consumer.search(about(number)).ids
+        assert any(response.headers.get("location", "").endswith(current) for response in responses)

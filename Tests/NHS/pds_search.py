@@ -1,0 +1,158 @@
+"""PDS: search."""
+
+import people as p
+
+BORN = "birthdate=eq2010-10-22"
+FUZZY = "_fuzzy-match=true"
+POPULATION = {
+    "jane": p.full_patient("Smith", "Jane,Anne", "2010-10-22", extension=[p.pharmacy(), p.language()], name=[
+        p.name("Smith", "Jane,Anne"), p.name("Smith", "Janey", "nickname"), p.name("Doe", "Baby", "temp"),
+        p.name("Parker", "Jane", "maiden")], address=[
+        p.address(), p.address("YO21 3AA", "temp", text="Second Home", period={"start": "2020-01-01"})]),
+    "smythe": p.patient("Smythe", "Jane", "2010-10-22", address=[p.address("LS11 6AD")]),
+    "john": p.patient("Smith", "John Paul,James", "2010-10-22", gender="male", address=[p.address("M1 1AE")]),
+    "older": p.patient("Smith", "Jane", "2010-10-20", deceasedDateTime="2020-03-04T10:00:00+00:00",
+                       extension=[p.death_notice()]),
+    "adam": p.patient("Thomas", "Adam", "2010-10-22", gender="male"),
+    "thomas": p.patient("Adam", "Thomas", "2010-10-22", gender="male"),
+    "zoe": p.patient("Kociński", "Zoë", "2010-10-22"),
+    "double": p.patient("O'Reilly-Jones", "Siân", "2010-10-22"),
+    "partial": p.patient("Smith", "Vera", "2009"),
+    "no number": p.patient("Smith", "Jane", "2010-10-22", id="local-1"),
+}
+MATCHES = {
+    "family name and birth date": {
+        f"family=Smith&{BORN}": "jane john", f"family=sMITH&{BORN}&gender=male": "john", f"family=Smit&{BORN}": "",
+        f"family=Smith&{BORN}&gender=unknown": "", "family=Smith&birthdate=eq2010-10-21": "",
+        f"family=kocinski&given=ZOE&{BORN}": "zoe", f"family=O'Reilly-Jones&{BORN}": "double",
+        f"family=Thomas&given=Adam&{BORN}": "adam", "family=Smith&birthdate=eq2009-01-01": "partial"},
+    "given names": {
+        f"family=Smith&given=Jane&{BORN}": "jane", f"family=Smith&given=Jane&given=Anne&{BORN}": "jane",
+        f"family=Smith&given=Anne&{BORN}": "", f"family=Smith&given=Jane&given=Mary&{BORN}": "",
+        f"family=Smith&given=John Paul&given=James&{BORN}": "john", f"family=Smith&given=Janey&{BORN}": "jane",
+        f"family=Doe&given=Baby&{BORN}": "jane", f"family=Doe&given=Jane&{BORN}": ""},
+    "wildcards": {
+        f"family=Sm*&{BORN}": "jane john smythe", f"family=Sm*t*&{BORN}": "jane john smythe",
+        f"family=Sm*e&{BORN}": "smythe", f"family=Smith*&{BORN}": "jane john", f"family=Smith&given=Jo*&{BORN}": "john",
+        f"family=Smith&given=Ann*&{BORN}": "", f"family=Sm.*&{BORN}": ""},
+    "date ranges": {
+        "family=Smith&birthdate=ge2010-10-20&birthdate=le2010-10-22": "jane john older",
+        "family=Smith&birthdate=le2010-10-23&birthdate=ge2010-10-21": "jane john",
+        "family=Smith&birthdate=ge2010-10-21": "jane john", "family=Smith&birthdate=le2010-10-21": "older partial",
+        "family=Sm*&birthdate=ge2010-01-01&death-date=eq2020-03-04": "older",
+        "family=Smith&birthdate=ge2010-01-01&death-date=ge2020-01-01&death-date=le2020-03-04": "older",
+        "family=Smith&birthdate=ge2010-01-01&death-date=ge2020-03-05": ""},
+    "postcodes": {
+        f"family=Sm*&{BORN}&address-postalcode=ls16ae": "jane", f"family=Sm*&{BORN}&address-postcode=L S1 6AE": "jane",
+        f"family=Sm*&{BORN}&address-postalcode=LS*": "jane smythe", f"family=Sm*&{BORN}&address-postalcode=LS1": "",
+        f"family=Sm*&{BORN}&address-postalcode=YO21 3AA": "jane"},
+    "practice, telephone and email": {
+        f"family=Sm*&{BORN}&general-practitioner=y12345": "jane", f"family=Sm*&{BORN}&general-practitioner=Y1234": "",
+        f"family=Sm*&{BORN}&phone=01632 960587&email=ADA@example.org": "jane", f"family=Sm*&{BORN}&phone=0163": "",
+        f"family=Sm*&{BORN}&phone=01632960587&email=eve@example.org": "", f"family=Sm*&{BORN}&phone=01632960111": ""},
+    "former names": {
+        f"family=Parker&{BORN}": "", f"family=Parker&{BORN}&_history=false": "",
+        f"family=Parker&{BORN}&_history=true": "jane", f"family=Parker&given=Jane&{BORN}&{FUZZY}&_history=false": "jane"},
+    "fuzzy matching": {
+        f"family=Smyth&given=Jayne&{BORN}&gender=female&{FUZZY}": "jane smythe",
+        f"family=Jane&given=Smith&{BORN}&gender=female&{FUZZY}": "jane smythe",
+        f"family=Kocinsky&given=Zoe&{BORN}&{FUZZY}": "zoe", f"family=Jones&given=Sian&{BORN}&{FUZZY}": "double",
+        f"family=Rhomas&given=Adam&{BORN}&{FUZZY}": "adam thomas", f"family=Taylor&given=Jane&{BORN}&{FUZZY}": "",
+        f"family=Smyth&{BORN}&gender=female&address-postalcode=LS1 6AE&{FUZZY}": "jane",
+        f"given=Jayne&{BORN}&gender=female&address-postalcode=LS11 6AD&{FUZZY}": "smythe",
+        f"family=Smyth&given=Jane&birthdate=ge2010-10-19&birthdate=le2010-10-21&{FUZZY}": "older"},
+    "exact matching": {
+        f"family=Smith&given=Jane&{BORN}&_exact-match=true": "jane", f"family=Sm*&{BORN}&_exact-match=true": "",
+        f"family=Smythe&given=Jane&{BORN}&{FUZZY}&_exact-match=true": "smythe"},
+}
+INCOMPLETE = ("MISSING_VALUE", "INVALID_SEARCH_DATA")
+INVALID = ("INVALID_VALUE", "INVALID_SEARCH_DATA")
+REJECTED = {
+    "": ("UNSUPPORTED_SERVICE",),
+    "family=Smith": INCOMPLETE, BORN: INCOMPLETE, f"given=Jane&{BORN}": INCOMPLETE,
+    "email=j.smith@example.com&phone=0163": INCOMPLETE, f"family=Smith&{BORN}&{FUZZY}": INCOMPLETE,
+    f"family=Smith&{BORN}&gender=male&{FUZZY}": INCOMPLETE, f"family=Smith&given=Jane&{FUZZY}": INCOMPLETE,
+    f"given=Jane&{BORN}&address-postalcode=LS1 6AE&{FUZZY}": INCOMPLETE,
+    f"family=Smith&{BORN}&address-postcode=LS1 6AE&address-postalcode=LS1 6AE": ("INVALID_SEARCH_DATA",),
+    f"family=Smith&{BORN}&invalidParam=123": ("ADDITIONAL_PROPERTIES",),
+    f"family=Smith&{BORN}&gender=mal": ("INVALID_VALUE",),
+    f"family=S*&{BORN}": INVALID, f"family=*mith&{BORN}": INVALID, f"family=Smith&given=J*&{BORN}": INVALID,
+    f"family=Smith&{BORN}&address-postalcode=L*": INVALID, f"family=Sm*&given=Jane&{BORN}&{FUZZY}": INVALID,
+    f"family=Smith&given=Jane&{BORN}&address-postalcode=LS*&{FUZZY}": INVALID,
+    f"family={'a' * 36}&{BORN}": INVALID, f"family=Smith&given={'a' * 36}&{BORN}": INVALID,
+    f"family=&{BORN}": INVALID + INCOMPLETE, f"family=Smith&family=Jones&{BORN}": INVALID,
+    "family=Smith&birthdate=22/10/2010": INVALID, "family=Smith&birthdate=eq2010-02-30": INVALID,
+    "family=Smith&birthdate=gt2010-10-22": INVALID, f"family=Smith&{BORN}&death-date=eq2020": INVALID,
+    "family=Smith&birthdate=ge2011-01-01&birthdate=le2010-01-01": INVALID,
+    f"family=Smith&{BORN}&_max-results=0": INVALID, f"family=Smith&{BORN}&_max-results=51": INVALID,
+    f"family=Smith&{BORN}&_max-results=many": INVALID, f"family=Smith&{BORN}&_history=yes": INVALID,
+}
+
+
+def check(checks, pds, fhir):
+    ids = {label: fhir.put(person) for label, person in POPULATION.items()}
+    labels = {number: label for label, number in ids.items()}
+    for topic, cases in MATCHES.items():
+        with checks.check(f"search: {topic}"):
+            found = {query: " ".join(sorted(labels[i] for i in pds.search(query).ids)) for query in cases}
+            assert found == cases, [f"{q}: '{found[q]}', not '{cases[q]}'" for q in cases if found[q] != cases[q]]
+
+    with checks.check("search: invalid parameters and combinations are rejected"):
+        for query, codes in REJECTED.items():
+            response = pds.search(query)
+            assert response.status == 400 and response.error(400).code in codes, f"{query}: {response}"
+
+    with checks.check("search: a result has only the described subset of the record"):
+        found, = pds.search(f"family=Parker&{BORN}&_history=true&address-postalcode=YO21 3AA").resources
+        assert [name["use"] for name in found["name"]] == ["usual", "nickname", "temp"], found
+        assert [address["use"] for address in found["address"]] == ["home"] and "extension" not in found, found
+        assert all(key in found for key in ("telecom", "contact", "generalPractitioner", "gender", "meta")), found
+        dead, = pds.search("family=Smith&birthdate=eq2010-10-20").resources
+        assert dead["extension"] == [p.death_notice()] and dead["deceasedDateTime"] == "2020-03-04T10:00:00+00:00"
+
+    with checks.check("search: only an exact match scores 1, and the best match is first"):
+        for query, best, second in (("family=Smith&given=Jane&gender=female", "jane", "smythe"),
+                                    ("family=Smythe&given=Jane&gender=female", "smythe", "jane"),
+                                    ("family=Adam&given=Thomas", "thomas", "adam"),
+                                    ("family=Thomas&given=Adam", "adam", "thomas")):
+            scores = pds.search(f"{query}&{BORN}&{FUZZY}").scores
+            assert list(scores) == [ids[best], ids[second]] and 1 == scores[ids[best]] > scores[ids[second]] > 0, scores
+        # The weights of docs/reference/pds.md.
+        assert abs(pds.search(f"family=Koc*&{BORN}").scores[ids["zoe"]] - (5 * 0.8 + 2) / 7) < 0.001
+        assert abs(pds.search(f"family=Parker&{BORN}&_history=true").scores[ids["jane"]] - (5 * 0.9 + 2) / 7) < 0.001
+
+    with checks.check("search: in a fuzzy search, the practice and the date of death change only the score"):
+        for label, query, right, wrong in (
+                ("jane", f"{BORN}&general-practitioner=", "Y12345", "Y99999"),
+                ("older", "birthdate=eq2010-10-20&death-date=", "eq2020-03-04", "eq2021-01-01")):
+            scores = [pds.search(f"family=Smith&given=Jane&{FUZZY}&{query}{value}").scores for value in (right, wrong)]
+            assert 1 == scores[0][ids[label]] > scores[1][ids[label]], scores
+
+    with checks.check("search: more matches than _max-results, by default 50, are TOO_MANY_MATCHES"):
+        assert len(pds.search(f"family=Sm*&{BORN}&_max-results=3").ids) == 3
+        pds.search(f"family=Sm*&{BORN}&_max-results=2").error(200, "TOO_MANY_MATCHES")
+        crowd = [p.patient("Patel", born="2012-01-01") for _ in range(50)]
+        entries = [{"resource": one, "request": {"method": "PUT", "url": f"Patient/{one['id']}"}} for one in crowd]
+        assert fhir.request("POST", "", {"resourceType": "Bundle", "type": "transaction", "entry": entries}).status == 200
+        assert sorted(pds.search("family=Patel&birthdate=eq2012-01-01").ids) == [one["id"] for one in crowd]
+        last = fhir.put(p.patient("Patel", born="2012-01-01", gender="male"))
+        pds.search("family=Patel&birthdate=eq2012-01-01").error(200, "TOO_MANY_MATCHES")
+        assert pds.search("family=Patel&birthdate=eq2012-01-01&gender=male&_max-results=1").ids == [last]
+
+    with checks.check("search: values that an update replaced match only with history, and are not returned"):
+        born = p.birthday()
+        number = fhir.put(p.full_patient("Whitlock", born=born))
+        pds.update(number, [p.replace("/name/0", p.name("Garnett", id="n1")),
+                            p.replace("/address/0", p.address("HU1 1AA", id="a1")),
+                            p.replace("/telecom/0", p.telecom("01632960999", id="t1")),
+                            p.test("/telecom/1/id", "t2"), p.remove("/telecom/1")]).ok()
+        assert pds.search(f"family=Garnett&birthdate=eq{born}&address-postalcode=HU1 1AA").ids == [number]
+        for former in ("family=Whitlock", "family=Garnett&address-postalcode=LS1 6AE",
+                       "family=Garnett&phone=01632960587", "family=Garnett&email=ada@example.org"):
+            query = f"{former}&given=Ada&birthdate=eq{born}"
+            assert pds.search(query).ids == [], query
+            for option in ("_history=true", FUZZY):
+                response = pds.search(f"{query}&{option}")
+                assert response.ids == [number], query
+                assert not any(old in response.text for old in ("Whitlock", "LS1 6AE", "01632960587", "ada@")), response
+        assert "Whitlock" not in pds.read(number).text
