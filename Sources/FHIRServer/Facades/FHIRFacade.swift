@@ -12,7 +12,7 @@ package protocol FHIRFacade: Sendable {
     /// Of all its responses.
     var contentType: String { get }
 
-    /// Routes a request, whose caller has been authenticated.
+    /// Routes a request. It must have no effect, because the caller may not have been admitted.
     func operation(for request: FacadeRequest) throws -> FacadeOperation
 
     /// - Parameter error: one that the facade threw, or a `FHIRFailure` of the server or the store.
@@ -21,7 +21,6 @@ package protocol FHIRFacade: Sendable {
 
 /// The head of a request to a facade.
 package struct FacadeRequest: Sendable {
-    /// HEAD appears as GET.
     package let method: String
     /// The decoded segments below the mount.
     package let path: [String]

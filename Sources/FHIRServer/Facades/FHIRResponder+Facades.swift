@@ -18,11 +18,12 @@ extension FHIRResponder {
         var operation: FacadeOperation?
         var result: FacadeResponse
         var audit: RequestAudit?
+        var isAdmitted = false
         do {
             if let preflight = try service.settings.cors.preflight(head) { return (preflight, nil) }
             let peer = upload.channel.remoteAddress
             let admitted = try await admit(nil, head, peer, requestID).service
-            audit = admitted.audit
+            (audit, isAdmitted) = (admitted.audit, true)
             let base = try baseURL(http)
             let request = try Self.request(to: facade, head, base: base, access: admitted.access)
             let routed = try facade.operation(for: request)
@@ -37,6 +38,12 @@ extension FHIRResponder {
             }
         } catch {
             result = Self.response(of: facade, for: error)
+        }
+        if !isAdmitted {
+            // Routed only to name the operation in the metrics.
+            let nobody = FHIRAccess(grant: .nothing, actor: nil)
+            operation = try? facade.operation(
+                for: Self.request(to: facade, head, base: "", access: nobody))
         }
         let (name, isWrite) = (operation?.name ?? "unknown", operation?.isWrite ?? false)
         if result.status == 401 || result.status == 403 {
@@ -54,7 +61,7 @@ extension FHIRResponder {
     ) throws(FHIRFailure) -> FacadeRequest {
         let target = try head.target()
         return FacadeRequest(
-            method: head.method?.rawValue ?? head.methodName,
+            method: head.methodName,
             path: Array(target.path.dropFirst(facade.mount.utf8.count { $0 == UInt8(ascii: "/") })),
             query: target.query.map { ($0.name, $0.value) },
             base: BaseURL.root(of: base) + facade.mount, grant: access.grant, actor: access.actor,

@@ -72,7 +72,8 @@ struct LocatorAPI: FHIRFacade {
                 return operation("delete", isWrite: true) { try delete(id, $0) }
             default:
                 throw ServiceError(
-                    .badRequest, "The \(side) API does not support \(quoted(request.method)) here")
+                    .badRequest, "The \(side) API does not support \(quoted(request.method)) here",
+                    status: request.method == "HEAD" ? 405 : 400)
             }
         }
         throw ServiceError(

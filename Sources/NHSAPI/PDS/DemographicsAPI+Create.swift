@@ -75,21 +75,27 @@ extension DemographicsAPI {
         throws
     {
         guard let check = DuplicateCheck(patient) else { return }
-        var matches: [String: Resource] = [:]
+        var matches: [String: PatientRecord] = [:]
+        var isSecret = false
         try view.trace(check.trace) { candidate, details, _ in
             guard let record = try PatientRecord.surviving(candidate, in: view) else { return true }
             var details = details
             if record.confidentiality != .unrestricted { details.postcodes = [] }
-            if check.isDuplicate(details) { matches[record.number] = record.resource }
+            guard check.isDuplicate(details) else { return true }
+            matches[record.number] = record
+            // Naming the match would make a create a search for a very restricted patient.
+            if [details.confidentiality, record.confidentiality].contains(.veryRestricted) {
+                isSecret = true
+            }
             return matches.count < 2
         }
-        guard let (number, resource) = matches.first else { return }
+        guard let (number, record) = matches.first else { return }
         let prefix = "Unable to create new patient. "
-        guard matches.count == 1 else {
+        guard matches.count == 1, !isSecret else {
             throw ServiceError(
                 .multipleMatches, prefix + "Multiple matches found for supplied demographic data.")
         }
-        store.noteRead(resource)
+        store.noteRead(record.resource)
         throw ServiceError(
             .singleMatch, prefix + "NHS number \(number) found for supplied demographic data.")
     }

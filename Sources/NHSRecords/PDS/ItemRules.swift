@@ -94,7 +94,9 @@ struct ItemRules {
 
     private func tidied(_ sent: JSONValue) -> JSONValue {
         guard let members = sent.object?.members else { return sent }
-        var item = JSONValue.object(JSONObject(members.filter { $0.value != .array([]) }))
+        // FHIR has no empty lists. A required one stays, for the shape to reject.
+        let kept = members.filter { $0.value != .array([]) || $0.name == "relationship" }
+        var item = JSONValue.object(JSONObject(kept))
         func edit(_ name: String, _ change: (Int, String) -> [String]) {
             guard let values = item[name]?.array else { return }
             let edited = values.enumerated().flatMap { index, value in
