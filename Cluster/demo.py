@@ -11,7 +11,7 @@ import traceback
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
-from lib import clinical, definitions, failover, fhir, loading, patients, processes, recovery  # noqa: E402
+from lib import clinical, definitions, failover, fhir, loading, lookups, patients, processes, recovery  # noqa: E402
 from lib.cluster import ClusterError, LocalCluster  # noqa: E402
 from lib.loading import Wrong  # noqa: E402
 
@@ -154,8 +154,13 @@ class Demo:
         server.close()
 
     def lose_leader(self, cluster):
-        self.say("Killing the leader while writing")
+        self.say("Killing the leader, and so its zone, while writing and looking up a patient in PDS")
+        tracing = lookups.Lookups(cluster)
+        self.expected |= tracing.store_patient()
+        self.say(f"  GET {lookups.SEARCH}")
+        tracing.start()
         figures, expected = failover.kill_leader(cluster, self.say)
+        self.note(tracing.finish())
         self.expected |= expected
         self.note(f"leader lost: {figures['acknowledged']} acknowledged writes, none lost "
                   f"({figures['unknown']} ended unknown); writes stood still for "
