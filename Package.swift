@@ -472,7 +472,7 @@ let package = Package(
                 "FHIRXML", "FHIRServer", "FHIRCore", "FHIRSearch", "FHIRSchema", "FHIRValidation",
                 "JSON",
                 "RecordModel", "RecordStore", "StorageEngine",
-                "Primitives", hummingbirdTesting, "AccessModel", nioCore, nioPosix, log,
+                "Primitives", "NHSRecords", hummingbirdTesting, "AccessModel", nioCore, nioPosix, log,
             ]),
         test("SnapshotArchiveTests", ["SnapshotArchive", "RecordModel", "Primitives"]),
         test(

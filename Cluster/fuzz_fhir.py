@@ -13,7 +13,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 INSTRUMENTED = ("JSON", "XMLReading", "FHIRCore", "FHIRPath", "FHIRValidation", "FHIRXML",
-                "FHIRPatch", "AccessModel", "FHIRSearch")
+                "FHIRPatch", "AccessModel", "FHIRSearch", "NHSRecords")
 HARNESS = (
     "Tests/FuzzFHIR/LibFuzzerEntry.swift",
     "Tests/FHIRPathTests/Fuzzing/FHIRPathFuzzer.swift",
@@ -24,6 +24,7 @@ HARNESS = (
     "Tests/XMLReadingTests/FuzzXMLReader.swift",
     "Tests/FHIRServerTests/FuzzSearch.swift",
     "Tests/AccessTests/SMARTFuzz.swift",
+    "Tests/FHIRServerTests/FuzzNHS.swift",
 )
 
 PATIENT = ('{"resourceType":"Patient","id":"a","active":true,"birthDate":"1984-01",'
@@ -58,7 +59,15 @@ SEEDS = {
         "Location?near=53.8|-1.55|10|km",
         "Questionnaire?url:below=http://q.example/forms",
     ],
-    "scopes": ["patient/Observation.rs?category=urn:c|lab&status=final openid", "system/*.read spine/expunge"],
+    "scopes": ["patient/Observation.rs?category=urn:c|lab&status=final openid", "system/*.read spine/expunge",
+               "spine/pds.worker spine/nrl.producer:Y05868?type=1,2"],
+    "nhs": [f"[{body},{PATIENT}]" for body in (
+        '{"patches":[{"op":"add","path":"/name/-","value":{"use":"usual","family":"Ash","period":{"start":"2020-01-01"}}},'
+        '{"op":"test","path":"/name/0/id","value":"1"},{"op":"remove","path":"/name/0"}]}',
+        '{"family":"Sm*","given":"Ada","birthdate":"ge1984-01-01","_history":"true","address-postalcode":"LS1*"}',
+        '{"name":[{"use":"usual","family":"Ash"}],"gender":"male","birthDate":"1990-05-06","address":[],"extension":[]}',
+        '{"subject:identifier":"https://fhir.nhs.uk/Id/nhs-number|9990000018"}',
+        '{"resourceType":"DocumentReference","status":"current","content":[{"attachment":{"url":"ssp://a"}}]}')],
 }
 
 

@@ -35,7 +35,7 @@ extension JSONValue {
 
     func withID(_ id: String) -> JSONValue {
         guard var object else { return self }
-        object.set("id", to: .string(id), after: nil)
+        object.set("id", to: .string(id), after: "resourceType")
         return .object(object)
     }
 }
