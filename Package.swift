@@ -328,7 +328,7 @@ let package = Package(
             name: "RecoveryTools",
             dependencies: [
                 "AccessModel", "AuditTrail",
-                "BackupRepository", "BoltFile", "Cryptography", "FHIRCore", "JSON", "NodeRuntime",
+                "BackupRepository", "BoltFile", "Cryptography", "FHIRCore", "JSON", "MultiRaft", "NodeRuntime",
                 "ObjectStorage", "Primitives", "RecordModel", "RecordStore", "SnapshotArchive",
                 "SpineClient", "StorageEngine", "Threading", "WireProtocol", heap, httpClient,
                 nioCore,

@@ -42,7 +42,10 @@ package struct AccessService: PolicyService {
                     request.keepBytes == 0
                     ? [] : [PolicyChange.setAuditBytesKept(request.keepBytes)]
                 if request.keyspace.isEmpty, !request.reads, !request.writes { return size }
-                guard let keyspace = KeyspaceID(name: request.keyspace) else {
+                // A mistyped name must not leave the intended keyspace unaudited. A deleted one can be turned off.
+                guard let keyspace = KeyspaceID(name: request.keyspace),
+                    store.location(of: keyspace) != .unknown || !request.reads && !request.writes
+                else {
                     throw EtcdError.unknownKeyspace(request.keyspace)
                 }
                 return size + [.setAuditing(keyspace, reads: request.reads, writes: request.writes)]

@@ -130,6 +130,18 @@ extension EntryPoint {
             MethodPath.Maintenance.moveLeader,
             EntryPoint(operate, Etcdserverpb_MoveLeaderRequest.self, .queued)
         ),
+        (MethodPath.Keyspaces.list, EntryPoint(.user).withoutQuorum),
+        (
+            MethodPath.Keyspaces.create,
+            EntryPoint(operate, Spine_V1_CreateKeyspaceRequest.self)
+                .refined(Spine_V1_CreateKeyspaceRequest.self) { entry, request, _ in
+                    if request.allowFewer { entry.requirement = recover }
+                }
+        ),
+        (
+            MethodPath.Keyspaces.delete,
+            EntryPoint(administer, Spine_V1_DeleteKeyspaceRequest.self, approved: true)
+        ),
         (MethodPath.Members.get, EntryPoint(.user).withoutQuorum),
         (
             MethodPath.Members.change,
@@ -138,7 +150,7 @@ extension EntryPoint {
                     // As with MemberAdd: a new member receives every record.
                     let addsMember =
                         switch request.change {
-                        case .addStandby: true
+                        case .addStandby, .addStorage: true
                         case .replace(let replace): replace.learnerID == 0
                         case .drain, .autopilot, nil: false
                         }

@@ -4,6 +4,7 @@ import Primitives
 import RecordModel
 import RecordStore
 import StoreAPI
+import WireProtocol
 
 /// Any admitted user may read the cluster's state, which reveals no record. Changing it needs `Duty.operate`.
 extension SecuredStore {
@@ -45,6 +46,31 @@ extension SecuredStore {
     ) async -> Result<MemberReport, MembershipFailure> {
         if let error = denial(isChange: false, context) { return .failure(.node(error)) }
         return await store.memberReport(supposing: request, context)
+    }
+
+    package func location(of keyspace: KeyspaceID) -> KeyspaceLocation {
+        store.location(of: keyspace)
+    }
+
+    package func keyspaces(linearizable: Bool, _ context: RequestContext) async -> Result<
+        KeyspaceReport, NodeError
+    > {
+        if let error = denial(isChange: false, context) { return .failure(error) }
+        return await store.keyspaces(linearizable: linearizable, context)
+    }
+
+    package func change(_ request: KeyspaceRequest, _ context: RequestContext) async -> Result<
+        Void, EtcdError
+    > {
+        if !controller.cache.wasConfirmed,
+            case .failure(let error) = await controller.cache.confirm()
+        {
+            return .failure(EtcdError(AccessController.beforeWrite(error)))
+        }
+        guard !controller.isEnabled || isForDuty(context) else {
+            return .failure(EtcdError(denied(.permissionDenied, [], context)))
+        }
+        return await store.change(request, context)
     }
 
     package func transferLeader(

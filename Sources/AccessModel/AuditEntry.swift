@@ -54,6 +54,7 @@ package struct AuditEntry: Hashable, Sendable {
         write(requestID, limit: 128)
         write(operation)
         writer.writeVarint(UInt64(keyspace.rawValue))
+        keyspace.writeName(to: &writer)
         write(outcome)
         write(detail, limit: Self.detailBytesMax)
         writer.writeList(keys) { Self.write($1, into: &$0) }
@@ -90,7 +91,8 @@ package struct AuditEntry: Hashable, Sendable {
         address = try text("address")
         requestID = try text("requestID")
         operation = try text("operation")
-        keyspace = KeyspaceID(UInt32(clamping: try reader.readVarint("keyspace")))
+        keyspace = try KeyspaceID(
+            UInt32(clamping: try reader.readVarint("keyspace")), namedBy: &reader)
         outcome = try text("outcome")
         detail = try text("detail")
         for _ in 0..<(try reader.readCount("keys")) {

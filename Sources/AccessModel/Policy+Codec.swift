@@ -21,6 +21,7 @@ extension Policy {
         writer.writeNamed(roles) { writer, permissions in
             writer.writeList(permissions) { writer, permission in
                 writer.write(permission.keyspace.rawValue)
+                permission.keyspace.writeName(to: &writer)
                 writer.write(permission.kind.rawValue)
                 writer.writeLengthPrefixed(permission.key)
                 writer.writeLengthPrefixed(permission.rangeEnd)
@@ -32,7 +33,10 @@ extension Policy {
             writer.writeVarint(limits.bytesInFlight)
         }
         for keyspaces in [auditedReads, auditedWrites] {
-            writer.writeList(keyspaces.sorted()) { $0.write($1.rawValue) }
+            writer.writeList(keyspaces.sorted()) {
+                $0.write($1.rawValue)
+                $1.writeName(to: &$0)
+            }
         }
         writer.writeVarint(auditBytesKept)
         writer.write(twoPerson.isEnabled)
@@ -98,7 +102,7 @@ extension Policy {
     private static func readPermission(_ reader: inout ByteReader) throws(DecodingFailure)
         -> Permission
     {
-        let keyspace = KeyspaceID(try reader.read(UInt32.self, "keyspace"))
+        let keyspace = try KeyspaceID(try reader.read(UInt32.self, "keyspace"), namedBy: &reader)
         let offset = reader.offset
         guard let kind = Permission.Kind(rawValue: try reader.read(UInt8.self, "kind")) else {
             throw .invalid(field: "kind", offset: offset)
@@ -113,7 +117,8 @@ extension Policy {
     > {
         var keyspaces: Set<KeyspaceID> = []
         for _ in 0..<(try reader.readCount("keyspaces")) {
-            keyspaces.insert(KeyspaceID(try reader.read(UInt32.self, "keyspace")))
+            keyspaces.insert(
+                try KeyspaceID(try reader.read(UInt32.self, "keyspace"), namedBy: &reader))
         }
         return keyspaces
     }

@@ -67,6 +67,8 @@ package struct MembersService: StoreService {
             }
         case .addStandby(let standby):
             return .addStandby(newID, addresses: try addresses(standby.peerUrls))
+        case .addStorage(let storage):
+            return .addStorage(newID, addresses: try addresses(storage.peerUrls))
         case .autopilot(let autopilot):
             let (seconds, range) = (autopilot.deadAfterSeconds, Self.deadAfterSeconds)
             guard seconds == 0 || range.contains(seconds) else {
@@ -117,7 +119,7 @@ extension Spine_V1_MemberState {
         role =
             switch member.role {
             case .voter: .voter
-            case .learner: member.isStandby ? .standby : .learner
+            case .learner: member.isStorage ? .storage : member.isStandby ? .standby : .learner
             case .leaving: .leaving
             }
         drained = member.isDrained

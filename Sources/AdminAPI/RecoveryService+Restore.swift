@@ -79,7 +79,7 @@ extension RecoveryService {
         store.auditRequest(operation, call.context(keyspace))
         Task {
             do throws(EtcdError) {
-                if case .begin = command { try await requireEmptyCluster(call) }
+                if case .begin = command { try await requireEmptyCluster(for: keyspace, call) }
                 guard await store.awaitLevel(.two, call.context(keyspace)) else {
                     throw EtcdError.precondition(
                         "a restore needs cluster level 2: every member must be upgraded and "
@@ -96,20 +96,47 @@ extension RecoveryService {
 
     /// Keeps a restore from taking an empty keyspace of a live cluster out of service. A write can
     /// still follow this check; its keyspace then refuses to begin, and the client aborts the others.
-    private func requireEmptyCluster(_ call: ServiceCall) async throws(EtcdError) {
-        for keyspace in Self.keyspaces {
-            switch await store.value(
-                .linearizable, call.context(keyspace), { ($0.revision, $0.restoreProgress.phase) })
-            {
-            case .success(let (revision, phase)):
-                guard phase == .none, revision > .initial else { continue }
-                throw .precondition(
-                    "keyspace is not empty (\(keyspace), revision \(revision)): restore into a new "
-                        + "cluster")
-            // The read is harmless, so its timeout must not look like a write of unknown outcome.
-            case .failure(.readTimedOut): throw .noLeader
-            case .failure(let error): throw EtcdError(error)
+    ///
+    /// The built-in keyspaces begin first, so only they check the created ones.
+    private func requireEmptyCluster(for begun: KeyspaceID, _ call: ServiceCall)
+        async throws(EtcdError)
+    {
+        var keyspaces = Self.keyspaces.map { keyspace in
+            guard case .elsewhere(let holders) = store.location(of: keyspace) else {
+                return ArchiveClient.Keyspace(id: keyspace, holders: [])
             }
+            return ArchiveClient.Keyspace(id: keyspace, holders: holders)
+        }
+        if !begun.isPlaced {
+            guard let created = try? await archive.created() else { throw .noLeader }
+            keyspaces += created
+        }
+        for keyspace in keyspaces {
+            let position = try await position(of: keyspace, call)
+            guard !position.hasRestore_p, position.revision > Revision.initial.rawValue else {
+                continue
+            }
+            throw .precondition(
+                "keyspace is not empty (\(keyspace.id), revision \(position.revision)): restore into a new cluster"
+            )
+        }
+    }
+
+    private func position(of keyspace: ArchiveClient.Keyspace, _ call: ServiceCall)
+        async throws(EtcdError)
+        -> Spine_V1_ArchivePosition
+    {
+        guard keyspace.holders.isEmpty else {
+            guard let position = try? await archive.position(of: keyspace) else { throw .noLeader }
+            return position
+        }
+        switch await store.value(
+            .linearizable, call.context(keyspace.id), { Spine_V1_ArchivePosition($0) })
+        {
+        case .success(let position): return position
+        // The read is harmless, so its timeout must not look like a write of unknown outcome.
+        case .failure(.readTimedOut): throw .noLeader
+        case .failure(let error): throw EtcdError(error)
         }
     }
 
@@ -147,7 +174,9 @@ extension RecoveryService {
     }
 
     private func keyspace(_ name: String) throws(EtcdError) -> KeyspaceID {
-        guard let keyspace = KeyspaceID(name: name), Self.keyspaces.contains(keyspace) else {
+        guard let keyspace = KeyspaceID(name: name), keyspace != .system,
+            store.location(of: keyspace) == .here
+        else {
             throw .unknownKeyspace(name)
         }
         return keyspace

@@ -17,7 +17,7 @@ import WireProtocol
 /// `spine.v1.Recovery`: streams a recovery point out of a running cluster, and takes one into an
 /// empty one (recovery-point.md). Serves etcd's snapshots as well.
 package struct RecoveryService: StoreService {
-    /// What clients see is what is kept: group 0 describes this cluster, not its records.
+    /// The built-in keyspaces that a backup has: group 0 describes this cluster, not its records.
     static let keyspaces: [KeyspaceID] = [.default, .fhir]
     /// A client that does not read for this long has its stream ended.
     private static let stallTimeout: Duration = .seconds(60)
@@ -25,25 +25,30 @@ package struct RecoveryService: StoreService {
     package let store: any Store
     /// The largest database of etcd that is made of a keyspace.
     let etcdSnapshotBytesMax: Int
+    let archive: ArchiveClient
     private let logger: Logger
     private let running: SnapshotCount
 
     package init(
-        store: any Store, logger: Logger,
+        store: any Store, archive: ArchiveClient? = nil,
+        streamsMax: Int = RequestLimits.concurrentSnapshots, logger: Logger,
         etcdSnapshotBytesMax: Int = RequestLimits.etcdSnapshotBytes
     ) {
         self.store = store
         self.logger = logger
         self.etcdSnapshotBytesMax = etcdSnapshotBytesMax
-        running = SnapshotCount()
+        self.archive = archive ?? ArchiveClient(store: store)
+        running = SnapshotCount(limit: streamsMax)
     }
 
-    /// Streams under way; at `RequestLimits.concurrentSnapshots` another is refused.
+    /// Streams under way; at the limit another is refused.
     private final class SnapshotCount: Sendable {
+        let limit: Int
         private let count = Mutex(0)
+        init(limit: Int) { self.limit = limit }
         func begin() -> Bool {
             count.withLock { count in
-                guard count < RequestLimits.concurrentSnapshots else { return false }
+                guard count < limit else { return false }
                 count += 1
                 return true
             }
@@ -77,7 +82,8 @@ package struct RecoveryService: StoreService {
     // MARK: - Create
 
     /// Each keyspace is cut by one view of the engine, at the revision that a linearizable read
-    /// found or later; later writes do not show. The keyspaces' cuts are moments apart.
+    /// found or later; later writes do not show. The built-in keyspaces' cuts are moments apart, and a
+    /// created keyspace is cut when its turn comes.
     private func createSnapshot(
         _ request: Spine_V1_CreateSnapshotRequest, _ call: RPCCallContext, _ writer: RPCStreamWriter
     ) {
@@ -88,7 +94,7 @@ package struct RecoveryService: StoreService {
         begin(writer) {
             do throws(NodeError) {
                 let cut = try await ArchiveSource.Cut(
-                    store, context, mode: ReadMode(linearizable: !request.stale),
+                    store, context, archive: archive, linearizable: !request.stale,
                     isHeld: request.confirm)
                 return .success {
                     stream(cut, request, context, to: writer)
@@ -111,7 +117,7 @@ package struct RecoveryService: StoreService {
             return writer.finish(
                 RPCStatus(
                     .resourceExhausted,
-                    "spine: this node streams \(RequestLimits.concurrentSnapshots) recovery points "
+                    "spine: this node streams \(running.limit) recovery points "
                         + "already; wait, or ask another node"))
         }
         Task {
@@ -134,21 +140,50 @@ package struct RecoveryService: StoreService {
         to writer: RPCStreamWriter
     ) {
         for reader in cut.readers {
-            do {
-                var start = start(of: reader)
-                if request.withMetadata { start.metadata = Data(try reader.metadata().encoded) }
-                if !request.stale { start.coveredUs = cut.covered.microseconds }
-                let export = try ConfirmedExport(reader, holds: cut.holds, store, context)
-                guard try stream(export, from: start, to: writer) else { return }
-            } catch {
-                return finish(writer, after: error, of: reader)
-            }
+            guard
+                stream(
+                    reader, nil, covered: request.stale ? nil : cut.covered, holds: cut.holds,
+                    request, context, to: writer)
+            else { return }
         }
         var end = Spine_V1_SnapshotChunk()
         end.end = Spine_V1_SnapshotChunk.End()
+        for keyspace in cut.created {
+            var hasBegun = false
+            do {
+                guard try relay(keyspace, request, to: writer, hasBegun: &hasBegun) else { return }
+            } catch {
+                // A stale point is for an emergency, in which the other keyspaces are better than nothing.
+                guard request.stale, !hasBegun else {
+                    return writer.finish(RPCStatus(.unavailable, "spine: \(error)"))
+                }
+                end.end.missingKeyspaces.append(keyspace.id.name)
+            }
+        }
         if request.withMetadata, let policy = cut.policy { end.end.policy = Data(policy.encoded) }
         guard send(end, to: writer) else { return }
         writer.finish()
+    }
+
+    /// - Returns: false if the stream has ended.
+    func stream(
+        _ reader: RecordReader, _ created: KeyspaceCreation?, covered: UTCTime?, holds: [PointHold],
+        _ request: Spine_V1_CreateSnapshotRequest, _ context: RequestContext,
+        to writer: RPCStreamWriter
+    ) -> Bool {
+        do {
+            var start = start(of: reader)
+            if request.withMetadata { start.metadata = Data(try reader.metadata().encoded) }
+            start.coveredUs = covered?.microseconds ?? 0
+            (start.replicas, start.incarnation) = (
+                UInt32(created?.replicas ?? 0), created?.incarnation ?? 0
+            )
+            return try stream(
+                try ConfirmedExport(reader, holds: holds, store, context), from: start, to: writer)
+        } catch {
+            finish(writer, after: error, of: reader)
+            return false
+        }
     }
 
     func finish(_ writer: RPCStreamWriter, after error: any Error, of reader: RecordReader) {
@@ -165,7 +200,7 @@ package struct RecoveryService: StoreService {
         }
     }
 
-    private func start(of reader: RecordReader) -> Spine_V1_SnapshotChunk.KeyspaceStart {
+    func start(of reader: RecordReader) -> Spine_V1_SnapshotChunk.KeyspaceStart {
         var start = Spine_V1_SnapshotChunk.KeyspaceStart()
         start.keyspace = reader.keyspace.name
         start.revision = UInt64(reader.revision.rawValue)

@@ -57,7 +57,10 @@ package struct ChainManifest: Codable, Hashable, Sendable {
         package var agreeing = 0
         package var voters = 0
         package var packs: [Pack] = []
+        /// nil for a built-in keyspace.
+        package var created: KeyspaceCreation?
 
+        package var identity: String { KeyspaceCreation.identity(of: name, created) }
         package var isAgreed: Bool { agreeing > voters / 2 }
 
         /// nil if the gaps are invalid.

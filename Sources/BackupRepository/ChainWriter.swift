@@ -1,6 +1,7 @@
 import Cryptography
 import ObjectStorage
 import Primitives
+import RecordModel
 
 /// Appends manifests to a repository's chain. A manifest's name is its sequence number and is created only if it is
 /// free, so concurrent writers take turns instead of forking the chain.
@@ -165,12 +166,14 @@ package struct ChainWriter: Sendable {
     /// The archive goes on while a point is uploaded, so segments after the point's cut may precede it in the chain.
     private func archiveStart(of point: ChainManifest) async throws -> UInt64 {
         var (start, current) = (point.sequence, head?.manifest)
+        let revisions = Dictionary(
+            point.keyspaces.map { ($0.identity, $0.revision) }, uniquingKeysWith: max)
         let earliest = point.covered.adding(seconds: -Self.clockMarginSeconds)
         for _ in 0..<Self.searchMax {
             guard let manifest = current, manifest.created > earliest else { break }
             if manifest.kind == .segment {
-                let isLater = zip(manifest.keyspaces, point.keyspaces).contains {
-                    $0.revision > $1.revision
+                let isLater = manifest.keyspaces.contains {
+                    $0.revision > revisions[$0.identity] ?? Revision.initial.rawValue
                 }
                 let hasLaterPolicy = manifest.policy?.revision ?? 0 > point.policy?.revision ?? 0
                 guard isLater || hasLaterPolicy else { break }

@@ -70,7 +70,7 @@ package struct ManifestBuilder: Sendable {
     /// - Parameter newest: at or after every change up to the point's revision.
     package mutating func begin(
         _ name: String, _ point: RestoreCommand.Point, after: Revision = .none, newest: UTCTime,
-        metadata: KeyspaceMetadata, hasAllLeases: Bool = true
+        metadata: KeyspaceMetadata, hasAllLeases: Bool = true, created: KeyspaceCreation? = nil
     ) {
         let gaps = point.skippedRevisions.gaps.map {
             ChainManifest.Gap(point: $0.point.rawValue, resumed: $0.resumed.rawValue)
@@ -80,7 +80,7 @@ package struct ManifestBuilder: Sendable {
                 name: name, afterRevision: after.rawValue, revision: point.revision.rawValue,
                 compactRevision: point.compactRevision.rawValue,
                 historyFloor: point.historyFloor?.rawValue,
-                skippedRevisions: gaps.isEmpty ? nil : gaps, lastWrite: newest))
+                skippedRevisions: gaps.isEmpty ? nil : gaps, lastWrite: newest, created: created))
         details.append(
             SealedDetails.Keyspace(
                 digest: LogicalDigest(), metadata: metadata, hasAllLeases: hasAllLeases,

@@ -26,7 +26,9 @@ extension EtcdService {
 
     /// Speaks of keyspace `default`, and of this node alone: it asks nobody.
     private func status(_ wire: Etcdserverpb_StatusRequest, _ call: ServiceCall) throws(EtcdError) {
-        let keyspace = try call.keyspace()
+        let named = try call.keyspace()
+        // A storage member has no replica of `default`.
+        let keyspace = store.location(of: named) == .here ? named : .system
         guard let status = store.status(of: keyspace), let revision = store.revision(of: keyspace)
         else {
             throw .stopped

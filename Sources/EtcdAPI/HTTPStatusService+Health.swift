@@ -122,7 +122,9 @@ extension HTTPStatusService {
 
     /// - Returns: nil: every keyspace that serves clients can be read.
     private func readFailure(linearizable: Bool, _ context: RequestContext) async -> NodeError? {
-        for keyspace in [KeyspaceID.default, .fhir] {
+        for keyspace in store.location(of: .default) == .here
+            ? [KeyspaceID.default, .fhir] : [.system]
+        {
             let restore: Result<RestoreProgress, NodeError> = await store.value(
                 .probe(linearizable: linearizable), context.with(keyspace), { $0.restoreProgress })
             switch restore {

@@ -2,30 +2,61 @@ import Primitives
 import RecordModel
 import RecordStore
 import Synchronization
+import Threading
 
 /// The record stores of this node's keyspaces. All components of a node share one registry, so each of them
 /// finds a store as soon as it is inserted.
 final class KeyspaceRegistry: Sendable, Sequence, ExpressibleByDictionaryLiteral {
-    private let stores: Mutex<[GroupID: RecordStore]>
-
-    init(dictionaryLiteral elements: (GroupID, RecordStore)...) {
-        stores = Mutex(Dictionary(uniqueKeysWithValues: elements))
+    private struct State {
+        var stores: [GroupID: RecordStore]
+        /// Of erased replicas. They are distrusted, so work that was in flight finds a store that refuses it.
+        var retired: [GroupID: RecordStore] = [:]
+        /// In `enduringNanoseconds`, for a store that has taken a retired one's place.
+        var replacedAt: [GroupID: UInt64] = [:]
     }
 
-    subscript(group: GroupID) -> RecordStore? { stores.withLock { $0[group] } }
+    private let state: Mutex<State>
+
+    init(dictionaryLiteral elements: (GroupID, RecordStore)...) {
+        state = Mutex(State(stores: Dictionary(uniqueKeysWithValues: elements)))
+    }
+
+    subscript(group: GroupID) -> RecordStore? {
+        state.withLock { $0.stores[group] ?? $0.retired[group] }
+    }
 
     func insert(_ store: RecordStore) {
-        let previous = stores.withLock { $0.updateValue(store, forKey: store.group) }
+        let previous = state.withLock { state in
+            if state.retired.removeValue(forKey: store.group) != nil {
+                state.replacedAt[store.group] = enduringNanoseconds()
+            }
+            return state.stores.updateValue(store, forKey: store.group)
+        }
         precondition(previous == nil, "group \(store.group) has a store already")
     }
 
-    /// In ascending order, like `values`, `keyspaces` and iteration.
-    var keys: [GroupID] { stores.withLock { $0.keys.sorted() } }
+    /// - Parameter group: whose store is distrusted.
+    func retire(_ group: GroupID) -> RecordStore? {
+        state.withLock { state in
+            if let store = state.stores.removeValue(forKey: group) { state.retired[group] = store }
+            return state.retired[group]
+        }
+    }
+
+    /// Whether a read that was asked for at this time was meant for a replica that has been erased since.
+    func isReplaced(_ group: GroupID, since asked: UInt64) -> Bool {
+        group.isPlaced && state.withLock { $0.replacedAt[group] ?? 0 } > asked
+    }
+
+    /// In ascending order, like `values`, `keyspaces` and iteration. None of them includes retired stores.
+    var keys: [GroupID] { state.withLock { $0.stores.keys.sorted() } }
     var values: [RecordStore] { map(\.value) }
-    var keyspaces: [KeyspaceID] { keys.map(KeyspaceID.init(group:)) }
+    var keyspaces: [KeyspaceID] { values.map(\.keyspace) }
+    /// The groups that follow the cluster's membership.
+    var builtInGroups: [GroupID] { keys.filter { !$0.isPlaced } }
 
     /// Iterates over a copy.
     func makeIterator() -> IndexingIterator<[(key: GroupID, value: RecordStore)]> {
-        stores.withLock { $0.sorted { $0.key < $1.key } }.makeIterator()
+        state.withLock { $0.stores.sorted { $0.key < $1.key } }.makeIterator()
     }
 }

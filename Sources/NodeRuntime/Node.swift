@@ -20,10 +20,13 @@ package final class Node: Sendable {
     let watching: WatchService
     let pipelines = PipelineBoard()
     let membership: MembershipManager
+    let placements: PlacementManager
+    package let forwarding: ForwardingLinks
     let alarms: AlarmManager
     let level: LevelManager
     let prober: PeerProber
     let exporter: MetricsExporter
+    private let placementKeeper = MembershipKeeper()
     private let zones: ZoneMonitor
     private let healing: SelfHealing
     private let snapshots: SnapshotManager
@@ -105,7 +108,8 @@ package final class Node: Sendable {
             levels: LevelTracker(directory.identity.level))
 
         let groups = try GroupSetup.openGroups(
-            configuration, context.origin, recovered: recovered.groups, stores: storage.stores,
+            configuration, context.origin, replicas: recovered.replicas,
+            recovered: recovered.groups, stores: storage.stores,
             directory: directory, generator: &generator)
         let directories = try MemberDirectories(path: directory.path)
         let own = PeerTransport.Own(
@@ -117,7 +121,12 @@ package final class Node: Sendable {
             stranger: { _ in later.node?.membership.askAround() },
             answer: { later.node?.membership.clusterRoster() }, levels: level.levels,
             probe: { later.node?.prober.probe() },
-            probed: { later.node?.prober.received($0, from: $1) })
+            probed: { later.node?.prober.received($0, from: $1) },
+            forwarded: { later.node?.forwarding.accept($0) ?? false })
+        forwarding = ForwardingLinks(
+            own: context.origin.node, roster: roster, security: configuration.peerSecurity?.client,
+            eventLoops: eventLoops, logger: context.logger
+        ) { own.hello(to: $0, in: context.origin.cluster) }
         let transport = PeerTransport(context, own: own, eventLoops: eventLoops)
         replicator = Replicator(
             context, storage: storage, groups: groups, seed: generator.next(), transport: transport,
@@ -130,6 +139,12 @@ package final class Node: Sendable {
             roster: roster, levels: level.levels, directory: directory, directories: directories,
             eventLoops: eventLoops,
             removed: removed)
+        let host = ReplicaHost(
+            context, storage: storage, list: recovered.replicas, stateGuard: stateGuard,
+            logTasks: replicator.logTasks,
+            changed: { [placementKeeper] in placementKeeper.wake() })
+        placements = PlacementManager(
+            context, membership: membership, host: host, keeper: placementKeeper)
         prober = PeerProber(
             context: context, clock: clock, level: level, transport: transport, roster: roster,
             offerChanged: { [keeper = membership.keeper] in keeper.wake() })
@@ -182,9 +197,14 @@ package final class Node: Sendable {
             firstToken: firstToken, in: threads.repair)
         replicator.startConsensus(
             completions: proposer.completions, clock: prober.clock,
-            membershipChanged: { [keeper = membership.keeper] in keeper.wake() },
+            membershipChanged: { [keeper = membership.keeper, placementKeeper] in
+                keeper.wake()
+                placementKeeper.wake()
+            },
             mayRebuild: { [membership] in membership.mayRebuild }, in: threads.consensus)
         await replicator.replayed()
+        threads.repair.start("spine-replicas") { [host = placements.host] in host.run() }
+        _ = await placements.refresh(linearizable: false)
         rotation?.start(in: threads.repair)
         startTasks()
     }
@@ -209,7 +229,7 @@ package final class Node: Sendable {
                 Task { await retention.letGoRegularly() },
                 Task { await zones.run() }, Task { await prober.run() },
                 Task { await exporter.followZones() },
-                Task { await healing.run() },
+                Task { await healing.run() }, Task { await placements.run() },
                 Task { await membership.requestRebuildWhileQuarantined() },
             ]
         }
@@ -270,6 +290,7 @@ package final class Node: Sendable {
         membership.keeper.hurry()
         for task in periodicTasks.withLock(\.self) { task.cancel() }
         // First, because a snapshot that is being installed needs the other threads until it is done.
+        placements.host.close()
         snapshots.close()
         integrity.close()
         rotation?.close()

@@ -7,6 +7,8 @@ import RecordModel
 package enum PeerFrame: Hashable, Sendable {
     /// First frame of a connection: who speaks, and to whom it believes it speaks.
     case hello(PeerHello)
+    /// In place of `hello`, from cluster level 2: the rest of the connection is HTTP/2 with forwarded calls.
+    case forwarding(PeerHello)
     /// What the sender's groups say to the receiver's, and its commands for leaders there.
     case batch(NodeMessages)
     case leases(LeaseTraffic)
@@ -75,20 +77,20 @@ extension PeerFrame {
     package init(kind: UInt8, body: ArraySlice<UInt8>) throws(DecodingFailure) {
         var reader = ByteReader(body)
         switch kind {
-        case 1:
+        case 1, 17:
             // First in every version, so that one can always be told from another.
             let version = try reader.read(UInt16.self, "version")
             guard Self.versions.contains(version) else {
                 throw .unsupportedVersion(UInt64(version))
             }
-            self = .hello(
-                PeerHello(
-                    cluster: ClusterID(try reader.read("cluster")),
-                    from: NodeID(try reader.read("from")), to: NodeID(try reader.read("to")),
-                    fromDirectory: try reader.read("fromDirectory"),
-                    toDirectory: try reader.read("toDirectory"),
-                    promise: try reader.read("promise"),
-                    level: ClusterLevel(version - Self.version + 1)))
+            let hello = PeerHello(
+                cluster: ClusterID(try reader.read("cluster")),
+                from: NodeID(try reader.read("from")), to: NodeID(try reader.read("to")),
+                fromDirectory: try reader.read("fromDirectory"),
+                toDirectory: try reader.read("toDirectory"),
+                promise: try reader.read("promise"),
+                level: ClusterLevel(version - Self.version + 1))
+            self = kind == 1 ? .hello(hello) : .forwarding(hello)
         case 2: self = .batch(try NodeMessages(from: &reader))
         case 3: self = .leases(try LeaseTraffic(from: &reader))
         case 4: self = .snapshot(try SnapshotMessage(from: &reader))
@@ -107,7 +109,7 @@ extension PeerFrame {
     /// It carries entries or commands, and may be large.
     package var isBulk: Bool {
         switch self {
-        case .hello, .leases, .membership, .integrity, .probe: false
+        case .hello, .forwarding, .leases, .membership, .integrity, .probe: false
         case .batch(let batch): batch.isBulk
         case .snapshot: true
         }
@@ -121,12 +123,13 @@ extension PeerFrame {
         case .snapshot: 4
         case .integrity, .probe: 5
         case .membership: 16
+        case .forwarding: 17
         }
     }
 
     private var estimatedBytes: Int {
         switch self {
-        case .hello, .membership, .probe: return 64
+        case .hello, .forwarding, .membership, .probe: return 64
         case .batch(let batch): return batch.estimatedBytes
         case .leases(let traffic): return traffic.estimatedBytes
         case .snapshot(let message): return message.estimatedBytes
@@ -136,7 +139,7 @@ extension PeerFrame {
 
     private func encodeBody(into writer: inout ByteWriter) {
         switch self {
-        case .hello(let hello):
+        case .hello(let hello), .forwarding(let hello):
             writer.write(Self.version + hello.level.rawValue - 1)
             writer.write(hello.cluster.rawValue)
             writer.write(hello.from.rawValue)

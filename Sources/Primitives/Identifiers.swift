@@ -31,6 +31,11 @@
     @inlinable package static var defaultKeyspace: GroupID { GroupID(1) }
     /// Keyspace `fhir`.
     @inlinable package static var fhirKeyspace: GroupID { GroupID(2) }
+
+    /// The groups of created keyspaces are numbered from here.
+    @inlinable package static var firstPlaced: UInt32 { 1 << 31 }
+    /// Whether a placement names the group's members. Every other group follows the cluster's membership.
+    @inlinable package var isPlaced: Bool { rawValue >= Self.firstPlaced }
 }
 
 /// A node's seat in one group. A node that is quarantined rejoins under a new seat.

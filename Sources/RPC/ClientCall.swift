@@ -27,6 +27,8 @@ final class ClientCall: @unchecked Sendable {
     let deadline: NIODeadline?
 
     var sink: Sink
+    /// Of a call whose requests come from an `RPCRequestWriter`.
+    var requests: RPCRequestWriter.Queue?
     var phase = Phase.new
     var cancelledBeforeStart = false
     /// The connection that carries the call, once it is open.

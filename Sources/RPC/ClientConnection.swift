@@ -75,6 +75,8 @@ final class ClientConnection: ChannelInboundHandler, NIOHTTP2FrameDelegate {
         write(HTTP2Frame(streamID: streamID, headers: headers(of: call), endStream: false))
         if case .duplex = call.sink {
             sendMessages(of: call)
+        } else if call.requests != nil {
+            sendMessages(of: call)
         } else {
             write(call.message, of: call, endStream: true)
         }
@@ -88,9 +90,23 @@ final class ClientConnection: ChannelInboundHandler, NIOHTTP2FrameDelegate {
         {
             write(message, of: call, endStream: false)
         }
+        guard call.phase == .open, let requests = call.requests?.take() else { return }
+        for (message, sent) in requests where call.phase == .open {
+            guard let message else {
+                let end = HTTP2Frame.FramePayload.Data(
+                    data: .byteBuffer(ByteBuffer()), endStream: true)
+                return write(HTTP2Frame(streamID: call.streamID, payload: .data(end)))
+            }
+            let promise = channel.eventLoop.makePromise(of: Void.self)
+            promise.futureResult.whenSuccess(sent)
+            write(message, of: call, endStream: false, promise: promise)
+        }
     }
 
-    private func write(_ message: ByteBuffer, of call: ClientCall, endStream: Bool) {
+    private func write(
+        _ message: ByteBuffer, of call: ClientCall, endStream: Bool,
+        promise: EventLoopPromise<Void>? = nil
+    ) {
         let count = message.readableBytes
         guard let length = UInt32(exactly: count) else {
             preconditionFailure("a message of \(count) bytes cannot be framed")
@@ -102,7 +118,8 @@ final class ClientConnection: ChannelInboundHandler, NIOHTTP2FrameDelegate {
         write(
             HTTP2Frame(
                 streamID: call.streamID,
-                payload: .data(.init(data: .byteBuffer(framed), endStream: endStream))))
+                payload: .data(.init(data: .byteBuffer(framed), endStream: endStream))),
+            promise: promise)
     }
 
     private func headers(of call: ClientCall) -> HPACKHeaders {
@@ -145,9 +162,10 @@ final class ClientConnection: ChannelInboundHandler, NIOHTTP2FrameDelegate {
 
     // MARK: Frames out
 
-    private func write(_ frame: HTTP2Frame) {
+    private func write(_ frame: HTTP2Frame, promise: EventLoopPromise<Void>? = nil) {
         needsFlush = true
-        context?.write(wrapOutboundOut(frame), promise: nil)
+        if context == nil { promise?.fail(ChannelError.ioOnClosedChannel) }
+        context?.write(wrapOutboundOut(frame), promise: promise)
         // While the socket is full NIO holds frames back, and asserts that DATA leaves behind all
         // others: which it knows only of those that have been flushed.
         if let context, !context.channel.isWritable { context.flush() }

@@ -232,8 +232,13 @@ final class ClientCore: @unchecked Sendable {
             .connectTimeout(settings.connectTimeout.timeAmount)
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    if let security = try target.makeSecurityHandler() {
+                    if let security = try target.makeSecurityHandler(
+                        expecting: settings.expectation)
+                    {
                         try channel.pipeline.syncOperations.addHandler(security)
+                    }
+                    if let preamble = settings.preamble {
+                        try channel.pipeline.syncOperations.addHandler(Preamble(preamble()))
                     }
                     let connection = ClientConnection(
                         core: self, channel: channel, authority: target.authority,

@@ -33,9 +33,11 @@ enum ConnectionTarget: Sendable {
     }
 
     /// The first handler, with TLS.
-    func makeSecurityHandler() throws -> (any ChannelHandler)? {
+    func makeSecurityHandler(expecting expectation: ClientSecurity.Expectation?) throws -> (
+        any ChannelHandler
+    )? {
         guard let (security, host) = tls else { return nil }
-        return try security.makeHandler(host: host)
+        return try security.makeHandler(host: host, expecting: expectation)
     }
 
     /// Call on the event loop.

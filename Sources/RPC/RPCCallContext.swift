@@ -56,8 +56,8 @@ package final class RPCCallContext: @unchecked Sendable {
     var handler: (any RPCStreamHandler)?
     var isPausedByHandler = false
     /// By a wrapper of the handler, independently of it.
-    var isHeld = false
-    var readingPaused: Bool { isPausedByHandler || isHeld }
+    var holds: RPCStreamWriter.Holder = []
+    var readingPaused: Bool { isPausedByHandler || !holds.isEmpty }
     /// Set while messages are passed to the method, which may resume reading from within.
     var isDelivering = false
     /// The method has been notified of the request's end.

@@ -123,6 +123,26 @@ package final class RPCClient: Sendable {
         return RPCDuplexCall(call: call, core: core, handler: handler)
     }
 
+    /// A call in which both sides stream, each held back by flow control. It starts at once.
+    package func bidirectional(
+        _ path: String, metadata: RPCMetadata = [:], timeout: Duration? = nil
+    ) -> (
+        RPCRequestWriter, RPCMessageStream
+    ) {
+        let buffer = MessageStreamBuffer(windowBytes: settings.streamWindowBytes)
+        let call = ClientCall(
+            path: path, message: ByteBuffer(), metadata: metadata, timeout: timeout,
+            sink: .stream(buffer),
+            responseBytesMax: settings.responseBytesMax)
+        let queue = RPCRequestWriter.Queue()
+        call.requests = queue
+        core.submit(.start(call, .stream(buffer)))
+        return (
+            RPCRequestWriter(queue: queue, call: call, core: core),
+            RPCMessageStream(call: call, buffer: buffer, core: core)
+        )
+    }
+
     /// Fails what is open with CANCELLED and closes the connection. Later calls fail.
     package func close() async {
         await withCheckedContinuation { continuation in

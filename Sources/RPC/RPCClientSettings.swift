@@ -1,3 +1,5 @@
+import TransportSecurity
+
 /// The limits of a client connection.
 package struct RPCClientSettings: Sendable {
     /// Largest response message in bytes. A larger one ends its call with RESOURCE_EXHAUSTED.
@@ -30,6 +32,11 @@ package struct RPCClientSettings: Sendable {
     package var keepaliveInterval: Duration = .seconds(10)
     /// …and closed when nothing comes within this time after it: its calls end with UNAVAILABLE.
     package var keepaliveTimeout: Duration = .seconds(5)
+
+    /// Makes the bytes that each connection starts with, inside TLS and before HTTP/2.
+    package var preamble: (@Sendable () -> [UInt8])?
+    /// A further check of the server's certificate.
+    package var expectation: ClientSecurity.Expectation?
 
     package init() {}
 }

@@ -148,6 +148,9 @@ package final class RPCServer: Sendable {
             }, settings: settings, group: group, logger: logger)
     }
 
+    /// Serves a connection that another listener has accepted and authenticated. Call it on its event loop.
+    package func adopt(_ channel: any Channel) throws { try accept(channel, security: nil) }
+
     /// - Returns: the client's end of a new connection, which whoever takes it closes.
     private func connectLocally() throws -> NIOBSDSocket.Handle {
         let (own, client) = try SocketPair.make()

@@ -133,8 +133,19 @@ package final class RPCStreamWriter: Sendable {
         call.outbox.submit(.setReadingPaused(call, false))
     }
 
-    /// A pause that is independent of the handler's own, for a wrapper of the handler. Event loop only.
-    package func holdReading(_ isHeld: Bool) { call.outbox.connection?.setHeld(call, isHeld) }
+    /// The wrappers of a handler.
+    package struct Holder: OptionSet, Sendable {
+        package let rawValue: UInt8
+        package init(rawValue: UInt8) { self.rawValue = rawValue }
+
+        package static let access = Holder(rawValue: 1)
+        package static let routing = Holder(rawValue: 2)
+    }
+
+    /// A pause that is independent of the handler's own, and of other wrappers'. Event loop only.
+    package func holdReading(_ isHeld: Bool, by holder: Holder = .access) {
+        call.outbox.connection?.setHeld(call, isHeld, by: holder)
+    }
 
     /// `timedOut` here means: not now.
     private var readiness: Readiness {

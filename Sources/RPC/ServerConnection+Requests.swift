@@ -186,9 +186,9 @@ extension ServerConnection {
         if !call.readingPaused { resumeDelivery(of: call) }
     }
 
-    func setHeld(_ call: RPCCallContext, _ isHeld: Bool) {
-        guard !call.finished, call.isHeld != isHeld else { return }
-        call.isHeld = isHeld
+    func setHeld(_ call: RPCCallContext, _ isHeld: Bool, by holder: RPCStreamWriter.Holder) {
+        guard !call.finished, call.holds.contains(holder) != isHeld else { return }
+        call.holds.formSymmetricDifference(holder)
         if !call.readingPaused { resumeDelivery(of: call) }
     }
 

@@ -38,7 +38,12 @@ extension StoreService {
     /// Refuses a client that wants a leader while none is known here, as etcd's interceptors do.
     package func checkLeader(_ metadata: RPCMetadata) throws(EtcdError) {
         guard metadata.needsLeader else { return }
-        if store.status(of: try metadata.keyspace())?.leader == nil { throw .noLeader }
+        let keyspace = try metadata.keyspace()
+        if store.status(of: store.location(of: keyspace) == .here ? keyspace : .system)?.leader
+            == nil
+        {
+            throw .noLeader
+        }
     }
 }
 

@@ -84,7 +84,7 @@ package final class ArchiveWriter {
         _ name: String, revision: Revision, compactRevision: Revision,
         historyFloor: Revision? = nil, skippedRevisions: SkippedRevisions = .none,
         timestamp: HybridTimestamp, clusterID: ClusterID,
-        metadata: KeyspaceMetadata = KeyspaceMetadata()
+        metadata: KeyspaceMetadata = KeyspaceMetadata(), replicas: Int? = nil
     ) throws(ArchiveError) {
         guard case .betweenKeyspaces = state else {
             preconditionFailure("beginKeyspace(\(name)) within a keyspace, or after the end")
@@ -128,7 +128,7 @@ package final class ArchiveWriter {
                     name: name, revision: revision, compactRevision: compactRevision,
                     historyFloor: historyFloor, skippedRevisions: skippedRevisions,
                     timestamp: timestamp, rowCount: 0,
-                    digest: LogicalDigest(), packs: [], metadata: metadata),
+                    digest: LogicalDigest(), packs: [], metadata: metadata, replicas: replicas),
                 sequence: RowSequence(cut: revision)))
     }
 

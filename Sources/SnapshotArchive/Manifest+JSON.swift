@@ -65,6 +65,9 @@ extension Manifest {
             ("revision", .integer(UInt64(keyspace.revision.rawValue))),
             ("compactRevision", .integer(UInt64(keyspace.compactRevision.rawValue))),
         ]
+        if let replicas = keyspace.replicas {
+            fields.append(("replicas", .integer(UInt64(replicas))))
+        }
         if let floor = keyspace.historyFloor {
             fields.append(("historyFloor", .integer(UInt64(floor.rawValue))))
         }
@@ -181,6 +184,7 @@ extension Manifest {
         let historyFloor =
             fields.has("historyFloor")
             ? try fields.integer("historyFloor", max: compactRevision) : nil
+        let replicas = fields.has("replicas") ? Int(try fields.integer("replicas", max: 5)) : nil
         let skipped = try skippedRevisions(&fields, through: revision)
         let timestamp = try timestamp(try fields.value("timestamp"), "keyspace \(name): timestamp")
         let rowCount = try fields.integer("rowCount")
@@ -210,7 +214,7 @@ extension Manifest {
             compactRevision: Revision(Int64(compactRevision)),
             historyFloor: historyFloor.map { Revision(Int64($0)) }, skippedRevisions: skipped,
             timestamp: timestamp, rowCount: rowCount, digest: digest, packs: packs,
-            metadata: metadata)
+            metadata: metadata, replicas: replicas)
     }
 
     private static func skippedRevisions(

@@ -38,6 +38,8 @@ package struct Manifest: Hashable, Sendable {
         package var packs: [Pack]
         /// Empty in the points of release 0.1.0, which did not record it.
         package var metadata = KeyspaceMetadata()
+        /// Of a created keyspace: how many it is to have.
+        package var replicas: Int?
 
         package var bytes: UInt64 { packs.reduce(0) { $0 + $1.bytes } }
         package var uncompressedBytes: UInt64 { packs.reduce(0) { $0 + $1.uncompressedBytes } }

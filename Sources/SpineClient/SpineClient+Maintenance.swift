@@ -17,7 +17,7 @@ extension SpineClient {
         let isIdempotent =
             switch change {
             case .drain, .autopilot: true
-            case .replace, .addStandby: dryRun
+            case .replace, .addStandby, .addStorage: dryRun
             }
         return try await call(
             MethodPath.Members.change, request, Spine_V1_MembersResponse.self,

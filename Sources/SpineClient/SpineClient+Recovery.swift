@@ -14,7 +14,7 @@ package enum SnapshotEvent: Sendable {
     /// Follows `keyspaceStart` if it was asked for and the server has it.
     ///
     /// - Parameter covered: every write acknowledged before is included; nil for a stale stream.
-    case details(KeyspaceMetadata, covered: UTCTime?)
+    case details(KeyspaceMetadata, covered: UTCTime?, created: KeyspaceCreation?)
     /// Precedes `keyspaceEnd` if the server had the rows confirmed.
     case confirmed(agreeing: Int, voters: Int)
     /// Whole rows, as `VersionRow` encodes them, one after another.
@@ -22,6 +22,8 @@ package enum SnapshotEvent: Sendable {
     case keyspaceEnd(rowCount: UInt64, digest: [UInt8])
     /// Users and roles. Precedes `end` if metadata was asked for and authentication is on.
     case policy([UInt8])
+    /// A created keyspace that a stale stream leaves out.
+    case missing(keyspace: String)
     /// Nothing follows; a stream that ends without it was cut off.
     case end
 }
@@ -38,6 +40,10 @@ package struct RestoreState: Hashable, Sendable {
     package var resumedRevision: UInt64
     /// False while the cluster level, or the server's release, does not allow a safe restore.
     package var supportsRevisionJump: Bool
+
+    package static let none = RestoreState(
+        phase: "none", restoreID: "", nextSequence: 0, rowCount: 0, digest: [], resumedRevision: 0,
+        supportsRevisionJump: true)
 
     package var isUnfinished: Bool { phase == "loading" || phase == "verified" }
 }
@@ -129,12 +135,19 @@ extension SpineClient {
                     message: "the metadata of keyspace \(start.keyspace) is invalid")
             }
             let covered = start.coveredUs == 0 ? nil : UTCTime(microseconds: start.coveredUs)
-            return [try event(chunk), .details(metadata, covered: covered)]
+            let created = KeyspaceCreation(
+                replicas: Int(start.replicas), incarnation: start.incarnation)
+            return [
+                try event(chunk),
+                .details(metadata, covered: covered, created: start.replicas > 0 ? created : nil),
+            ]
         case .keyspaceEnd(let end) where end.voters > 0:
             return [
                 .confirmed(agreeing: Int(end.agreeing), voters: Int(end.voters)), try event(chunk),
             ]
-        case .end(let end) where !end.policy.isEmpty: return [.policy([UInt8](end.policy)), .end]
+        case .end(let end):
+            return end.missingKeyspaces.map(SnapshotEvent.missing)
+                + (end.policy.isEmpty ? [] : [.policy([UInt8](end.policy))]) + [.end]
         default: return [try event(chunk)]
         }
     }

@@ -2,6 +2,7 @@ import Logging
 import NIOCore
 import NIOPosix
 import RPC
+import RecordModel
 import SwiftProtobuf
 import Synchronization
 import TransportSecurity
@@ -32,6 +33,8 @@ public final class SpineClient: Sendable {
     private let hasClosed = Atomic(false)
     private let nearest = Mutex(NearestEndpoint())
     private let settings: Settings
+    /// When the client next asks which endpoints have a replica of its keyspace; nil if it never does.
+    private let placementDue = Mutex<ContinuousClock.Instant?>(nil)
     let keyspace: String
     let metrics = ClientMetrics()
     /// What `run` ends.
@@ -133,6 +136,9 @@ public final class SpineClient: Sendable {
         }
         self.keyspace = keyspace
         self.settings = settings
+        if servers.count > 1, KeyspaceID(name: keyspace)?.isPlaced == true {
+            placementDue.withLock { $0 = .now }
+        }
     }
 
     /// Ends what is under way and closes the connections. What the servers hold for this client, sessions and
@@ -143,6 +149,21 @@ public final class SpineClient: Sendable {
     }
 
     /// Nothing that is tried again will be answered.
+    /// Moves to an endpoint that has a replica, in the background. Until then the endpoint in use forwards the calls.
+    func followPlacement() {
+        let isDue = placementDue.withLock { due in
+            guard let time = due, time <= .now else { return false }
+            due = .now + Self.placementInterval
+            return true
+        }
+        guard isDue else { return }
+        Task {
+            if let index = await endpointWithReplica() {
+                preferred.store(index, ordering: .relaxed)
+            }
+        }
+    }
+
     var isClosed: Bool { hasClosed.load(ordering: .relaxed) }
 
     /// It is this side that has ended the task's request, which says nothing of the endpoint.
@@ -246,6 +267,7 @@ public final class SpineClient: Sendable {
         _ question: Question<Response>, _ beginning: Beginning, _ metadata: RPCMetadata,
         _ observed: inout ObservedRequest
     ) async throws(SpineError) -> Response {
+        followPlacement()
         let deadline = ContinuousClock.now + settings.timeout
         let headers = observed.headers(metadata)
         let isNear = beginning == .nearest && nearest.withLock { $0.isToBeAsked(at: .now) }
@@ -301,7 +323,7 @@ public final class SpineClient: Sendable {
             }
             if isNear, index == 0 {
                 nearest.withLock { $0.answered() }
-            } else {
+            } else if isNear || index != first {
                 preferred.store(index, ordering: .relaxed)
             }
             return response
@@ -417,6 +439,7 @@ public final class SpineClient: Sendable {
         _ path: String, _ message: ByteBuffer, timeout: Duration,
         _ observed: inout ObservedRequest
     ) async -> Attempt {
+        followPlacement()
         let index = first
         let connection = connections[index]
         observed.attempted(at: connection.endpoint)

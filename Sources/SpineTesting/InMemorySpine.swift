@@ -136,7 +136,7 @@ public final class InMemorySpine: Sendable {
     /// Forgets what was replaced or deleted up to the newest revision, as an operator or another client may at any
     /// time: whoever is behind with a watch, or reads the past, is told so.
     public func compact(keyspace: String = "default") async {
-        guard let keyspace = KeyspaceID(name: keyspace) else {
+        guard let keyspace = KeyspaceID(name: keyspace), !keyspace.isPlaced else {
             preconditionFailure("no keyspace \(keyspace): there are \"default\" and \"fhir\"")
         }
         await node.perform { node in

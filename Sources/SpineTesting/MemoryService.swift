@@ -56,7 +56,11 @@ final class MemoryService: Sendable {
                 [node] stream, event in
                 node.run { node in
                     do throws(EtcdError) {
-                        let shard = node.shard(try metadata.keyspace())
+                        let keyspace = try metadata.keyspace()
+                        guard !keyspace.isPlaced else {
+                            throw EtcdError.unknownKeyspace(keyspace.name)
+                        }
+                        let shard = node.shard(keyspace)
                         guard node.hasLeader || event.isEnd else { throw .noLeader }
                         shard.feed(stream, event)
                     } catch {

@@ -63,6 +63,9 @@ extension EtcdError {
         case .isSuccessor:
             "the member is still replacing another: remove it, and replace that one again"
         case .wrongRoles: "only a standby or learner can replace a member, and only a voter"
+        case .isStorage: "a storage member cannot become a voter"
+        case .onlyReplica(let keyspace):
+            "the member has the only replica of keyspace \(keyspace), which cannot move: start the member and another that can take it, or delete the keyspace"
         case .notCaughtUp(let member): "member \(member) is not running or has not caught up"
         case .autopilotOvertaken: "the member has returned, or an operator has intervened"
         case .tooManyStandbys:

@@ -13,7 +13,7 @@ package typealias ReadCompletion = @Sendable (Result<RecordReader, NodeError>) -
 ///
 /// A completion is called once, from any thread. It must not block, except that a completion which receives a
 /// `RecordReader` runs on a read thread and may read from it.
-package protocol Store: StoreAdministration {
+package protocol Store: StoreAdministration, KeyspaceAdministration {
     // MARK: The member
 
     var cluster: ClusterID { get }

@@ -72,7 +72,7 @@ package struct EtcdError: Error, Hashable, Sendable {
     package static func unknownKeyspace(_ name: String) -> EtcdError {
         EtcdError(
             invalidArgument,
-            "spine: keyspace \(name) does not exist; use \"default\" or \"fhir\"")
+            "spine: keyspace \(name) does not exist; see spinectl keyspace list")
     }
 
     /// Bytes that are not the request's message: what grpc-go answers, up to the second colon.

@@ -118,6 +118,20 @@ package enum MethodPath {
         package static let change = "/spine.v1.Members/Change"
     }
 
+    /// On the peer port only.
+    package enum Archive {
+        package static let position = "/spine.v1.Archive/Position"
+        package static let hold = "/spine.v1.Archive/Hold"
+        package static let point = "/spine.v1.Archive/Point"
+        package static let changes = "/spine.v1.Archive/Changes"
+    }
+
+    package enum Keyspaces {
+        package static let list = "/spine.v1.Keyspaces/List"
+        package static let create = "/spine.v1.Keyspaces/Create"
+        package static let delete = "/spine.v1.Keyspaces/Delete"
+    }
+
     package enum Clocks {
         package static let get = "/spine.v1.Clocks/Get"
     }

@@ -9,7 +9,7 @@ enum ArgumentOrder {
     private static let families: Set<String> = [
         "snapshot", "member", "zones", "alarm", "retention", "hold", "upgrade", "fhir", "backup",
         "drill", "auth", "user", "role", "audit", "approval", "context", "debug", "zone",
-        "autopilot", "pds",
+        "autopilot", "pds", "keyspace",
     ]
 
     static func verbFirst(_ arguments: [String]) -> [String] {

@@ -224,6 +224,9 @@ struct AuditCommand: AsyncParsableCommand {
                     if rows.count / 2 > limit { rows.removeFirst(rows.count - limit) }
                 }
                 rows = rows.sorted { $0.time < $1.time }.suffix(limit)
+                if rows.isEmpty, let keyspace = filter.keyspace, keyspace.isPlaced {
+                    complain("no entry matches; check that a keyspace is or was named \(keyspace)")
+                }
                 try source.access.output.print(
                     columns: [
                         "TIME", "KIND", "ACTOR", "ADDRESS", "OPERATION", "KEYSPACE", "OUTCOME",

@@ -53,7 +53,7 @@ struct BackupListCommand: AsyncParsableCommand {
                     stored: $0.listed.stored,
                     keepUntil: $0.keepUntil,
                     revisions: Dictionary(
-                        uniqueKeysWithValues: zip(chain.keyspaces, $0.revisions.map(\.upperBound))),
+                        uniqueKeysWithValues: $0.parts.map { ($0.name, $0.revisions.upperBound) }),
                     versions: $0.rowCount, bytes: $0.bytes, agreed: $0.isAgreed, sha256: $0.sha256)
             }
             let listing = Listing(
@@ -66,7 +66,7 @@ struct BackupListCommand: AsyncParsableCommand {
                 [
                     "\(manifest.sequence)", manifest.kind.rawValue, manifest.origin.rawValue,
                     "\(manifest.covered)", "\(manifest.stored)",
-                    chain.keyspaces.map { "\($0)=\(manifest.revisions[$0] ?? 0)" }.joined(
+                    manifest.revisions.sorted { $0.key < $1.key }.map { "\($0)=\($1)" }.joined(
                         separator: " "), "\(manifest.versions)", "\(manifest.bytes)",
                 ]
             }

@@ -81,14 +81,28 @@ struct BackupRevertCommand: AsyncParsableCommand {
                 try RestorePlan(covering: from, to, in: chain, allowsLaterPoint: false), in: chain,
                 identities: identities, workspace: trust.workspace)
             try await repository.connection.run(keyspace: "default") { records in
-                try await repository.connection.run(keyspace: "fhir") { fhir in
-                    let plan = try await RevertPlan(
-                        undoing: from...to, of: source, selection: selected,
-                        cluster: try await cluster(records, source),
-                        clients: [.default: records, .fhir: fhir], workspace: trust.workspace)
-                    try await carryOut(plan)
+                let cluster = try await cluster(records, source)
+                try await withClients(of: source.keyspaces.map(\.id).filter(selected.includes)[...])
+                { clients in
+                    try await carryOut(
+                        try await RevertPlan(
+                            undoing: from...to, of: source, selection: selected, cluster: cluster,
+                            clients: clients,
+                            workspace: trust.workspace))
                 }
             }
+        }
+    }
+
+    private func withClients(
+        of keyspaces: ArraySlice<KeyspaceID>, besides clients: [KeyspaceID: SpineClient] = [:],
+        _ body: ([KeyspaceID: SpineClient]) async throws -> Void
+    ) async throws {
+        guard let keyspace = keyspaces.first else { return try await body(clients) }
+        try await repository.connection.run(keyspace: keyspace.name) { client in
+            try await withClients(
+                of: keyspaces.dropFirst(), besides: clients.merging([keyspace: client]) { $1 }, body
+            )
         }
     }
 

@@ -83,6 +83,8 @@ struct BackupTimelineCommand: AsyncParsableCommand {
             }
             let source = try await ChainSource(
                 plan, in: chain, identities: identities, workspace: trust.workspace)
+            try RecordScope(keyspace: try repository.connection.backedUpKeyspace(), prefix: [])
+                .check(source)
             // A point without an archive has only its own history to show.
             let start =
                 plan.segments.isEmpty

@@ -16,6 +16,8 @@ struct MemberAddCommand: AsyncParsableCommand {
     @Flag(
         help: "A learner that waits to replace a voter; see \"member replace\" and \"autopilot\".")
     var standby = false
+    @Flag(help: "Holds replicas of created keyspaces only, and does not vote in the built-in ones.")
+    var storage = false
     @Option(help: "The new node's availability zone, printed as its --zone.")
     var zone: String?
     @Argument(help: "The new node's --name.")
@@ -30,8 +32,8 @@ struct MemberAddCommand: AsyncParsableCommand {
 
     func validate() throws {
         guard zone?.isEmpty != true else { throw ValidationError("--zone must not be empty") }
-        guard !(learner && standby) else {
-            throw ValidationError("give --learner or --standby, not both")
+        guard [learner, standby, storage].count(where: \.self) < 2 else {
+            throw ValidationError("give only one of --learner, --standby and --storage")
         }
     }
 
@@ -57,13 +59,14 @@ struct MemberAddCommand: AsyncParsableCommand {
         _ client: SpineClient
     ) async throws -> (UInt64, [(id: UInt64, name: String, peerURLs: [String])]) {
         let urls = peerUrls.split(separator: ",").map(String.init)
-        guard standby else {
+        guard standby || storage else {
             let (added, members) = try await client.addMember(peerURLs: urls, asLearner: learner)
             return (added.id, members.map { ($0.id, $0.name, $0.peerURLs) })
         }
         var request = Spine_V1_ChangeMembersRequest.AddStandby()
         request.peerUrls = urls
-        let after = try await client.changeMembers(.addStandby(request))
+        let after = try await client.changeMembers(
+            storage ? .addStorage(request) : .addStandby(request))
         return (after.addedID, after.staying.map { ($0.id, $0.name, $0.peerUrls) })
     }
 

@@ -17,11 +17,13 @@ struct MemberTable {
         /// These three are absent unless they are set.
         var drained: Bool?
         var standby: Bool?
+        var storage: Bool?
         var replaces: String?
 
         var statusText: String {
             let notes = [
                 drained.map { _ in "drained" }, standby.map { _ in "standby" },
+                storage.map { _ in "storage" },
                 replaces.map { "replaces \($0)" },
             ]
             return ([status] + notes.compactMap(\.self)).joined(separator: ", ")
@@ -43,6 +45,7 @@ struct MemberTable {
             }
             table.rows[i].drained = state.drained ? true : nil
             table.rows[i].standby = state.role == .standby ? true : nil
+            table.rows[i].storage = state.role == .storage ? true : nil
             table.rows[i].replaces = state.replaces == 0 ? nil : hexadecimal(state.replaces)
         }
         return table

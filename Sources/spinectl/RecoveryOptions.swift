@@ -274,7 +274,8 @@ extension ConnectionOptions {
     func backedUpKeyspace() throws -> KeyspaceID? {
         try namedKeyspace.map { name in
             guard let id = KeyspaceID(name: name), id != .system else {
-                throw ValidationError("--keyspace is default or fhir")
+                throw ValidationError(
+                    "--keyspace is default, fhir or the name of a created keyspace")
             }
             return id
         }

@@ -91,8 +91,14 @@ struct RoleCommand: AsyncParsableCommand {
 
         func run() async throws {
             var permissions: [Permission] = []
-            let keyspaces =
+            var keyspaces =
                 access.connection.namedKeyspace.map { [$0] } ?? KeyspaceID.all.map(\.name)
+            if access.connection.namedKeyspace == nil {
+                try await access.connection.run { client in
+                    keyspaces =
+                        try await client.keyspaces(serializable: true)?.map(\.name) ?? keyspaces
+                }
+            }
             for keyspace in keyspaces where name != BuiltInRole.root.rawValue {
                 try await access.connection.run(keyspace: keyspace) { client in
                     permissions += try await client.readAccess(

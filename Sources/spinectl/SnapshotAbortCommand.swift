@@ -1,6 +1,7 @@
 import ArgumentParser
 import RecordModel
 import SpineClient
+import WireProtocol
 
 /// RPC: `spine.v1.Recovery/AbortRestore`. Drops the rows of an interrupted restore, so that the
 /// affected keyspaces are empty and serve again. Keyspaces that serve are never changed.
@@ -26,9 +27,11 @@ struct SnapshotAbortCommand: AsyncParsableCommand {
     func run() async throws {
         try await connection.run { client in
             var states: [(name: String, state: RestoreState)] = []
-            for keyspace in KeyspaceID.all where keyspace != .system {
-                states.append(
-                    (keyspace.name, try await client.restoreState(keyspace: keyspace.name)))
+            let names =
+                try await client.keyspaces()?.filter { !$0.deleting }.map(\.name)
+                ?? KeyspaceID.all.map(\.name)
+            for name in names where name != KeyspaceID.system.name {
+                states.append((name, try await client.restoreState(keyspace: name)))
             }
             let unfinished = states.filter(\.state.isUnfinished)
             for (name, state) in states

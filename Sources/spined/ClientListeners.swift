@@ -17,8 +17,11 @@ struct ClientListeners {
     private let servers: [RPCServer]
     /// Serves this process alone: what JSON requests, locks and elections are made of.
     private let inner: RPCServer
+    /// Serves the calls that other members forward over the peer port.
+    private let forwarded: RPCServer
     private let local: LocalClient
     private let recovery: RecoveryService
+    private let exports: RecoveryService
     private let backups: Task<Void, Never>
     private let node: Node
 
@@ -29,8 +32,11 @@ struct ClientListeners {
         eventLoops: MultiThreadedEventLoopGroup, logger: Logger
     ) async throws -> ClientListeners {
         let store = SecuredStore(access)
-        let recovery = RecoveryService(store: store, logger: logger)
-        let scheduler = BackupScheduler(store: direct, logger: logger)
+        let archive = ArchiveClient(store: direct, connections: node.forwarding.client)
+        let recovery = RecoveryService(store: store, archive: archive, logger: logger)
+        // Its callers are members, each of which has its own limit.
+        let exports = RecoveryService(store: direct, streamsMax: .max, logger: logger)
+        let scheduler = BackupScheduler(store: direct, archive: archive, logger: logger)
         let auditArchiver = AuditArchiver(store: direct, access: access, logger: logger)
         node.addMetrics { scheduler.metrics() + auditArchiver.metrics() }
         let local = LocalClient(limits: node.configuration.storeLimits)
@@ -42,9 +48,12 @@ struct ClientListeners {
             ElectionService(client: local).methods, UpgradeService(store: store).methods,
             ClockService(store: store).methods, MembersService(store: store).methods,
             BackupService(store: store, scheduler: scheduler).methods,
+            KeyspacesService(store: store).methods,
         ]
-        let methods = try access.guarded(
+        let own = try access.guarded(
             services.reduce([:]) { $0.merging($1) { first, _ in first } })
+        let methods = KeyspaceRouter(store: direct, connections: node.forwarding.client).routing(
+            own)
         var settings = node.configuration.serverSettings
         // A row of a recovery point holds one version of one record, whatever its size.
         settings.requestBytesMax = RequestLimits.requestBytes
@@ -57,6 +66,18 @@ struct ClientListeners {
             settings: innerSettings, methods: methods, group: eventLoops,
             logger: logger)
         local.connect(to: inner)
+        // Each of its connections carries many clients, and names them as the gateway does.
+        var forwardedSettings = LocalClient.serverSettings
+        (forwardedSettings.memory, forwardedSettings.requestBytesMax) = (
+            settings.memory, settings.requestBytesMax
+        )
+        let forwarded = RPCServer(
+            settings: forwardedSettings,
+            methods: KeyspaceRouter(store: direct, connections: nil).routing(own).merging(
+                exports.archiveMethods
+            ) { $1 },
+            gates: store.gates, group: eventLoops, logger: logger)
+        node.forwarding.serve(with: forwarded)
         let status = HTTPStatusService(store: direct, gateway: JSONGateway(client: local))
         let http1 = ConsoleService(console, access: access, direct: direct, backups: scheduler)
             .handler(before: status.handler)
@@ -72,7 +93,8 @@ struct ClientListeners {
         }
         node.clientsAreServed(by: servers)
         return ClientListeners(
-            servers: servers, inner: inner, local: local, recovery: recovery,
+            servers: servers, inner: inner, forwarded: forwarded, local: local, recovery: recovery,
+            exports: exports,
             backups: Task {
                 async let audit: Void = auditArchiver.run()
                 await scheduler.run()
@@ -83,11 +105,15 @@ struct ClientListeners {
     func stop() async {
         backups.cancel()
         node.endWatches()
+        async let forwardedCalls: Void = forwarded.stop(within: .seconds(2))
         for server in servers { await server.stop(within: .seconds(2)) }
+        await forwardedCalls
         // After those whose calls it serves: whoever waited for a lock still gives up its place.
         await local.close()
         await inner.stop(within: .seconds(1))
+        await node.forwarding.close()
         await recovery.drained()
+        await exports.drained()
         await backups.value
         node.clientsAreServed(by: [])
     }

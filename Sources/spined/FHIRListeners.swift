@@ -4,6 +4,7 @@ import FHIRAPI
 import FHIRServer
 import Logging
 import NodeRuntime
+import RecordModel
 import ResourceLimits
 import StoreAPI
 import TransportSecurity
@@ -33,7 +34,12 @@ struct FHIRListeners {
         node.addMetrics { common.metrics.text(index: common.caches) }
         let gatekeeper = AccessGatekeeper(access: access, verifier: verifier)
         var servers: [FHIRHTTPServer] = []
-        for url in urls {
+        let hasReplica = store.location(of: .fhir) == .here
+        if !hasReplica {
+            logger.notice(
+                "a storage member does not serve FHIR, because it has no replica of keyspace fhir")
+        }
+        for url in urls where hasReplica {
             var settings = common
             (settings.host, settings.port, settings.security) = (
                 url.host, url.port, url.isSecure ? security : nil

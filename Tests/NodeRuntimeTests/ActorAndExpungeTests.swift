@@ -101,19 +101,19 @@ import Testing
             _ = try await store.submit(put(1), context).get()
             let recipient = try AgeIdentity(secret: Bytes(repeating: 7, count: 32)).recipient
             let source = ArchiveSource(
-                store: store, context: context,
+                store: store, archive: ArchiveClient(store: store), context: context,
                 repository: try RepositoryLocation.directory(cluster.path).open(),
                 policy: SealingPolicy(recipients: [recipient], keepSeconds: 60, lockMode: nil))
-            let cut = try await ArchiveSource.Cut(store, context, isHeld: true)
+            let cut = try await source.cut(isHeld: true)
             _ = try await store.submit(.expunge(key: key), context).get()
             for running in cluster.running.values {
                 _ = try await NodeStore(running.node).value(.linearizable, context) { $0 }.get()
             }
 
             #expect(try await source.point(cut).keyspaces.first?.agreeing == 2)
-            #expect(try await source.segment(cut, after: [.initial, .initial]) == nil)
-            let again = try await ArchiveSource.Cut(store, context, isHeld: false)
-            let segment = try await source.segment(again, after: [.initial, .initial])
+            #expect(try await source.segment(cut, after: ArchivePositions()) == nil)
+            let again = try await source.cut(isHeld: false)
+            let segment = try await source.segment(again, after: ArchivePositions())
             #expect(segment?.0.keyspaces.first?.rowCount == 1)
             for running in cluster.running.values {
                 #expect(NodeStore(running.node).isTrusted(.default))

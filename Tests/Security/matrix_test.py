@@ -20,7 +20,7 @@ READS, WRITES, MONITORS = {"reader", "writer"}, {"writer"}, {"operator", "backup
 GROUPS = [
     (EVERYONE, "Auth/Authenticate Auth/AuthStatus"),
     (USERS, ("Cluster/MemberList Maintenance/Status Maintenance/Alarm Zones/Get Clocks/Get Upgrade/Status "
-            "Members/Get Access/SubmitApproval")),
+            "Members/Get Keyspaces/List Access/SubmitApproval")),
     (READS, ("KV/Range Watch/Watch Lease/LeaseGrant Lease/LeaseRevoke Election/Leader Election/Observe Records/Get "
             "Records/History Records/Feed Records/OpenSession Records/CloseSession")),
     (READS | MONITORS, "Lease/LeaseKeepAlive Lease/LeaseTimeToLive Lease/LeaseLeases Records/KeepSession Records/Retention"),
@@ -29,7 +29,7 @@ GROUPS = [
     ({"reader"}, "Records/Query Records/Hold Records/ReleaseHold"),
     ({"operator"}, ("Cluster/MemberAdd Cluster/MemberRemove Cluster/MemberUpdate Cluster/MemberPromote Maintenance/Defragment "
                    "Maintenance/Hash Maintenance/HashKV Maintenance/MoveLeader Zones/Require Zones/Prefer Zones/Override "
-                   "Upgrade/Hold Upgrade/Finalize Members/Change")),
+                   "Upgrade/Hold Upgrade/Finalize Members/Change Keyspaces/Create")),
     (MONITORS, "Backup/Status Recovery/Status"),
     ({"backup", "recovery"}, "Backup/TakePoint"),
     ({"recovery"}, ("Backup/Enable Backup/Disable Backup/Sign Backup/Release Backup/Reinstate Maintenance/Snapshot "
@@ -39,7 +39,7 @@ GROUPS = [
     (set(), ("KV/Compact Records/SetRetention Auth/AuthEnable Auth/AuthDisable Auth/UserAdd Auth/UserDelete "
             "Auth/UserChangePassword Auth/UserGrantRole Auth/UserRevokeRole Auth/RoleAdd Auth/RoleDelete "
             "Auth/RoleGrantPermission Auth/RoleRevokePermission Access/UnlockUser Access/SetLimits Access/SetAuditing "
-            "Access/SetTwoPersonRule Access/SetApprover")),
+            "Access/SetTwoPersonRule Access/SetApprover Keyspaces/Delete")),
 ]
 ALLOWED = {method: callers | {"root"} for callers, methods in GROUPS for method in methods.split()}
 UNIMPLEMENTED = {"Maintenance/Downgrade"}
@@ -76,7 +76,8 @@ def grpc_paths():
         package = service = None
         for word, name in re.findall(r"^\s*(package|service|rpc) ([\w.]+)", proto.read_text(), re.MULTILINE):
             package, service = name if word == "package" else package, name if word == "service" else service
-            if word == "rpc":
+            # Archive is not served on the client port.
+            if word == "rpc" and service != "Archive":
                 paths[f"{service}/{name}"] = f"/{package}.{service}/{name}"
     return paths
 

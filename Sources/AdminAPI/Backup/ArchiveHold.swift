@@ -15,20 +15,42 @@ enum ArchiveHold {
 
     /// Does its best: if the hold is lost and history is compacted, the archive starts a new point.
     static func move(
-        to revisions: [Revision], covered: UTCTime, _ store: any Store, _ context: RequestContext
+        to positions: ArchivePositions, of cut: ArchiveSource.Cut, covered: UTCTime,
+        _ source: ArchiveSource
     ) async {
-        for (keyspace, revision) in zip(RecoveryService.keyspaces, revisions) {
-            let age = Int64(max(0, store.now.seconds(since: covered)).rounded())
-            let command = RetentionCommand.hold(
-                name: name, revision: revision, seconds: max(seconds - age, secondsMin))
-            _ = await store.submit(.retention(command), context.with(keyspace))
+        let age = Int64(max(0, source.store.now.seconds(since: covered)).rounded())
+        let left = max(seconds - age, secondsMin)
+        for keyspace in RecoveryService.keyspaces {
+            await set(
+                positions[keyspace.name], seconds: left, source.store, source.context.with(keyspace)
+            )
+        }
+        _ = await cut.created.concurrentMap {
+            try? await source.archive.hold($0, at: positions[$0.identity], seconds: left)
         }
     }
 
-    static func release(_ store: any Store, _ context: RequestContext) async {
+    static func release(_ store: any Store, _ archive: ArchiveClient, _ context: RequestContext)
+        async
+    {
         for keyspace in RecoveryService.keyspaces {
-            let context = context.with(keyspace)
-            guard (try? await covered(store, context)) != nil else { continue }
+            await set(.none, seconds: 0, store, context.with(keyspace))
+        }
+        _ = await (try? archive.created(linearizable: false))?.concurrentMap {
+            try? await archive.hold($0, at: .none, seconds: 0)
+        }
+    }
+
+    /// In a keyspace of which this member has a replica.
+    ///
+    /// - Parameter seconds: 0 releases the hold.
+    static func set(
+        _ revision: Revision, seconds: Int64, _ store: any Store, _ context: RequestContext
+    ) async {
+        if seconds > 0 {
+            _ = await store.submit(
+                .retention(.hold(name: name, revision: revision, seconds: seconds)), context)
+        } else if (try? await covered(store, context)) != nil {
             _ = await store.submit(.retention(.release(name: name)), context)
         }
     }

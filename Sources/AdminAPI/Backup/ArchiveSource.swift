@@ -5,18 +5,21 @@ import Primitives
 import RecordModel
 import RecordStore
 import StoreAPI
+import SwiftProtobuf
 import Threading
+import WireProtocol
 
-/// Turns this member's state into uploaded packs and the manifests that describe them.
+/// Turns the cluster's state into uploaded packs and the manifests that describe them.
 struct ArchiveSource: Sendable {
     /// Rows of one keyspace at which a segment ends. The next one then follows at once.
     private static let segmentBytes = 32 << 20
     /// A segment lists all leases if there are no more than this, and otherwise those that its rows name.
     private static let leasesListedMax = 256
 
-    /// Every keyspace at one moment.
+    /// The built-in keyspaces at one moment, and the created keyspaces that existed then.
     struct Cut: Sendable {
         var readers: [RecordReader] = []
+        var created: [ArchiveClient.Keyspace] = []
         var holds: [PointHold] = []
         /// Taken before the reads, so they see every write acknowledged by then.
         var covered: UTCTime
@@ -25,18 +28,21 @@ struct ArchiveSource: Sendable {
 
         /// - Parameter isHeld: keep the history floors where they are, until `release`.
         init(
-            _ store: any Store, _ context: RequestContext, mode: ReadMode = .linearizable,
+            _ store: any Store, _ context: RequestContext, archive: ArchiveClient,
+            linearizable: Bool = true,
             isHeld: Bool
         ) async throws(NodeError) {
             for keyspace in RecoveryService.keyspaces where isHeld {
                 holds.append(await PointHold(store, context.with(keyspace)))
             }
+            let mode = ReadMode(linearizable: linearizable)
             covered = store.now
             do throws(NodeError) {
                 for keyspace in RecoveryService.keyspaces {
                     readers.append(
                         try await store.value(mode, context.with(keyspace), { $0 }).get())
                 }
+                created = try await archive.created(linearizable: linearizable)
                 policy = try await Self.readPolicy(store, context, mode)
             } catch {
                 Task { [holds] in for hold in holds { await hold.release() } }
@@ -67,9 +73,35 @@ struct ArchiveSource: Sendable {
     }
 
     let store: any Store
+    let archive: ArchiveClient
     let context: RequestContext
     let repository: any ObjectStore
     let policy: SealingPolicy
+
+    func cut(isHeld: Bool) async throws(NodeError) -> Cut {
+        try await Cut(store, context, archive: archive, isHeld: isHeld)
+    }
+
+    /// The revisions between which each keyspace of the cut has its history, by identity.
+    func histories(_ cut: Cut) async throws -> [String: (floor: Revision, revision: Revision)] {
+        var found: [String: (floor: Revision, revision: Revision)] = [:]
+        for reader in cut.readers {
+            found[reader.keyspace.name] = (reader.historyFloor, reader.revision)
+        }
+        let results = await cut.created.concurrentMap {
+            keyspace -> Result<Spine_V1_ArchivePosition, any Error> in
+            do { return .success(try await archive.position(of: keyspace)) } catch {
+                return .failure(error)
+            }
+        }
+        for (keyspace, result) in zip(cut.created, results) {
+            let position = try result.get()
+            found[keyspace.identity] = (
+                Revision(position.historyFloor), Revision(position.revision)
+            )
+        }
+        return found
+    }
 
     private func builder(_ kind: ChainManifest.Kind) -> ManifestBuilder {
         ManifestBuilder(kind, origin: .scheduled, store: repository, policy: policy, now: store.now)
@@ -105,17 +137,22 @@ struct ArchiveSource: Sendable {
                 agreeing: export.agreement?.agreeing ?? 0,
                 voters: export.agreement?.voters ?? 0)
         }
+        for keyspace in cut.created {
+            let stream = try await archive.point(
+                of: keyspace, .with { ($0.confirm, $0.withMetadata) = (true, true) })
+            while let chunk = try await stream.next() { try await builder.add(chunk, of: keyspace) }
+        }
         return try await offload(isBackground: true) { [builder] in
             try builder.finish(cluster: store.cluster, covered: cut.covered, now: store.now)
         }
     }
 
-    /// The changes after `positions`, one for each keyspace.
+    /// The changes after `positions`.
     ///
     /// - Parameter archivedPolicy: the revision of the policy that the previous segment stated.
     /// - Returns: also whether changes were left for the next segment. nil if an expunge since the cut has
     ///   kept the replicas from confirming the changes: they must be read again.
-    func segment(_ cut: Cut, after positions: [Revision], archivedPolicy: UInt64? = nil)
+    func segment(_ cut: Cut, after positions: ArchivePositions, archivedPolicy: UInt64? = nil)
         async throws -> (
             ChainManifest, hasMore: Bool
         )?
@@ -124,10 +161,17 @@ struct ArchiveSource: Sendable {
         defer { builder.abandon() }
         if let policy = cut.policy { builder.add(policy, unless: archivedPolicy) }
         var (covered, hasMore) = (cut.covered, false)
-        for (reader, after) in zip(cut.readers, positions) {
+        func leave(from microseconds: UInt64) {
+            covered = min(covered, UTCTime(microseconds: microseconds).adding(microseconds: -1))
+            hasMore = true
+        }
+        for reader in cut.readers {
+            let after = positions[reader.keyspace.name]
             let changes: Changes
             do {
-                changes = try await work(on: reader) { try self.changes(of: reader, after: after) }
+                changes = try await work(on: reader) {
+                    try Changes(of: reader, after: after, store, context)
+                }
             } catch let error as UnconfirmedRows {
                 if await hasExpunge(since: reader) { return nil }
                 throw error
@@ -143,11 +187,17 @@ struct ArchiveSource: Sendable {
             try await builder.end(
                 rowCount: changes.export.count, digest: changes.export.digest,
                 agreeing: changes.agreement?.agreeing ?? 0, voters: changes.agreement?.voters ?? 0)
-            if let next = changes.export.nextTimestamp {
-                covered = min(
-                    covered, UTCTime(microseconds: next.microseconds).adding(microseconds: -1))
-                hasMore = true
+            if let next = changes.export.nextTimestamp { leave(from: next.microseconds) }
+        }
+        for keyspace in cut.created {
+            let after = positions[keyspace.identity]
+            let stream = try await archive.changes(of: keyspace, after: after)
+            let summary = try await stream.next()?.summary ?? .init()
+            while let chunk = try await stream.next()?.chunk {
+                try await builder.add(
+                    chunk, of: keyspace, after: after, hasAllLeases: summary.hasAllLeases_p)
             }
+            if summary.nextTimestampUs > 0 { leave(from: summary.nextTimestampUs) }
         }
         return (
             try builder.finish(cluster: store.cluster, covered: covered, now: store.now), hasMore
@@ -160,27 +210,64 @@ struct ArchiveSource: Sendable {
         return (try? await work(on: reader) { try reader.hasExpunge(after: old.revision) }) == true
     }
 
-    private struct Changes: Sendable {
+    /// One keyspace's part of a segment.
+    struct Changes: Sendable {
         var export: ChangeExport
         var metadata: KeyspaceMetadata
         var hasAllLeases: Bool
         /// nil without rows.
         var agreement: ReplicaAgreement?
-    }
 
-    private func changes(of reader: RecordReader, after: Revision) throws -> Changes {
-        let export = try reader.exportChanges(after: after, bytesTarget: Self.segmentBytes)
-        var leases = try reader.leases(from: LeaseID(.min), limit: Self.leasesListedMax + 1)
-        let hasAllLeases = leases.count <= Self.leasesListedMax && export.nextTimestamp == nil
-        if !hasAllLeases { leases = try export.leases.compactMap { try reader.lease($0) } }
-        var changes = Changes(
-            export: export, metadata: try reader.metadata(leases: leases),
-            hasAllLeases: hasAllLeases)
-        guard export.count > 0 else { return changes }
-        changes.agreement = try Confirmation(
-            export.digest, of: .changes(after: after, through: export.through), store,
-            context.with(reader.keyspace)
-        ).wait()
-        return changes
+        /// Blocks until a majority of the replicas has confirmed the rows.
+        init(
+            of reader: RecordReader, after: Revision, _ store: any Store, _ context: RequestContext
+        ) throws {
+            export = try reader.exportChanges(after: after, bytesTarget: segmentBytes)
+            var leases = try reader.leases(from: LeaseID(.min), limit: leasesListedMax + 1)
+            hasAllLeases = leases.count <= leasesListedMax && export.nextTimestamp == nil
+            if !hasAllLeases { leases = try export.leases.compactMap { try reader.lease($0) } }
+            metadata = try reader.metadata(leases: leases)
+            guard export.count > 0 else { return }
+            agreement = try Confirmation(
+                export.digest, of: .changes(after: after, through: export.through), store,
+                context.with(reader.keyspace)
+            ).wait()
+        }
+    }
+}
+
+extension ManifestBuilder {
+    /// Takes the next part of a created keyspace's stream.
+    fileprivate mutating func add(
+        _ chunk: Spine_V1_SnapshotChunk, of keyspace: ArchiveClient.Keyspace,
+        after: Revision = .none, hasAllLeases: Bool = true
+    ) async throws {
+        let invalid = ArchiveClient.Failure(
+            keyspace: keyspace.id, reason: "its replica sent an invalid stream")
+        switch chunk.part {
+        case .keyspaceStart(let start):
+            guard let skipped = SkippedRevisions(wire: start.skippedRevisions) else {
+                throw invalid
+            }
+            let point = RestoreCommand.Point(
+                revision: Revision(Int64(clamping: start.revision)),
+                compactRevision: Revision(Int64(clamping: start.compactRevision)),
+                historyFloor: start.hasHistoryFloor
+                    ? Revision(Int64(clamping: start.historyFloor)) : nil,
+                skippedRevisions: skipped)
+            begin(
+                keyspace.id.name, point, after: after,
+                newest: UTCTime(microseconds: start.timestampUs),
+                metadata: try KeyspaceMetadata(decoding: Bytes(start.metadata)[...]),
+                hasAllLeases: hasAllLeases,
+                created: keyspace.created)
+        case .rows(let rows): try await append(Bytes(rows.encodedRows))
+        case .keyspaceEnd(let last):
+            guard let digest = LogicalDigest(bytes: Bytes(last.digest)) else { throw invalid }
+            try await end(
+                rowCount: last.rowCount, digest: digest, agreeing: Int(last.agreeing),
+                voters: Int(last.voters))
+        case .end, nil: throw invalid
+        }
     }
 }

@@ -36,7 +36,7 @@ struct Archiver {
     private var progress: BackupProgress
     private var storedProgress: BackupProgress?
     /// The revisions that the archive has reached; nil if it must start again with a point.
-    private var positions: [Revision]?
+    private var positions: ArchivePositions?
     /// The policy revision of this archiver's last segment.
     private var archivedPolicy: UInt64?
     private var upload: (task: Task<Void, Never>, state: Upload)?
@@ -51,12 +51,14 @@ struct Archiver {
     /// - Parameter archived: told each time through which the archive is complete.
     init(
         _ records: BackupRecords, _ settings: BackupSettings, store: any Store,
+        archive: ArchiveClient,
         context: RequestContext,
         logger: Logger, archived: @escaping @Sendable (UTCTime) -> Void
     ) async throws {
         let repository = try RepositoryLocation(parsing: settings.repository).open()
         source = ArchiveSource(
-            store: store, context: context, repository: repository, policy: try settings.policy())
+            store: store, archive: archive, context: context, repository: repository,
+            policy: try settings.policy())
         key = try await BackupRecords.key(store, context)
         self.records = records
         self.settings = settings
@@ -114,12 +116,11 @@ struct Archiver {
             try await broke("\(ChainManifest.key(damaged)) is damaged")
         }
         if positions == nil, let point = progress.point, !progress.isBroken {
-            let reached = try await chain.lastSegment(of: store.cluster)?.keyspaces.map(\.revision)
+            let reached = try await chain.lastSegment(of: store.cluster).map(ArchivePositions.init)
             // A point beyond a break is later than the last segment.
-            let floors = try await ArchiveSource.Cut(store, context, isHeld: false).readers.map(
-                \.historyFloor)
-            positions = [reached, point.revisions].compactMap { $0?.map(Revision.init) }
-                .first { $0.count == floors.count && zip($0, floors).allSatisfy { $0 >= $1 } }
+            let histories = try await source.histories(try await source.cut(isHeld: false))
+            positions = [reached, ArchivePositions(point)].compactMap(\.self)
+                .first { positions in histories.allSatisfy { positions[$0] >= $1.floor } }
             if positions == nil { try await broke("history was compacted before it was archived") }
         }
         nextChainCheck = .now + interval * Self.chainCheckIntervals
@@ -148,12 +149,19 @@ struct Archiver {
     // MARK: Points
 
     private mutating func startPoint() async throws {
-        let cut = try await ArchiveSource.Cut(store, context, isHeld: true)
+        let cut = try await source.cut(isHeld: true)
         if positions == nil {
-            positions = cut.readers.map(\.revision)
+            let reached: ArchivePositions
+            do {
+                reached = ArchivePositions(
+                    revisions: try await source.histories(cut).mapValues(\.revision.rawValue))
+            } catch {
+                await cut.release()
+                throw error
+            }
+            positions = reached
             nextSegment = .now + interval
-            await ArchiveHold.move(
-                to: cut.readers.map(\.revision), covered: cut.covered, store, context)
+            await ArchiveHold.move(to: reached, of: cut, covered: cut.covered, source)
         }
         let state = Upload()
         let task = Task { [source] in
@@ -180,10 +188,14 @@ struct Archiver {
         case .success(let draft):
             let point = try await append(draft)
             (upload, pointFailures, pointFailure) = (nil, 0, nil)
+            let created = ArchivePositions(point).revisions.filter {
+                KeyspaceID(name: $0.key) == nil
+            }
             progress.point = BackupProgress.Point(
                 sequence: point.sequence, archiveFrom: point.archiveFrom ?? point.sequence,
                 covered: point.covered,
-                revisions: point.keyspaces.map(\.revision), requested: settings.requested)
+                revisions: point.keyspaces.filter { $0.created == nil }.map(\.revision),
+                created: created.isEmpty ? nil : created, requested: settings.requested)
             progress.isBroken = false
             progress.archivedThrough = max(progress.archivedThrough ?? point.covered, point.covered)
             if failures == nil { progress.failure = nil }
@@ -197,8 +209,11 @@ struct Archiver {
     private mutating func writeSegment() async throws {
         guard let positions else { return }
         let started = ContinuousClock.now
-        let cut = try await ArchiveSource.Cut(store, context, isHeld: false)
-        guard zip(cut.readers, positions).allSatisfy({ $0.historyFloor <= $1 && $1 <= $0.revision })
+        let cut = try await source.cut(isHeld: false)
+        guard
+            try await source.histories(cut).allSatisfy({
+                $1.floor <= positions[$0] && positions[$0] <= $1.revision
+            })
         else {
             return try await broke("history was compacted before it was archived")
         }
@@ -210,11 +225,11 @@ struct Archiver {
             let (draft, hasMore) = try await source.segment(
                 cut, after: positions, archivedPolicy: archivedPolicy)
         else { return }
-        let reached = try await append(draft).keyspaces.map { Revision($0.revision) }
+        let reached = ArchivePositions(try await append(draft))
         (self.positions, archivedPolicy) = (reached, draft.policy?.revision)
         nextSegment = hasMore ? .now : started + interval
         archived(draft.covered)
-        await ArchiveHold.move(to: reached, covered: draft.covered, store, context)
+        await ArchiveHold.move(to: reached, of: cut, covered: draft.covered, source)
         if failures != nil { logger.notice("archiving has resumed") }
         failures = nil
         progress.archivedThrough = draft.covered
@@ -226,7 +241,9 @@ struct Archiver {
 
     private static func describe(_ error: any Error) -> String {
         switch error {
-        case is ObjectStoreError, is BackupProblem, is NodeError, is UnconfirmedRows: "\(error)"
+        case is ObjectStoreError, is BackupProblem, is NodeError, is UnconfirmedRows,
+            is ArchiveClient.Failure:
+            "\(error)"
         default: ErrorText.describe(error)
         }
     }
@@ -238,7 +255,8 @@ struct Archiver {
         failures = (count, stateBytes)
         nextChainCheck = .now
         // An election in another keyspace is no failure of the backup, unless it lasts.
-        if count == (error is NodeError ? 5 : 1) || count > 5 && progress.failure == nil {
+        let isOfCluster = error is NodeError || error is ArchiveClient.Failure
+        if count == (isOfCluster ? 5 : 1) || count > 5 && progress.failure == nil {
             progress.failure = Self.describe(error)
             logger.error("alarm BACKUP raised", metadata: ["cause": "\(progress.failure ?? "")"])
         }
@@ -246,7 +264,9 @@ struct Archiver {
             health.stateBytes - stateBytes > Self.heldBytesMax
             || health.alarms.contains { $0.kind == .noSpace }
             || health.quotaBytes > 0 && health.stateBytes > health.quotaBytes / 2
-        if isShortOfSpace, !(error is NodeError) { await ArchiveHold.release(store, context) }
+        if isShortOfSpace, !(error is NodeError) {
+            await ArchiveHold.release(store, source.archive, context)
+        }
         try? await storeProgress()
     }
 

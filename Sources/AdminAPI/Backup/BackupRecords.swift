@@ -40,7 +40,10 @@ struct BackupProgress: Codable, Hashable, Sendable {
         var sequence: UInt64
         var archiveFrom: UInt64
         var covered: UTCTime
+        /// Of the built-in keyspaces.
         var revisions: [Int64]
+        /// By identity; nil without created keyspaces.
+        var created: [String: Int64]?
         /// The `BackupSettings.requested` that it fulfils.
         var requested: UTCTime
     }

@@ -23,11 +23,13 @@ package final class BackupScheduler: Sendable {
     }
 
     let store: any Store
+    let archive: ArchiveClient
     let pointSizes = PointSizes()
     private let logger: Logger
     private let state = Mutex(State())
 
-    package init(store: any Store, logger: Logger) {
+    package init(store: any Store, archive: ArchiveClient, logger: Logger) {
+        self.archive = archive
         self.store = store
         self.logger = logger
     }
@@ -53,11 +55,11 @@ package final class BackupScheduler: Sendable {
                 running = nil
                 state.withLock { ($0.archivedThrough, $0.startFailure) = (nil, nil) }
                 if records.settings == nil || status.paused {
-                    await ArchiveHold.release(store, context)
+                    await ArchiveHold.release(store, archive, context)
                 }
             }
             if isWanted, running == nil {
-                running = (records.settingsRevision, Task { await archive() })
+                running = (records.settingsRevision, Task { await runArchiver() })
             }
             disabledAt = records.settings == nil ? revision : nil
         } while (try? await Task.sleep(for: Self.pollInterval)) != nil
@@ -65,7 +67,7 @@ package final class BackupScheduler: Sendable {
         await running?.task.value
     }
 
-    private func archive() async {
+    private func runArchiver() async {
         let origin = HTTPRequestOrigin(peer: nil, requestID: nil)
         let context = RequestContext(origin, keyspace: .system)
         await withTaskCancellationHandler {
@@ -74,7 +76,8 @@ package final class BackupScheduler: Sendable {
                     let records = try await BackupRecords.read(.linearizable, store, context)
                     guard let settings = records.settings else { return }
                     var archiver = try await Archiver(
-                        records, settings, store: store, context: context, logger: logger
+                        records, settings, store: store, archive: archive, context: context,
+                        logger: logger
                     ) { time in self.state.withLock { $0.archivedThrough = time } }
                     state.withLock { $0.startFailure = nil }
                     await archiver.run()
@@ -138,6 +141,8 @@ package final class BackupScheduler: Sendable {
 
     /// In Prometheus's text format. The ages are absent until there is a first point.
     package func metrics() -> String {
+        // A storage member cannot tell the archive's age.
+        guard store.location(of: .fhir) == .here else { return "" }
         let status = state.withLock { $0.status }
         func age(_ microseconds: UInt64) -> String? {
             microseconds == 0

@@ -134,8 +134,8 @@ extension MultiRaft {
         return VoterZones(zones).count
     }
 
-    /// How all groups stand here, ascending.
-    package var views: [GroupView] { groups.map { view(at: places[$0]!) } }
+    /// How the groups that follow the cluster's membership stand here, ascending.
+    package var views: [GroupView] { groups.filter { !$0.isPlaced }.map { view(at: places[$0]!) } }
 
     /// How a group stands here; nil: this node does not have it.
     package func view(of group: GroupID) -> GroupView? { places[group].map { view(at: $0) } }
@@ -174,12 +174,13 @@ extension MultiRaft {
         return slots[place].raft.isInStep(seat.replica)
     }
 
-    /// Of the groups that this node leads: how many they are, and in which of them a node's replica
+    /// Of the groups of `views` that this node leads: how many they are, and in which of them a node's replica
     /// is not in step.
     package func census(of node: NodeID?) -> (led: Int, behind: [GroupID]) {
         var led = 0
         var behind: [GroupID] = []
         for place in slots.indices where slots[place].raft.role == .leader {
+            if slots[place].raft.group.isPlaced { continue }
             led += 1
             guard let node else { continue }
             if !isCaughtUp(node, at: place) { behind.append(slots[place].raft.group) }

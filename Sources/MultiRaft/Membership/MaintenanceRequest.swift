@@ -13,6 +13,7 @@ package enum MaintenanceRequest: Hashable, Sendable {
     case drain([NodeID])
     case undrain([NodeID])
     case addStandby(NodeID, addresses: [String])
+    case addStorage(NodeID, addresses: [String])
     case replace(NodeID, by: Successor)
     /// A quarantined member asks to be replaced in place by `Membership.rebuiltID(of:)`.
     case rebuild(NodeID)
@@ -54,4 +55,8 @@ package enum MaintenanceRefusal: Hashable, Sendable {
     case notCaughtUp(NodeID)
     case tooManyStandbys
     case autopilotOvertaken
+    /// A storage member cannot vote in the built-in groups.
+    case isStorage
+    /// The member holds a keyspace's only replica, which cannot be moved.
+    case onlyReplica(keyspace: String)
 }

@@ -31,6 +31,10 @@ extension Membership {
             var standby = ClusterMember(node, role: .learner, addresses: addresses)
             standby.isStandby = true
             try insert(standby)
+        case .addStorage(let node, let addresses):
+            var member = ClusterMember(node, role: .learner, addresses: addresses)
+            member.isStorage = true
+            try insert(member)
         case .replace(let node, let successor):
             try replace(try unreplacedMember(node), by: successor, health)
         case .rebuild(let node):
@@ -72,6 +76,7 @@ extension Membership {
                 throw .maintenance(.wrongRoles)
             }
             guard old.replaces == nil else { throw .maintenance(.isSuccessor) }
+            guard member(node)?.isStorage == false else { throw .maintenance(.isStorage) }
             guard health.caughtUp.contains(node) else { throw .maintenance(.notCaughtUp(node)) }
             set(.voter, of: node)
             try checkSparingZone(of: old.node, health)

@@ -101,6 +101,7 @@ extension Membership {
         case .promote(let node):
             guard let member = member(node), member.role != .leaving else { throw .notFound }
             guard member.role == .learner else { throw .notALearner }
+            guard !member.isStorage else { throw .maintenance(.isStorage) }
             guard health.isInStep else { throw .notInStep }
             // The learner is one of the voters to come.
             try checkStarted(voters.map(\.node) + [node], health)
@@ -141,7 +142,7 @@ extension Membership {
         }
         guard voters.allSatisfy(health.alive.contains) else { throw .unhealthy }
         try checkNew(addresses, but: nil)
-        let learners = members.count { $0.role == .learner && !$0.isStandby }
+        let learners = members.count { $0.role == .learner && !$0.isStandby && !$0.isStorage }
         if asLearner, learners >= Self.learnersMax {
             throw .tooManyLearners
         }

@@ -142,6 +142,7 @@ extension Membership {
         let configuration = view.configuration
         var seating: [MemberChange] = []
         for member in staying where configuration.seat(of: member.node) == nil {
+            if member.isStorage, view.group != .system { continue }
             let seat = Member(Self.firstSeat(of: member.node), node: member.node)
             seating.append(.setLearner(placed(seat, zones)))
         }

@@ -55,6 +55,8 @@ package struct ClusterMember: Hashable, Sendable {
     package var isDrained = false
     /// A learner that waits to replace a voter.
     package var isStandby = false
+    /// A learner of group 0 that holds replicas of created keyspaces, and none of `default` or `fhir`.
+    package var isStorage = false
     /// A voter that is removed once this member votes in every group.
     package var replaces: NodeID?
 
@@ -89,7 +91,9 @@ extension Membership {
 
     private var lowestVersion: UInt8 {
         if autopilotSeconds != nil
-            || members.contains(where: { $0.isDrained || $0.isStandby || $0.replaces != nil })
+            || members.contains(where: {
+                $0.isDrained || $0.isStandby || $0.isStorage || $0.replaces != nil
+            })
         {
             return Self.versionWithMaintenance
         }
@@ -122,7 +126,7 @@ extension Membership {
             writer.write(autopilotSeconds ?? 0)
             for member in members {
                 writer.write(member.isDrained)
-                writer.write(member.isStandby)
+                writer.write(UInt8(member.isStorage ? 2 : member.isStandby ? 1 : 0))
                 writer.write(member.replaces?.rawValue ?? 0)
             }
         }
@@ -184,7 +188,9 @@ extension Membership {
         autopilotSeconds = seconds == 0 ? nil : seconds
         for i in self.members.indices {
             self.members[i].isDrained = try reader.readBool("drained")
-            self.members[i].isStandby = try reader.readBool("standby")
+            let (offset, kind) = (reader.offset, try reader.read(UInt8.self, "kind"))
+            guard kind <= 2 else { throw .invalid(field: "kind", offset: offset) }
+            (self.members[i].isStandby, self.members[i].isStorage) = (kind == 1, kind == 2)
             let replaced = try reader.read(UInt64.self, "replaces")
             self.members[i].replaces = replaced == 0 ? nil : NodeID(replaced)
         }

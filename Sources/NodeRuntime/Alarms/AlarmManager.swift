@@ -28,8 +28,12 @@ final class AlarmManager: NodeComponent {
         self.roster = roster
     }
 
-    /// What clients read and write.
-    private var alarmedKeyspaces: [KeyspaceID] { stores.keyspaces.filter { $0 != .system } }
+    /// The keyspaces to which this node gives the alarms. A created keyspace gets them from its own leader.
+    private var alarmedKeyspaces: [KeyspaceID] {
+        stores.keyspaces.filter {
+            $0.isPlaced ? board.status(of: $0.group)?.role == .leader : $0 != .system
+        }
+    }
 
     /// The alarms as this node has heard of them, without asking anybody.
     var knownAlarms: [Alarm] { alarmBoard.withLock { $0.alarms } }
@@ -78,9 +82,12 @@ final class AlarmManager: NodeComponent {
         }
     }
 
-    private func give(_ alarms: ShardAlarms) async -> Result<Void, AlarmFailure> {
+    private func give(_ alarms: ShardAlarms, onlyPlaced: Bool = false) async -> Result<
+        Void, AlarmFailure
+    > {
         let missing = await withTaskGroup(of: KeyspaceID?.self) { group in
-            for keyspace in alarmedKeyspaces where lacks(alarms, keyspace) {
+            for keyspace in alarmedKeyspaces
+            where (keyspace.isPlaced || !onlyPlaced) && lacks(alarms, keyspace) {
                 group.addTask {
                     guard case .success = await self.proposer.submit(.alarms(alarms), to: keyspace)
                     else {
@@ -127,8 +134,9 @@ final class AlarmManager: NodeComponent {
         }
         guard case .success(.success(let record)) = read else { return true }
         publish(record)
-        guard record.revision > .none, board.status(of: .system)?.role == .leader else {
-            return false
+        guard record.revision > .none else { return false }
+        guard board.status(of: .system)?.role == .leader else {
+            return (try? await give(record.forShards, onlyPlaced: true).get()) == nil
         }
         // Nobody else could say that there is space again.
         let removed = roster.current.membership.removed

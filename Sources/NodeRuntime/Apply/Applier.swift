@@ -19,6 +19,8 @@ enum ApplyEvent: Sendable {
     case hold(GroupID, isHeld: @Sendable () -> Void)
     /// `restsUntil`: nanoseconds of CLOCK_MONOTONIC until which the group gives way to requests (`Replays`).
     case release(GroupID, restsUntil: UInt64? = nil)
+    /// In place of `release`, for a replica that is being erased: the entries that have waited are dropped.
+    case discard(GroupID)
 }
 
 /// The thread that applies committed entries: those of a group in order, in batches, one engine write each; then it
@@ -108,6 +110,7 @@ final class Applier: Sendable {
                     if held[group] == nil { held[group] = [] }
                     holding[group] = isHeld
                     replays.end(group)
+                case .discard(let group): held[group] = nil
                 case .release(let group, let restsUntil):
                     holding[group] = nil
                     for work in held.removeValue(forKey: group) ?? [] { line.add(work) }

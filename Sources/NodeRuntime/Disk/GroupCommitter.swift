@@ -20,6 +20,7 @@ final class GroupCommitter: Sendable {
     private let fatal: @Sendable (String) -> Void
     /// Groups whose replica here takes no part any more, and whose entries are in the way.
     private let quarantined: @Sendable () -> [GroupID]
+    private let tasks: LogTasks
 
     /// - Parameter takeTurn: sees to it that what waits in `consensus` is taken; nil: wakes whoever does that.
     init(
@@ -27,7 +28,7 @@ final class GroupCommitter: Sendable {
         takeTurn: (@Sendable () -> Void)? = nil, metrics: NodeMetrics,
         send: @escaping @Sendable (NodeBatch) -> Void,
         fatal: @escaping @Sendable (String) -> Void,
-        quarantined: @escaping @Sendable () -> [GroupID] = { [] },
+        quarantined: @escaping @Sendable () -> [GroupID] = { [] }, tasks: LogTasks = LogTasks(),
         idleNanoseconds: UInt64 = 1_000_000_000
     ) {
         self.log = log
@@ -38,6 +39,7 @@ final class GroupCommitter: Sendable {
         self.send = send
         self.fatal = fatal
         self.quarantined = quarantined
+        self.tasks = tasks
         self.idleNanoseconds = idleNanoseconds
     }
 
@@ -49,7 +51,9 @@ final class GroupCommitter: Sendable {
             var sealAt: UInt64?
             // Asked before work is taken: all that was still to be written for them is in it then.
             var unneeded = quarantined()
-            while mailbox.take(into: &waiting, until: sealAt) {
+            var due: [LogTasks.Task] = []
+            while mailbox.take(into: &waiting, until: due.isEmpty ? sealAt : monotonicNanoseconds())
+            {
                 if var batch = waiting.first {
                     for later in waiting.dropFirst() { batch.follow(with: later) }
                     if try write(batch) {
@@ -60,6 +64,13 @@ final class GroupCommitter: Sendable {
                 }
                 for group in unneeded { try log.releaseEntries(of: group) }
                 unneeded = quarantined()
+                for (work, done) in due {
+                    try log.append([work])
+                    try log.sync()
+                    sealAt = monotonicNanoseconds() + idleNanoseconds
+                    done()
+                }
+                due = tasks.take()
                 if let time = sealAt, monotonicNanoseconds() >= time {
                     try log.seal()
                     sealAt = nil

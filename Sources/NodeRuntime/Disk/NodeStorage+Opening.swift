@@ -44,7 +44,7 @@ extension NodeStorage {
                 // Nothing has been promised yet. Should a crash have come in between, they begin once more.
                 beginning = seats
             } else if !listsGroups, !report.mayLackGroups {
-                beginning = seats.filter { groups[$0] == nil }
+                beginning = seats.filter { groups[$0] == nil && !$0.isPlaced }
             }
             var first = HardState()
             first.term = firstTerm
@@ -125,20 +125,21 @@ extension NodeStorage {
     ///   - mark: what is to be taken from them; durably so where this adds to it.
     ///   - mergingLeaves: bytes of the reserve that merging tables leaves to the log and to flushes.
     static func openState(
-        _ directory: DataDirectory, _ mark: inout RebuildMark, settings: RocksDBSettings,
+        _ directory: DataDirectory, _ mark: inout RebuildMark, keyspaces: [KeyspaceID],
+        settings: RocksDBSettings,
         mergingLeaves: UInt64, hasPeers: Bool, logger: Logger
     ) throws(ConfigurationError) -> (RocksDBEngine, KeyspaceRegistry) {
         directory.restrictPermissions(logger: logger)
         directory.warnOfUnnestedVolume(logger: logger)
         var isAnew = false
         if mark.isEverything {
-            try beginAnew(directory, &mark)
+            try beginAnew(directory, &mark, keyspaces)
             isAnew = true
         }
         while true {
             do throws(RecordStoreError) {
                 let (engine, stores) = try openStores(
-                    directory, settings, mergingLeaves: mergingLeaves,
+                    directory, keyspaces, settings, mergingLeaves: mergingLeaves,
                     createIfMissing: isAnew || !directory.identity.isInitialized)
                 if !mark.groups.contains(.system) { try checkMembership(stores) }
                 for group in mark.groups { stores[group]?.setTrust(.distrusted) }
@@ -154,7 +155,7 @@ extension NodeStorage {
                 logger.critical(
                     "the state is damaged: it is set aside, and taken from the other members",
                     metadata: ["path": "\(directory.statePath)", "why": "\(error)"])
-                try beginAnew(directory, &mark)
+                try beginAnew(directory, &mark, keyspaces)
                 isAnew = true
             }
         }
@@ -174,19 +175,20 @@ extension NodeStorage {
 
     /// A crash in between begins once more.
     private static func beginAnew(
-        _ directory: DataDirectory, _ mark: inout RebuildMark
+        _ directory: DataDirectory, _ mark: inout RebuildMark, _ keyspaces: [KeyspaceID]
     ) throws(ConfigurationError) {
         mark.isEverything = true
         try mark.write(in: directory.path)
         try directory.setStateAside()
         // Table files are counted from the first again.
         try ScrubPlace.write(nil, in: directory.path, keys: directory.keys)
-        mark = RebuildMark(isEverything: false, groups: Set(GroupSetup.groupIDs))
+        mark = RebuildMark(isEverything: false, groups: Set(keyspaces.map(\.group)))
         try mark.write(in: directory.path)
     }
 
     private static func openStores(
-        _ directory: DataDirectory, _ settings: RocksDBSettings, mergingLeaves: UInt64,
+        _ directory: DataDirectory, _ keyspaces: [KeyspaceID], _ settings: RocksDBSettings,
+        mergingLeaves: UInt64,
         createIfMissing: Bool
     ) throws(RecordStoreError) -> (RocksDBEngine, KeyspaceRegistry) {
         var settings = settings
@@ -203,9 +205,9 @@ extension NodeStorage {
             throw .storage(error)
         }
         let stores: KeyspaceRegistry = [:]
-        for group in GroupSetup.groupIDs {
+        for keyspace in keyspaces {
             stores.insert(
-                try RecordStore(engine: engine, group: group, keyspace: KeyspaceID(group: group)))
+                try RecordStore(engine: engine, group: keyspace.group, keyspace: keyspace))
         }
         return (engine, stores)
     }

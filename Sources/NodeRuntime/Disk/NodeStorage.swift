@@ -19,6 +19,7 @@ struct NodeStorage: Sendable {
         var origin: ClusterOrigin
         var members: [ClusterMember]
         var groups: [GroupID: RecoveredGroup]
+        var replicas: ReplicaList
         var mark: RebuildMark
         var disputes: [GroupID: Dispute]
     }
@@ -55,21 +56,40 @@ struct NodeStorage: Sendable {
         // Who is a member now stands in what is to be opened.
         let members = try ClusterOrigin.addresses(in: directory.path) ?? origin.members
         let hasPeers = members.contains { $0.node != origin.node }
+        if restoreID != nil, !directory.identity.isInitialized {
+            let entries = try RestoredKeyspaces.placements(
+                in: directory.path, founders: origin.founders
+            )
+            .compactMap { ReplicaList.Entry(of: $0, on: origin.node, isLive: true) }
+            if !entries.isEmpty { try ReplicaList(entries: entries).write(in: directory.path) }
+        }
+        let replicas = try ReplicaList.read(in: directory.path)
+        let placed = replicas.live.map(\.keyspace)
         let (log, recovered) = try openLog(
-            directory, configuration, seats: GroupSetup.seats(of: origin), hasPeers: hasPeers,
+            directory, configuration, seats: GroupSetup.seats(of: origin) + placed.map(\.group),
+            hasPeers: hasPeers,
             firstTerm: restoreID == nil ? .zero : ShardLoader.term, logger: logger)
+        // Such a replica would be begun again, and would have forgotten its votes.
+        let listed = replicas.entries.map(\.keyspace.group)
+        if let unlisted = recovered.keys.first(where: { $0.isPlaced && !listed.contains($0) }) {
+            throw ConfigurationError(
+                "--data-dir \(directory.path): the log has group \(unlisted), which the file \(ReplicaList.fileName) "
+                    + "does not list; \(Replacement.steps(for: origin.node))")
+        }
         directory.removeDiscardedState()
         var mark = try RebuildMark.read(in: directory.path)
         let disputes = try Dispute.read(in: directory.path, keys: directory.keys)
         let (engine, stores) = try openState(
-            directory, &mark, settings: configuration.engineSettings,
+            directory, &mark, keyspaces: GroupSetup.keyspaces(of: origin) + placed,
+            settings: configuration.engineSettings,
             mergingLeaves: configuration.diskReserveBytes / 2, hasPeers: hasPeers, logger: logger)
         for group in disputes.keys { stores[group]?.setTrust(.disputed) }
         try directory.markInitialized()
         return (
             NodeStorage(directory: directory, log: log, engine: engine, stores: stores),
             Recovered(
-                origin: origin, members: members, groups: recovered, mark: mark, disputes: disputes)
+                origin: origin, members: members, groups: recovered, replicas: replicas, mark: mark,
+                disputes: disputes)
         )
     }
 

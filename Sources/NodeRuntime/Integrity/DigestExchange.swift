@@ -20,6 +20,8 @@ final class DigestExchange {
         /// What the scrubber has read here is to be compared.
         case compare(GroupID, KeyPiece, LogicalDigest)
         case poll(DigestPoll)
+        /// A new replica of the group has come to this node.
+        case forget(GroupID)
     }
 
     struct Environment: Sendable {
@@ -46,8 +48,7 @@ final class DigestExchange {
     static let comparisonsMax = 64
 
     let environment: Environment
-    private let order: [GroupID]
-    /// In `order`, the group to begin the next interval with.
+    /// Among the groups, the one to begin the next interval with.
     private var position = 0
     /// Members to which there is a connection.
     private(set) var reached: [NodeID] = []
@@ -67,7 +68,6 @@ final class DigestExchange {
     /// - Parameter firstQuestion: differs between starts, so that a late answer fits no other question.
     init(environment: Environment, firstQuestion: UInt64) {
         self.environment = environment
-        order = environment.stores.keys
         nextComparison = firstQuestion
         disputes = environment.stateGuard.disputes
         for group in disputes.keys { toJudge[group] = 0 }
@@ -87,6 +87,11 @@ final class DigestExchange {
                     if let message = try? IntegrityMessage(decoding: bytes) { take(message, node) }
                 case .compare(let group, let piece, let digest): compare(group, piece, digest)
                 case .poll(let poll): begin(poll)
+                case .forget(let group):
+                    (digests[group], settled[group], toJudge[group], disputes[group]) = (
+                        nil, nil, nil, nil
+                    )
+                    comparisons = comparisons.filter { $0.value.group != group }
                 }
             }
             let now = monotonicNanoseconds()
@@ -99,9 +104,10 @@ final class DigestExchange {
         }
     }
 
-    var voters: [NodeID] { environment.roster.current.membership.voters.map(\.node) }
-
-    var otherVoters: [NodeID] { voters.filter { $0 != environment.own } }
+    func voters(of group: GroupID) -> [NodeID] { environment.roster.voters(of: group) }
+    func otherVoters(of group: GroupID) -> [NodeID] {
+        voters(of: group).filter { $0 != environment.own }
+    }
 
     func send(_ message: IntegrityMessage, _ node: NodeID) {
         environment.send(message.encoded(), node)
@@ -179,13 +185,15 @@ final class DigestExchange {
 
     private func tellMarks() {
         var told: [IntegrityMessage.GroupMarks] = []
+        let order = environment.stores.keys
         for offset in order.indices {
             let group = order[(position + offset) % order.count]
             guard let store = environment.stores[group] else { continue }
             let mark = store.digestMark
             if standing(of: store) == .sound {
                 guard mark.index > .zero, settled[group] != mark else { continue }
-                if reached.allSatisfy({ digests[group]?.hasConfirmed(mark, $0) ?? false }) {
+                let holders = reached.filter { environment.roster.holds($0, group) }
+                if holders.allSatisfy({ digests[group]?.hasConfirmed(mark, $0) ?? false }) {
                     settled[group] = mark
                     continue
                 }
@@ -196,15 +204,18 @@ final class DigestExchange {
                 break
             }
         }
-        guard !told.isEmpty else { return }
-        for node in reached { send(.marks(told, asks: true), node) }
+        for node in reached {
+            let shared = told.filter { environment.roster.holds(node, $0.group) }
+            if !shared.isEmpty { send(.marks(shared, asks: true), node) }
+        }
     }
 
     private func verdict(on group: GroupID) -> DigestVerdict {
         guard let store = environment.stores[group], let digests = digests[group] else {
             return .unopposed
         }
-        return digests.verdict(on: store.digestTrail, at: environment.own, voters: voters)
+        return digests.verdict(
+            on: store.digestTrail, at: environment.own, voters: voters(of: group))
     }
 
     /// - Parameter disputed: for how many intervals it has been.
@@ -246,7 +257,8 @@ final class DigestExchange {
         guard let store = environment.stores[group], let digests = digests[group] else {
             return [:]
         }
-        return digests.relations(to: store.digestTrail, at: environment.own, voters: voters)
+        return digests.relations(
+            to: store.digestTrail, at: environment.own, voters: voters(of: group))
     }
 
     func hasGivenUp(_ node: NodeID, _ group: GroupID) -> Bool {
@@ -273,7 +285,7 @@ final class DigestExchange {
         let relations = relations(group)
         return !dispute.opponents.isEmpty
             && dispute.opponents.allSatisfy { node in
-                !otherVoters.contains(node) || hasGivenUp(node, group)
+                !otherVoters(of: group).contains(node) || hasGivenUp(node, group)
                     || agreeing?.contains(node) ?? (relations[node] == .same)
             }
     }
@@ -289,7 +301,7 @@ final class DigestExchange {
     /// other is without one. Of several that are impaired the lowest goes first.
     private func mayGiveUp(_ group: GroupID, since: UInt64) -> Bool {
         guard let digests = digests[group] else { return false }
-        let others = reached.filter(otherVoters.contains).map {
+        let others = reached.filter(otherVoters(of: group).contains).map {
             ($0, digests.standing(of: $0, since: since))
         }
         return others.contains { $0.1 == .sound }

@@ -30,6 +30,7 @@ extension DigestExchange {
     func begin(_ poll: DigestPoll) {
         var poll = poll
         let now = monotonicNanoseconds()
+        let (voters, otherVoters) = (voters(of: poll.group), otherVoters(of: poll.group))
         let needed = voters.count / 2 + (voters.contains(environment.own) ? 0 : 1)
         let first = otherVoters.filter(environment.reaches).prefix(needed)
         for voter in otherVoters {
@@ -81,7 +82,7 @@ extension DigestExchange {
     func advancePolls(_ now: UInt64) -> UInt64 {
         var next = UInt64.max
         for (id, poll) in polls {
-            let voters = voters
+            let voters = voters(of: poll.group)
             let responses = poll.responses.filter { voters.contains($0.key) }.values
             let same = responses.count { $0 == poll.digest }
             let agreement = ReplicaAgreement(

@@ -59,7 +59,7 @@ extension DigestExchange {
     func compare(
         _ group: GroupID, _ piece: KeyPiece, _ digest: LogicalDigest, begunAt: UInt64? = nil
     ) {
-        guard !otherVoters.isEmpty else { return }
+        guard !otherVoters(of: group).isEmpty else { return }
         let now = monotonicNanoseconds()
         comparisons[nextComparison] = PieceComparison(
             group: group, piece: piece, digest: digest, begunAt: begunAt ?? now, renewedAt: now)
@@ -70,7 +70,7 @@ extension DigestExchange {
     /// Those that have not answered.
     private func ask(_ id: UInt64) {
         guard let comparison = comparisons[id] else { return }
-        for voter in otherVoters where comparison.answers[voter] == nil {
+        for voter in otherVoters(of: comparison.group) where comparison.answers[voter] == nil {
             send(.question(id: id, comparison.group, comparison.piece), voter)
         }
     }
@@ -79,7 +79,9 @@ extension DigestExchange {
         guard let digest, let comparison = comparisons[id] else { return }
         comparisons[id]?.answers[node] = digest
         if digest != comparison.digest { environment.stateGuard.doubt(comparison.group) }
-        if otherVoters.allSatisfy({ comparisons[id]?.answers[$0] != nil }) { conclude(id) }
+        if otherVoters(of: comparison.group).allSatisfy({ comparisons[id]?.answers[$0] != nil }) {
+            conclude(id)
+        }
     }
 
     /// A member has another digest of the piece.
@@ -105,7 +107,7 @@ extension DigestExchange {
             let patience =
                 comparison.differs ? PieceComparison.decisionPatience : PieceComparison.patience
             let isAnswered = reached.allSatisfy {
-                comparison.answers[$0] != nil || !otherVoters.contains($0)
+                comparison.answers[$0] != nil || !otherVoters(of: comparison.group).contains($0)
                     || hasGivenUp($0, comparison.group)
             }
             if comparison.begunAt + patience <= now || isAnswered {
@@ -122,7 +124,7 @@ extension DigestExchange {
         }
         for (group, dispute) in disputes {
             guard let piece = dispute.piece, !isComparing(piece, group) else { continue }
-            if otherVoters.isEmpty {
+            if otherVoters(of: group).isEmpty {
                 pieceIsSettled(group)
             } else if let own = renewed(piece, group) {
                 compare(group, own.piece, own.digest)
@@ -133,7 +135,7 @@ extension DigestExchange {
     private func conclude(_ id: UInt64) {
         guard let comparison = comparisons.removeValue(forKey: id) else { return }
         let (group, piece) = (comparison.group, comparison.piece)
-        let voters = voters
+        let voters = voters(of: group)
         let answers = comparison.answers.filter { voters.contains($0.key) }
         environment.metrics.digestsCompared.add(1)
         let verdict = DigestVerdict(

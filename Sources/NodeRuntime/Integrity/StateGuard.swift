@@ -274,6 +274,28 @@ final class StateGuard: Sendable {
         _ = state.withLock { $0.quarantined.insert(group) }
     }
 
+    /// The group's replica is about to be erased.
+    func closed(_ group: GroupID) {
+        stores[group]?.setTrust(.distrusted)
+        untrusted(group)
+    }
+
+    /// It has been erased.
+    func forget(_ group: GroupID) {
+        state.withLock { state in
+            state.damage[group] = nil
+            state.doubted.remove(group)
+            state.quarantined.remove(group)
+            state.unneeded.removeAll { $0 == group }
+        }
+        forgetDispute(group)
+        mark.withLock { mark in
+            guard mark.groups.remove(group) != nil else { return }
+            // At worst the next start takes a later replica's state once more.
+            try? mark.write(in: directory.path)
+        }
+    }
+
     /// The log is longer than it is to be, and these groups have entries in its oldest segments. Those of the
     /// quarantined go, and no sooner: where the other members are lost, nobody else has them.
     func logIsTooLong(for groups: [GroupID]) {

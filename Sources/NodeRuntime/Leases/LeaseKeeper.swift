@@ -19,6 +19,9 @@ enum LeaseEvent: Sendable {
     /// Reads that were asked for by `LeaseKeeper.confirm`: the term of the entry applied last.
     case confirmed([UInt64], GroupID, Result<Term, NodeError>)
     case proposalFailed(GroupID, LeaseCommand)
+    /// An empty replica has come to this node.
+    case opened(GroupID)
+    case closed(GroupID)
 }
 
 /// A client of this node asks about a lease.
@@ -75,7 +78,7 @@ final class LeaseKeeper {
 
     private let environment: Environment
     private var clocks: [GroupID: LeaseClock]
-    private let groups: [GroupID]
+    private var groups: [GroupID]
     private var leaders: [GroupID: NodeID] = [:]
     private var questions: [UInt64: Question] = [:]
     private var nextToken: UInt64
@@ -137,6 +140,15 @@ final class LeaseKeeper {
             for token in tokens { confirmed(token, group, result, now) }
         case .proposalFailed(let group, let command):
             step(group) { $0.proposalFailed(command, now: now) }
+        case .opened(let group):
+            clocks[group] = LeaseClock(leases: [], now: now)
+            groups = clocks.keys.sorted()
+        case .closed(let group):
+            for (token, question) in questions where question.group == group {
+                finish(token, .failure(.noLeader))
+            }
+            (clocks[group], leaders[group], wakes[group], unconfirmed[group]) = (nil, nil, nil, nil)
+            groups = clocks.keys.sorted()
         }
     }
 

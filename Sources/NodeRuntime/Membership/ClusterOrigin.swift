@@ -20,6 +20,8 @@ package struct ClusterOrigin: Hashable, Sendable {
     var founders: [NodeID]
     /// Where members were found then. Group 0 says where they are now.
     var members: [ClusterMember]
+    /// The node joined as a storage member, and has no replica of `default` or `fhir`.
+    var isStorage = false
 
     /// Of a cluster that begins with these flags.
     init(founding configuration: NodeConfiguration) {
@@ -42,6 +44,7 @@ package struct ClusterOrigin: Hashable, Sendable {
         idleGroups = Int(roster.idleGroups)
         founders = roster.founders
         members = roster.membership.members
+        isStorage = roster.membership.member(node)?.isStorage ?? false
     }
 
     var isFounder: Bool { founders.contains(node) }
@@ -103,6 +106,7 @@ package struct ClusterOrigin: Hashable, Sendable {
             name \(name)
 
             """
+        if isStorage { body += "storage 1\n" }
         for founder in founders { body += "founder \(founder)\n" }
         for member in members {
             body +=
@@ -136,9 +140,10 @@ package struct ClusterOrigin: Hashable, Sendable {
             let member = numbers["member"], let idleGroups = numbers["idle-groups"],
             let checksum = numbers["crc32c"], !founders.isEmpty
         else { return nil }
-        let origin = ClusterOrigin(
+        var origin = ClusterOrigin(
             cluster: ClusterID(cluster), node: NodeID(member), name: name,
             idleGroups: Int(clamping: idleGroups), founders: founders, members: members)
+        origin.isStorage = numbers["storage"] == 1
         let body = origin.body
         let expected = CRC32C.checksum(Array(body.utf8))
         return checksum == UInt64(expected)

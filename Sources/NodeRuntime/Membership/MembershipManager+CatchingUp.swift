@@ -11,7 +11,7 @@ extension MembershipManager {
     func caughtUp(isEmpty: Bool) async {
         guard !origin.isFounder, isEmpty else { return }
         var lastSaid = ContinuousClock.now
-        for keyspace in stores.keyspaces {
+        for keyspace in GroupSetup.keyspaces(of: origin) {
             while keeper.mayWait {
                 let read = await reads.read(keyspace, isProbe: true) {
                     _ throws(RecordReadFailure) in

@@ -75,10 +75,9 @@ extension MembershipManager {
     /// than the groups would bring back whoever has been removed since.
     private func reconcile() async -> Bool {
         guard let views = await mailboxes.withGroups({ $0.views }) else { return false }
-        let read = await reads.read(.system) {
-            reader throws(RecordReadFailure) in try MembershipRecords.read(reader)
-        }
-        guard case .success(.success(let records)) = read else { return true }
+        guard case .success(.success(let all)) = await reads.read(.system, PlacementRecords.read)
+        else { return true }
+        let records = all.cluster
         let membership = records.membership ?? founding
         let isHandedOver = await mailboxes.withGroups { [id, keeper] multi in
             let ready = multi.nodesInStep(in: .system)
@@ -93,7 +92,8 @@ extension MembershipManager {
         if isHandedOver != false { return true }
         // Looked at after the read: whatever made another group follow group 0's word is known here then.
         let steps = membership.nextSteps(
-            seeing: views, zones: records.zones, isOverridden: await zoneRuleIsOverridden())
+            seeing: views, zones: records.zones, isOverridden: await zoneRuleIsOverridden(),
+            placements: all.placements, reachable: reachable)
         let led = await mailboxes.withGroups { multi in
             steps.map { step in (step, multi.leaderNode(for: step)) }
         }
@@ -119,6 +119,7 @@ extension MembershipManager {
             }
         }
         return !steps.isEmpty || !views.allSatisfy(\.isSettled)
+            || membership.staying != membership.members
     }
 
     func carryOut(_ order: GroupOrder) async {

@@ -55,7 +55,14 @@ extension MembershipManager {
         seen.started = Set(records.members.map(\.id))
         seen.zones = records.zones
         seen.isOverridden = await zoneRuleIsOverridden()
-        return try (records.membership ?? founding).granting(request, seen)
+        let before = records.membership ?? founding
+        let next = try before.granting(request, seen)
+        // A member that rebuilds itself cannot be trusted to hand its replicas over.
+        var running = reachable
+        if case .maintenance(.rebuild(let node)) = request { running.remove(node) }
+        try next.checkOnlyReplicas(
+            since: before, placements: roster.allPlacements, running: running)
+        return next
     }
 
     private func done(
@@ -118,7 +125,7 @@ extension MembershipManager {
         let led = answers.values.reduce(0) { $0 + Int($1.led) }
         return MembershipHealth(
             started: [], alive: Set(answers.keys),
-            isInStep: led >= self.stores.keys.count + origin.idleGroups
+            isInStep: led >= GroupSetup.groupIDs.count + origin.idleGroups
                 && answers.values.allSatisfy(\.behind.isEmpty))
     }
 

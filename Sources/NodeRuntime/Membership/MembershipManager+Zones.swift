@@ -58,7 +58,7 @@ extension MembershipManager {
         while true {
             let seats = await mailboxes.withGroups { multi in
                 var seats: [(view: GroupView, leader: NodeID?)] = []
-                for group in self.stores.keys {
+                for group in self.stores.builtInGroups {
                     guard let view = multi.view(of: group) else { continue }
                     let leader = multi.group(group)?.leader
                     seats.append((view, leader.flatMap { multi.node(of: $0, in: group) }))
@@ -157,7 +157,7 @@ extension MembershipManager {
     private func keyspaceViews() async -> [GroupView]? {
         await mailboxes.withGroups { multi in
             var views: [GroupView] = []
-            for group in self.stores.keys {
+            for group in self.stores.builtInGroups {
                 if let view = multi.view(of: group) { views.append(view) }
             }
             return views

@@ -1,3 +1,4 @@
+import Consensus
 import MultiRaft
 import Primitives
 import Synchronization
@@ -20,7 +21,16 @@ final class PeerRoster: Sendable {
         var revision: UInt64
     }
 
+    private struct Placements {
+        var revision: UInt64 = 0
+        var byGroup: [GroupID: Placement] = [:]
+        var zones: [NodeID: ZoneID] = [:]
+    }
+
     private let state: Mutex<State>
+    private let placements = Mutex(Placements())
+    /// The members' parsed addresses, for the membership's revision.
+    private let peers = Mutex<(revision: UInt64?, byID: [NodeID: PeerTransport.Peer])>((nil, [:]))
 
     init(_ membership: Membership, revision: UInt64) {
         state = Mutex(State(membership: membership, revision: revision))
@@ -32,6 +42,51 @@ final class PeerRoster: Sendable {
         state.withLock { state in
             if state.membership.member(node) != nil { return .member }
             return state.membership.removed.contains(node) ? .removed : .unknown
+        }
+    }
+
+    func peer(_ node: NodeID) -> PeerTransport.Peer? {
+        let known = current
+        return peers.withLock { peers in
+            if peers.revision != known.revision {
+                let parsed = known.membership.members.compactMap(PeerTransport.Peer.init)
+                peers = (
+                    known.revision, Dictionary(uniqueKeysWithValues: parsed.map { ($0.id, $0) })
+                )
+            }
+            return peers.byID[node]
+        }
+    }
+
+    func placement(of group: GroupID) -> Placement? { placements.withLock { $0.byGroup[group] } }
+
+    var allPlacements: [Placement] {
+        placements.withLock { $0.byGroup.values.sorted { $0.name < $1.name } }
+    }
+
+    func zone(of node: NodeID) -> ZoneID? { placements.withLock { $0.zones[node] } }
+
+    /// The nodes whose replicas are to vote in the group.
+    func voters(of group: GroupID) -> [NodeID] {
+        group.isPlaced
+            ? placement(of: group)?.nodes(.serving) ?? [] : current.membership.voters.map(\.node)
+    }
+
+    /// Whether a member has a replica of the group that is to stay.
+    func holds(_ node: NodeID, _ group: GroupID) -> Bool {
+        if group.isPlaced {
+            return placement(of: group)?.nodes(.joining, .serving).contains(node) ?? false
+        }
+        return group == .system || current.membership.member(node)?.isStorage != true
+    }
+
+    func learn(_ records: PlacementRecords) {
+        placements.withLock { known in
+            guard records.revision > known.revision else { return }
+            let pairs = records.placements.map { ($0.group, $0) }
+            known = Placements(
+                revision: records.revision, byGroup: Dictionary(pairs) { first, _ in first },
+                zones: records.cluster.zones)
         }
     }
 

@@ -71,10 +71,9 @@ final class ReadCoordinator: NodeComponent {
         _ keyspace: KeyspaceID, run: @escaping @Sendable (Result<Term, NodeError>) -> Void
     ) {
         guard !context.isStopping else { return run(.failure(.stopping)) }
-        guard let store = stores[keyspace.group] else {
-            preconditionFailure("no group \(keyspace.group)")
+        guard let store = stores[keyspace.group], store.trust == .trusted else {
+            return run(.failure(.untrusted))
         }
-        guard store.trust == .trusted else { return run(.failure(.untrusted)) }
         let waiter = ConfirmWaiter(deadline: context.requestDeadline) {
             run($0.map { store.appliedTerm })
         }

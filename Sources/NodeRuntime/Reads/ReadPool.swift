@@ -31,7 +31,8 @@ final class ReadPool: Sendable {
     func run() {
         while let work = mailbox.takeOne() {
             guard let store = stores[work.group] else {
-                preconditionFailure("no group \(work.group)")
+                for waiter in work.waiters { waiter.run(.failure(.untrusted)) }
+                continue
             }
             do throws(RecordStoreError) {
                 let reader = try store.makeReader()
@@ -39,6 +40,8 @@ final class ReadPool: Sendable {
                     // Nobody waits for it any more; a scan would only hold up the others.
                     if waiter.deadline <= enduringNanoseconds() {
                         waiter.run(.failure(.readTimedOut))
+                    } else if stores.isReplaced(work.group, since: waiter.asked) {
+                        waiter.run(.failure(.untrusted))
                     } else {
                         waiter.run(.success(reader))
                     }

@@ -32,9 +32,11 @@ final class RestoreActivator: NodeComponent {
     }
 
     /// nil while this member's replica of group 0 cannot be read.
-    private var hasPolicy: Bool? {
+    private var hasPolicy: Bool? { has(RestoredPolicy.recordKey) }
+
+    private func has(_ key: Bytes) -> Bool? {
         do {
-            return try stores[.system]?.makeReader().record(RestoredPolicy.recordKey) != nil
+            return try stores[.system]?.makeReader().record(key) != nil
         } catch {
             return nil
         }
@@ -50,6 +52,7 @@ final class RestoreActivator: NodeComponent {
         }
         do throws(ConfigurationError) {
             if isSecured { try await storePolicy() }
+            try await storePlacements()
         } catch {
             return context.fatal("\(error)")
         }
@@ -77,6 +80,22 @@ final class RestoreActivator: NodeComponent {
             try? await Task.sleep(for: .milliseconds(10))
         }
         try RestoredPolicy.write(nil, in: directory.path, keys: directory.keys)
+    }
+
+    /// Returns when this member has applied the placements of the restore's created keyspaces, or after `giveUp`.
+    private func storePlacements() async throws(ConfigurationError) {
+        let placements = try RestoredKeyspaces.placements(
+            in: directory.path, founders: context.origin.founders)
+        guard !placements.isEmpty else { return }
+        while has(RestoredKeyspaces.recordKey) != true {
+            if isGivenUp.load(ordering: .relaxed) { return }
+            if board.status(of: .system)?.role == .leader {
+                _ = await proposer.submit(
+                    .operation(.txn(RestoredKeyspaces.creating(placements))), to: .system)
+            }
+            try? await Task.sleep(for: .milliseconds(10))
+        }
+        try SensitiveFile(RestoredKeyspaces.fileName, in: directory.path, keys: nil).write(nil)
     }
 
     func giveUp() { isGivenUp.store(true, ordering: .relaxed) }

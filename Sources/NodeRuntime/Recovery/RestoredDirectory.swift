@@ -117,10 +117,13 @@ package final class RestoredDirectory {
     }
 
     /// From now on a node may start here. The state must be durable.
-    package func complete() throws(ConfigurationError) {
+    ///
+    /// - Parameter created: the replicas that each created keyspace of the restore is to have.
+    package func complete(created: [KeyspaceID: Int] = [:]) throws(ConfigurationError) {
+        if !created.isEmpty { try RestoredKeyspaces.write(created, in: path) }
         record.isComplete = true
         try DataDirectory.replace(Self.fileName, in: path, with: record.body)
-        for keyspace in KeyspaceID.all {
+        for keyspace in KeyspaceID.all + created.keys {
             try checkpointFile(of: keyspace).write(nil)
         }
     }

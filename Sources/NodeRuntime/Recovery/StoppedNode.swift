@@ -1,4 +1,5 @@
 import Foundation
+import MultiRaft
 import Primitives
 import RecordModel
 import RecordStore
@@ -9,6 +10,7 @@ import RocksDBEngine
 /// onto a scratch copy, whose table files are symbolic links.
 package final class StoppedNode {
     package let cluster: ClusterID
+    package let member: NodeID
     /// Entries that were replayed although the node did not know them to be committed.
     package private(set) var unconfirmedEntries = 0
     package private(set) var warnings: [String] = []
@@ -26,7 +28,7 @@ package final class StoppedNode {
         path: String, scratch: String, encryption: EncryptionSettings? = nil
     ) throws(ConfigurationError) {
         let identity = try DataDirectory.readIdentity(in: path)
-        cluster = identity.cluster
+        (cluster, member) = (identity.cluster, identity.node)
         keys = try DataKeys.unlock(in: path, encryption, isEncrypted: identity.isEncrypted)
         self.path = URL(fileURLWithPath: path).path
         self.scratch = scratch
@@ -38,6 +40,18 @@ package final class StoppedNode {
     }
 
     deinit { if lock >= 0 { Glibc.close(lock) } }
+
+    /// The keyspaces of which the node has replicas, with `system` first.
+    package func keyspaces() throws(ConfigurationError) -> [KeyspaceID] {
+        let builtIn = try ClusterOrigin.read(in: path).map(GroupSetup.keyspaces) ?? KeyspaceID.all
+        return try builtIn
+            + ReplicaList.read(in: path).live.map(\.keyspace).sorted { $0.name < $1.name }
+    }
+
+    /// The placements of the created keyspaces that exist, as the node knew them.
+    package func placements(in system: RecordReader) throws -> [Placement] {
+        try PlacementRecords.read(system).get().placements.filter { !$0.isDeleted }
+    }
 
     /// Call it once. The readers must be released before `close`.
     package func readers(of keyspaces: [KeyspaceID]) throws -> [RecordReader] {

@@ -41,7 +41,7 @@ final class ConsensusLoop: TurnTaking {
         var fatal: @Sendable (String) -> Void
     }
 
-    private let environment: Environment
+    private var environment: Environment
     private var multi: MultiRaft
     /// Who waits for which read.
     private var readers: [UInt64: ReadWaiter] = [:]
@@ -151,8 +151,28 @@ final class ConsensusLoop: TurnTaking {
             }
             multi.snapshotEnded(group, id, outcome)
             if group == .system, outcome == .installed { environment.membershipChanged() }
+        case .opened(let raft, let done):
+            environment.served.insert(raft.group)
+            multi.add(raft)
+            done()
+        case .closed(let group, let done):
+            remove(group)
+            done()
         case .tell(let body): body(&multi)
         }
+    }
+
+    private func remove(_ group: GroupID) {
+        // The effects of this turn so far may name the group.
+        endTurn()
+        multi.remove(group)
+        environment.served.remove(group)
+        environment.board.remove(group)
+        transfers.removeValue(forKey: group)?.done(.failure(.failed))
+        led.remove(group)
+        unapplied[group] = nil
+        quarantined.remove(group)
+        environment.metrics.groupsQuarantined.set(quarantined.count)
     }
 
     /// At the first tick that is not before the time.
@@ -316,7 +336,7 @@ extension ConsensusLoop {
                 ])
         }
         if !effects.configurationChanges.isEmpty
-            || effects.roleChanges.contains(where: { $0.group == .system })
+            || effects.roleChanges.contains(where: { $0.group == .system || $0.group.isPlaced })
         {
             environment.membershipChanged()
         }

@@ -9,7 +9,7 @@ import TransportSecurity
 
 /// The Raft groups of a node, as its disk has them.
 enum GroupSetup {
-    /// The groups that a node opens at its start, one for each built-in keyspace.
+    /// The groups of the built-in keyspaces.
     static let groupIDs: [GroupID] = KeyspaceID.all.map(\.group)
 
     /// Ticks in a heartbeat interval: the resolution in which election timeouts are drawn.
@@ -45,49 +45,65 @@ enum GroupSetup {
             leaderLease: configuration.leaseDriftPPM > 0 ? lease : nil, detectsStalls: true)
     }
 
-    /// Groups in which this node has a seat from its first start on.
-    static func seats(of origin: ClusterOrigin) -> [GroupID] {
-        groupIDs + (0..<UInt32(origin.idleGroups)).map { GroupID(firstIdleGroup + $0) }
+    /// The built-in keyspaces of which this node has replicas.
+    static func keyspaces(of origin: ClusterOrigin) -> [KeyspaceID] {
+        origin.isStorage ? [.system] : KeyspaceID.all
     }
 
-    /// - Parameter recovered: of each seat.
+    /// Groups in which this node has a seat from its first start on.
+    static func seats(of origin: ClusterOrigin) -> [GroupID] {
+        let idle = origin.isStorage ? 0 : UInt32(origin.idleGroups)
+        return keyspaces(of: origin).map(\.group) + (0..<idle).map { GroupID(firstIdleGroup + $0) }
+    }
+
+    /// - Parameter recovered: of each seat and each live replica of the list.
     static func openGroups(
-        _ configuration: NodeConfiguration, _ origin: ClusterOrigin,
+        _ configuration: NodeConfiguration, _ origin: ClusterOrigin, replicas: ReplicaList,
         recovered: [GroupID: RecoveredGroup],
         stores: KeyspaceRegistry, directory: DataDirectory,
         generator: inout some RandomNumberGenerator
     ) throws(ConfigurationError) -> [RaftGroup] {
-        let replica = Membership.firstSeat(of: origin.node)
         // To a node that joined it is an address book, which does not name it.
-        let voters = origin.founders.map(Membership.firstSeat)
+        let founding = Configuration(voters: origin.founders.map(Membership.firstSeat))
+        let wanted =
+            seats(of: origin).map { ($0, Membership.firstSeat(of: origin.node), founding) }
+            + replicas.live.map { ($0.keyspace.group, $0.replica, $0.bootstrap) }
         let settings = raftSettings(configuration)
         var groups: [RaftGroup] = []
-        for group in seats(of: origin) {
+        for (group, replica, bootstrap) in wanted {
             guard let known = recovered[group] else {
                 preconditionFailure("the log says nothing of group \(group)")
             }
-            do {
-                // A group without records has no state that could lack what the log has let go.
-                var restored = try RestoredState(
-                    group: known, bootstrap: Configuration(voters: voters),
-                    appliedIndex: stores[group]?.appliedIndex ?? known.truncatedThrough,
-                    incarnation: directory.identity.incarnation, starts: directory.starts)
-                if let store = stores[group] {
-                    try restored.takeState(of: store, bootstrap: Configuration(voters: voters))
-                }
-                groups.append(
-                    try RaftGroup(
-                        group: group, replica: replica, settings: settings, restored: restored,
-                        seed: generator.next()))
-            } catch {
-                throw ConfigurationError(
-                    "group \(group): this node's log and state contradict each other: "
-                        + "\(ErrorText.describe(error)). "
-                        + "It must neither vote nor serve: move \(directory.path) aside and look "
-                        + "at the disk")
-            }
+            groups.append(
+                try openGroup(
+                    known, replica: replica, bootstrap: bootstrap, store: stores[group],
+                    settings: settings,
+                    directory: directory, seed: generator.next()))
         }
         return groups
+    }
+
+    static func openGroup(
+        _ known: RecoveredGroup, replica: ReplicaID, bootstrap: Configuration, store: RecordStore?,
+        settings: RaftSettings, directory: DataDirectory, seed: UInt64
+    ) throws(ConfigurationError) -> RaftGroup {
+        do {
+            // A group without records has no state that could lack what the log has let go.
+            var restored = try RestoredState(
+                group: known, bootstrap: bootstrap,
+                appliedIndex: store?.appliedIndex ?? known.truncatedThrough,
+                incarnation: directory.identity.incarnation, starts: directory.starts)
+            if let store { try restored.takeState(of: store, bootstrap: bootstrap) }
+            return try RaftGroup(
+                group: known.group, replica: replica, settings: settings, restored: restored,
+                seed: seed)
+        } catch {
+            throw ConfigurationError(
+                "group \(known.group): this node's log and state contradict each other: "
+                    + "\(ErrorText.describe(error)). "
+                    + "It must neither vote nor serve: move \(directory.path) aside and look "
+                    + "at the disk")
+        }
     }
 }
 

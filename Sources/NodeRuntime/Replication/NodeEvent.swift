@@ -26,6 +26,9 @@ enum NodeEvent: Sendable {
     case snapshotEnded(GroupID, SnapshotID, SnapshotInstallOutcome)
     /// A lease of the group may have ended then: it must be awake. Nil: it has none.
     case wakeDeadline(GroupID, MonotonicTime?)
+    /// A replica comes to this node, or leaves it. `done` must not block.
+    indirect case opened(RaftGroup, done: @Sendable () -> Void)
+    case closed(GroupID, done: @Sendable () -> Void)
     /// For what is asked seldom: runs within the turn, and must not block.
     case tell(@Sendable (inout MultiRaft) -> Void)
 }

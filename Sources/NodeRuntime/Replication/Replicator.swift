@@ -14,6 +14,7 @@ final class Replicator: NodeComponent {
     let storage: NodeStorage
     let transport: PeerTransport
     let remover: Remover
+    let logTasks = LogTasks()
     /// Each keyspace's commit index on disk when the node was opened.
     let committedAtOpen: [GroupID: LogIndex]
     private let stateGuard: StateGuard
@@ -83,7 +84,8 @@ final class Replicator: NodeComponent {
             send: { [transport] batch in
                 // A failed send needs no report: forwarded commands never wait for a sync.
                 _ = transport.send(batch)
-            }, fatal: context.fatal, quarantined: { [stateGuard] in stateGuard.takeUnneeded() })
+            }, fatal: context.fatal, quarantined: { [stateGuard] in stateGuard.takeUnneeded() },
+            tasks: logTasks)
         let environment = ConsensusLoop.Environment(
             log: mailboxes.log, apply: mailboxes.apply, reads: mailboxes.reads,
             fetches: mailboxes.fetch, leases: mailboxes.leases,

@@ -20,6 +20,8 @@ final class StatusBoard: Sendable {
         groups.withLock { $0[group] = status }
     }
 
+    func remove(_ group: GroupID) { groups.withLock { $0[group] = nil } }
+
     func status(of group: GroupID) -> GroupStatus? {
         groups.withLock { $0[group] }
     }

@@ -4,6 +4,7 @@ import RecordModel
 import RecordStore
 import StoreAPI
 import Synchronization
+import WireProtocol
 
 extension NodeStore {
     // MARK: Members
@@ -37,6 +38,24 @@ extension NodeStore {
         completion: @escaping @Sendable (Result<Void, LeaderTransferError>) -> Void
     ) {
         node.replicator.transferLeader(of: context.keyspace, to: target, done: completion)
+    }
+
+    // MARK: Keyspaces
+
+    package func location(of keyspace: KeyspaceID) -> KeyspaceLocation {
+        node.placements.location(of: keyspace)
+    }
+
+    package func keyspaces(linearizable: Bool, _ context: RequestContext) async -> Result<
+        KeyspaceReport, NodeError
+    > {
+        await node.placements.report(linearizable: linearizable)
+    }
+
+    package func change(_ request: KeyspaceRequest, _ context: RequestContext) async -> Result<
+        Void, EtcdError
+    > {
+        await node.placements.change(request)
     }
 
     // MARK: Zones

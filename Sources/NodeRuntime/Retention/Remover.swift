@@ -140,6 +140,8 @@ final class Remover: Sendable {
         let progress: RemovalProgress
         do throws(RecordStoreError) {
             progress = try store.removeSuperseded()
+        } catch .distrusted {
+            return
         } catch {
             let what = "what compaction hides cannot be removed"
             guard error.isDamage, failed(error, group, what) else {

@@ -17,6 +17,8 @@ final class SnapshotFetcher {
     enum Event: Sendable {
         case fetch(GroupID, SnapshotFetch)
         case found(SnapshotPartFound, from: NodeID)
+        /// The group's replica is being erased.
+        case forget(GroupID, done: @Sendable () -> Void)
     }
 
     struct Environment: Sendable {
@@ -86,6 +88,9 @@ final class SnapshotFetcher {
                 switch event {
                 case .fetch(let group, let fetch): begin(group, fetch)
                 case .found(let found, let node): take(found, from: node)
+                case .forget(let group, let done):
+                    (fetches[group], urgentUntil[group]) = (nil, nil)
+                    done()
                 }
             }
             look(woke)

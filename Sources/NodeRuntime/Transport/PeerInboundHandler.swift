@@ -10,7 +10,7 @@ import TransportSecurity
 import WireProtocol
 
 /// The incoming half: frames of one peer, after a hello that names this cluster and this node.
-final class PeerInboundHandler: ChannelInboundHandler {
+final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
@@ -33,6 +33,8 @@ final class PeerInboundHandler: ChannelInboundHandler {
     private var isWaiting = false
     /// Further bytes from the peer are discarded.
     private var isRefused = false
+    /// The hello announced forwarded calls instead of frames.
+    private var isForwarding = false
 
     init(
         cluster: ClusterID, own: PeerTransport.Own, security: ServerSecurity?, logger: Logger,
@@ -70,7 +72,7 @@ final class PeerInboundHandler: ChannelInboundHandler {
     }
 
     private func takeFrames(_ context: ChannelHandlerContext) {
-        while !isWaiting, !isRefused, let (kind, body) = nextFrame(context) {
+        while !isWaiting, !isRefused, !isForwarding, let (kind, body) = nextFrame(context) {
             do throws(DecodingFailure) {
                 try handle(PeerFrame(kind: kind, body: body[...]), context)
             } catch {
@@ -78,12 +80,22 @@ final class PeerInboundHandler: ChannelInboundHandler {
                 return
             }
         }
+        if isForwarding { return handOver(context) }
         buffer.discardReadBytes()
         if let peer, supported == nil { own.levels.offered(.one, by: peer) }
     }
 
+    /// Leaves the connection to the forwarding server, once the hello has been accepted.
+    private func handOver(_ context: ChannelHandlerContext) {
+        guard peer != nil, !isRefused else { return }
+        guard own.forwarded(context.channel) else { return context.close(promise: nil) }
+        let rest = buffer
+        if rest.readableBytes > 0 { context.fireChannelRead(NIOAny(rest)) }
+        context.pipeline.syncOperations.removeHandler(context: context, promise: nil)
+    }
+
     func channelInactive(context: ChannelHandlerContext) {
-        if let peer { own.levels.offered(nil, by: peer) }
+        if let peer, !isForwarding { own.levels.offered(nil, by: peer) }
         context.fireChannelInactive()
     }
 
@@ -129,6 +141,10 @@ final class PeerInboundHandler: ChannelInboundHandler {
 
     private func handle(_ frame: PeerFrame, _ context: ChannelHandlerContext) {
         if case .hello(let hello) = frame { return greet(hello, context) }
+        if case .forwarding(let hello) = frame, peer == nil {
+            isForwarding = true
+            return greet(hello, context)
+        }
         if case .membership(.rosterWanted) = frame {
             guard let roster = own.answer() else { return refuse(context, "a question too early") }
             return say(.roster(roster), context)
@@ -143,7 +159,7 @@ final class PeerInboundHandler: ChannelInboundHandler {
                     + "\(own.levels.committed): upgrade that member")
         }
         switch frame {
-        case .hello: break
+        case .hello, .forwarding: break
         case .probe(let probe): own.probed(probe, peer)
         case .batch(var batch):
             // Its groups are told by Raft that they have been left, unless they were away meanwhile.

@@ -42,6 +42,15 @@ final class PeerTransport: Sendable {
         var probe: @Sendable () -> PeerProbe?
         /// Called on an event loop for each probe; must not block.
         var probed: @Sendable (PeerProbe, NodeID) -> Void
+        /// Takes over a connection with forwarded calls, on its event loop; false if it cannot.
+        var forwarded: @Sendable (any Channel) -> Bool = { _ in false }
+
+        func hello(to peer: NodeID, in cluster: ClusterID) -> PeerHello {
+            PeerHello(
+                cluster: cluster, from: id, to: peer, fromDirectory: directory,
+                toDirectory: directories.directory(of: peer) ?? 0, promise: promise,
+                level: levels.committed)
+        }
     }
 
     struct Peer: Hashable, Sendable {
@@ -134,13 +143,7 @@ final class PeerTransport: Sendable {
     private func makeLink(_ peer: Peer) -> PeerLink {
         PeerLink(
             peer: peer,
-            hello: { [own, cluster] in
-                PeerHello(
-                    cluster: cluster, from: own.id, to: peer.id,
-                    fromDirectory: own.directory,
-                    toDirectory: own.directories.directory(of: peer.id) ?? 0,
-                    promise: own.promise, level: own.levels.committed)
-            }, probe: own.probe,
+            hello: { [own, cluster] in own.hello(to: peer.id, in: cluster) }, probe: own.probe,
             told: { [own] traffic in own.membership(traffic, peer.id) },
             security: security?.client, loop: group.next(), logger: logger, metrics: metrics,
             silence: silence)

@@ -1,5 +1,6 @@
 import AccessModel
 import BackupRepository
+import MultiRaft
 import NodeRuntime
 import Primitives
 import RecordModel
@@ -45,7 +46,8 @@ package struct PointCreator {
             try sink.restart()
             (copied, head, users) = ([], nil, nil)
         } _: { event in
-            if case .details(let metadata, let covered) = event {
+            if case .details(let metadata, let covered, let created) = event {
+                head?.created = created
                 head?.metadata = metadata
                 head?.covered = covered
             }
@@ -93,6 +95,9 @@ package struct PointCreator {
                     voters: agreement.voters)
                 copied[copied.count - 1].digest = digest
             case .policy(let bytes): users = try Policy(archived: bytes, in: "the stream")
+            case .missing(let name):
+                workspace.warn(
+                    "keyspace \(name) is not included, because no replica of it responded")
             case .details, .end: break
             }
         }
@@ -107,13 +112,28 @@ package struct PointCreator {
         return try await workspace.withDirectory { scratch in
             let node = try StoppedNode(path: path, scratch: scratch, encryption: encryption)
             defer { node.close() }
-            try await copy(try node.readers(of: KeyspaceID.all), of: node.cluster)
+            try await copy(node)
             node.warnings.forEach(workspace.warn)
             return node.unconfirmedEntries
         }
     }
 
-    private mutating func copy(_ readers: [RecordReader], of cluster: ClusterID) async throws {
+    private mutating func copy(_ node: StoppedNode) async throws {
+        let all = try node.readers(of: try node.keyspaces())
+        let placements = try node.placements(in: all[0])
+        // A replica that is joining or leaving may be far behind.
+        let served = placements.filter { $0.nodes(.serving).contains(node.member) }
+        let readers = all.filter { reader in
+            !reader.keyspace.isPlaced || served.contains { $0.group == reader.keyspace.group }
+        }
+        guard readers.count > 1 else {
+            throw BackupProblem(.missing, "this storage member has no replica of any keyspace")
+        }
+        for name in ["default", "fhir"] + placements.map(\.name)
+        where !readers.contains(where: { $0.keyspace.name == name }) {
+            workspace.warn(
+                "keyspace \(name) is not included, because this member has no replica of it")
+        }
         for reader in readers {
             guard reader.keyspace != .system else {
                 let stored = try reader.record(ArchivedPolicy.recordKey).map {
@@ -126,9 +146,12 @@ package struct PointCreator {
             var export = try reader.exportRows()
             try await sink.begin(
                 KeyspaceHead(
-                    name: reader.keyspace.name, cluster: cluster, point: reader.restorePoint,
+                    name: reader.keyspace.name, cluster: node.cluster, point: reader.restorePoint,
                     newest: newest,
-                    metadata: try reader.metadata()))
+                    metadata: try reader.metadata(),
+                    created: served.first { $0.group == reader.keyspace.group }.map {
+                        KeyspaceCreation(replicas: $0.replicasWanted, incarnation: $0.incarnation)
+                    }))
             while !export.isAtEnd {
                 let before = export.count
                 let rows = try export.nextRows(maxBytes: 1 << 20)

@@ -15,6 +15,7 @@ package struct KeyspaceHead: Sendable {
     var metadata = KeyspaceMetadata()
     /// Every write acknowledged before this time is included; nil if that is not known.
     var covered: UTCTime?
+    var created: KeyspaceCreation?
 }
 
 /// Where a recovery point is written: `begin`, `append`…, `end` for each keyspace, then `finish`.
@@ -60,7 +61,7 @@ package final class DirectorySink: PointSink {
             head.name, revision: head.point.revision, compactRevision: head.point.compactRevision,
             historyFloor: head.point.historyFloor, skippedRevisions: head.point.skippedRevisions,
             timestamp: HybridTimestamp(microseconds: head.newest.microseconds),
-            clusterID: head.cluster, metadata: head.metadata)
+            clusterID: head.cluster, metadata: head.metadata, replicas: head.created?.replicas)
     }
 
     package func append(_ rows: Bytes, count: UInt64) throws {
@@ -112,7 +113,9 @@ package final class RepositorySink: PointSink {
                     .point, origin: origin, store: chain.store, policy: policy, now: .now), head
             )
         }
-        open?.builder.begin(head.name, head.point, newest: head.newest, metadata: head.metadata)
+        open?.builder.begin(
+            head.name, head.point, newest: head.newest, metadata: head.metadata,
+            created: head.created)
     }
 
     package func append(_ rows: Bytes, count: UInt64) async throws {

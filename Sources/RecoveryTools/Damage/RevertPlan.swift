@@ -46,12 +46,13 @@ package final class RevertPlan {
     /// Covers the cluster and every step. It stays the same while the plan is being applied.
     package private(set) var hash = ""
 
-    /// - Parameter clients: one for each keyspace of the source.
+    /// - Parameter clients: one for each selected keyspace of the source.
     package init(
         undoing period: ClosedRange<UTCTime>, of source: any RestoreSource, selection: RecordScope,
         cluster: UInt64,
         clients: [KeyspaceID: SpineClient], workspace: Workspace
     ) async throws {
+        try selection.check(source)
         self.clients = clients
         self.workspace = workspace
         steps = ExternalSorter(scratch: workspace.scratch)
@@ -130,9 +131,11 @@ package final class RevertPlan {
             let action = Action(rawValue: try reader.read(UInt8.self, "action")) ?? .none
             let expected = try reader.read(Int64.self, "revision")
             var row = try reader.readLengthPrefixed("row")
+            let name = key.prefix { $0 != 0 }
             try await body(
                 Step(
-                    keyspace: KeyspaceID(UInt32(key[key.startIndex])), key: Bytes(key.dropFirst()),
+                    keyspace: KeyspaceID(name: String(decoding: name, as: UTF8.self)) ?? .default,
+                    key: Bytes(key.dropFirst(name.count + 1)),
                     action: action,
                     expected: expected,
                     earlier: row.isEmpty ? nil : try RowView(taking: &row).record()))
@@ -198,7 +201,7 @@ package final class RevertPlan {
         return step
     }
 
-    private static func key(_ step: Step) -> Bytes { [UInt8(step.keyspace.rawValue)] + step.key }
+    private static func key(_ step: Step) -> Bytes { step.keyspace.name.utf8 + [0] + step.key }
 
     private static func encode(_ step: Step) -> Bytes {
         var writer = ByteWriter()

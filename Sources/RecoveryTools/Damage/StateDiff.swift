@@ -1,3 +1,4 @@
+import BackupRepository
 import Primitives
 import RecordModel
 
@@ -55,6 +56,7 @@ package struct StateDiff: Sendable {
         workspace: Workspace,
         each: (Difference) -> Void
     ) async throws {
+        try selection.check(first, second)
         for keyspace in Set((first.keyspaces + second.keyspaces).map(\.id)).sorted()
         where selection.includes(keyspace) {
             var groups: [String: Counts] = [:]
@@ -121,7 +123,15 @@ package struct RecordScope: Sendable {
         self.prefix = prefix
     }
 
-    func includes(_ other: KeyspaceID) -> Bool { keyspace ?? other == other }
+    package func includes(_ other: KeyspaceID) -> Bool { keyspace ?? other == other }
+
+    /// Rejects a keyspace that none of the sources holds.
+    package func check(_ sources: any RestoreSource...) throws(BackupProblem) {
+        guard let keyspace, keyspace.isPlaced,
+            !sources.contains(where: { $0.keyspaces.contains { $0.id == keyspace } })
+        else { return }
+        throw BackupProblem(.missing, "the backup holds no keyspace \(keyspace) at that time")
+    }
 }
 
 /// The FHIR layer's note of the HTTP method describes a version, and is no part of the contents.

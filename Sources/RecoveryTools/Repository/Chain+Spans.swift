@@ -10,8 +10,8 @@ extension Chain {
         /// Indices of `entries`, which may include other points.
         var following: Range<Int>
         package var end: UTCTime
-        /// At `end`, in the order of `keyspaces`.
-        package var revisions: [Int64]
+        /// The last of each keyspace that has existed in the span, by `Part.identity`.
+        package var revisions: [String: Int64]
 
         /// No record changed between this time and the point's cut.
         package var start: UTCTime { point.lastWrite }
@@ -22,7 +22,9 @@ extension Chain {
         entries.filter { $0.kind == .point }.map { point in
             var span = Span(
                 point: point, following: 0..<0, end: max(point.covered, point.lastWrite),
-                revisions: point.revisions.map(\.upperBound))
+                revisions: Dictionary(
+                    point.parts.map { ($0.identity, $0.revisions.upperBound) },
+                    uniquingKeysWith: max))
             guard let from = point.archiveFrom,
                 let first = entries.firstIndex(where: { $0.sequence >= from })
             else { return span }
@@ -32,10 +34,20 @@ extension Chain {
                 let entry = entries[index]
                 if entry.followsBreak, entry.sequence > from { break }
                 guard entry.kind == .segment else { continue }
+                // A keyspace that is created after the point starts empty. One that was deleted before the point is
+                // still in the segments from that time.
+                let parts = entry.parts.filter {
+                    span.revisions[$0.identity] != nil || $0.revisions.lowerBound <= 1
+                        || entry.sequence > point.sequence
+                }
                 guard entry.cluster == point.cluster, entry.signer == signer ?? entry.signer,
-                    zip(entry.revisions, span.revisions).allSatisfy({ $0.lowerBound <= $1 })
+                    parts.allSatisfy({ $0.revisions.lowerBound <= span.revisions[$0.identity] ?? 1 }
+                    )
                 else { break }
-                span.revisions = zip(entry.revisions, span.revisions).map { max($0.upperBound, $1) }
+                for part in parts {
+                    span.revisions[part.identity] = max(
+                        part.revisions.upperBound, span.revisions[part.identity] ?? 1)
+                }
                 span.end = max(span.end, entry.covered)
                 signer = entry.signer
                 span.following = first..<index + 1

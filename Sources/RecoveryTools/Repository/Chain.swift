@@ -2,6 +2,7 @@ import BackupRepository
 import Cryptography
 import ObjectStorage
 import Primitives
+import RecordModel
 
 /// What the recovery team knows from outside the repository.
 package struct Trust: Sendable {
@@ -18,6 +19,16 @@ package struct Trust: Sendable {
 
 /// A repository's trusted manifests, with their links checked. Only a summary of each is kept in memory.
 package struct Chain: Sendable {
+    /// What a manifest holds of one keyspace.
+    package struct Part: Sendable {
+        package var name: String
+        /// The same in every manifest, unless the keyspace was deleted and created again.
+        package var identity: String
+        package var replicas: Int?
+        package var revisions: ClosedRange<Int64>
+        package var firstWrite: UTCTime?
+    }
+
     package struct Entry: Sendable {
         package var listed: ListedManifest
         package var sha256: String
@@ -30,8 +41,7 @@ package struct Chain: Sendable {
         package var keepUntil: UTCTime
         package var firstWrite: UTCTime?
         package var lastWrite: UTCTime
-        /// In the order of `Chain.keyspaces`.
-        package var revisions: [ClosedRange<Int64>]
+        package var parts: [Part]
         package var rowCount: UInt64
         package var bytes: Int
         package var uncompressedBytes: Int
@@ -42,12 +52,14 @@ package struct Chain: Sendable {
 
         package var sequence: UInt64 { listed.sequence }
         package var key: String { ChainManifest.key(sequence) }
+
+        func part(_ identity: String) -> Part? { parts.first { $0.identity == identity } }
     }
 
     package let store: any ObjectStore
     package let trust: Trust
     package private(set) var entries: [Entry] = []
-    package private(set) var keyspaces: [String] = []
+    private var builtInKeyspaces: [String] = []
     package private(set) var signers: [Signer] = []
     /// Each with the sequence number that it concerns.
     package private(set) var problems: [(sequence: UInt64, problem: BackupProblem)] = []
@@ -133,8 +145,11 @@ package struct Chain: Sendable {
             throw BackupProblem(
                 .unknownSigner, object: key, "signed by \(stored.signer), which is not a --signer")
         }
-        if keyspaces.isEmpty { keyspaces = manifest.keyspaces.map(\.name) }
-        guard keyspaces == manifest.keyspaces.map(\.name) else {
+        // A stopped storage member has none of the built-in keyspaces.
+        let builtIn = manifest.keyspaces.filter { $0.created == nil }.map(\.name)
+        if builtInKeyspaces.isEmpty { builtInKeyspaces = builtIn }
+        guard builtIn == builtInKeyspaces || builtIn.isEmpty && manifest.origin == .dataDirectory
+        else {
             throw BackupProblem(
                 .malformed, object: key, "has other keyspaces than the manifests before it")
         }
@@ -147,7 +162,11 @@ package struct Chain: Sendable {
             covered: manifest.covered, keepUntil: manifest.keepUntil,
             firstWrite: manifest.keyspaces.compactMap(\.firstWrite).min(),
             lastWrite: manifest.keyspaces.map(\.lastWrite).max() ?? manifest.covered,
-            revisions: manifest.keyspaces.map { $0.afterRevision...$0.revision },
+            parts: manifest.keyspaces.map {
+                Part(
+                    name: $0.name, identity: $0.identity, replicas: $0.created?.replicas,
+                    revisions: $0.afterRevision...$0.revision, firstWrite: $0.firstWrite)
+            },
             rowCount: manifest.keyspaces.reduce(0) { $0 + $1.rowCount },
             bytes: packs.reduce(0) { $0 + $1.bytes },
             uncompressedBytes: packs.reduce(0) { $0 + $1.uncompressedBytes },

@@ -23,9 +23,17 @@ package final class ChainSource: RestoreSource {
         var prefetched: [String: Bytes] = [:]
     }
 
+    private struct Base {
+        var packs: [Pack] = []
+        var lastKeys: [Bytes] = []
+    }
+
     /// One keyspace while the segments are applied to it.
     private struct Progress {
         var keyspace: RestoredKeyspace
+        let identity: String
+        /// What the point has of it; nothing if it was created later.
+        var base = Base()
         let changes: ExternalSorter
         /// Keys that have been put with a lease since the last complete list of leases.
         var leased: [Bytes: Lease] = [:]
@@ -34,8 +42,7 @@ package final class ChainSource: RestoreSource {
 
     private let chain: Chain
     private let identities: [AgeIdentity]
-    private let manifest: ChainManifest
-    private let details: SealedDetails
+    private var bases: [Base] = []
     private var changes: [ExternalSorter] = []
     private var expunged: [ExpungedKeys] = []
     package private(set) var id: String
@@ -48,19 +55,31 @@ package final class ChainSource: RestoreSource {
     ) async throws {
         self.chain = chain
         self.identities = identities
-        plan.warnings.forEach(workspace.warn)
-        manifest = try await chain.manifest(of: plan.point)
-        details = try SealedDetails(opening: manifest, with: identities)
+        let parts = plan.keyspaces
+        (plan.warnings + plan.deletionWarnings(keeping: parts)).forEach(workspace.warn)
+        let manifest = try await chain.manifest(of: plan.point)
+        let details = try SealedDetails(opening: manifest, with: identities)
         policy = try await plan.policy(in: chain, identities: identities)
         id = plan.point.sha256
         cluster = ClusterID(plan.point.cluster)
-        var states = try zip(manifest.keyspaces, details.keyspaces).map { stated, sealed in
-            let keyspace = RestoredKeyspace(
-                id: try RestoredKeyspace.id(named: stated.name),
-                point: stated.point
-                    ?? RestoreCommand.Point(revision: .initial, compactRevision: .none),
-                metadata: sealed.metadata, rowCount: stated.rowCount, digest: sealed.digest)
-            return Progress(keyspace: keyspace, changes: ExternalSorter(scratch: workspace.scratch))
+        var states = try parts.map { part in
+            let empty = RestoredKeyspace(
+                id: try RestoredKeyspace.id(named: part.name, replicas: part.replicas),
+                point: RestoreCommand.Point(revision: .initial, compactRevision: .none),
+                metadata: KeyspaceMetadata(),
+                rowCount: 0, digest: LogicalDigest(), replicas: part.replicas)
+            var state = Progress(
+                keyspace: empty, identity: part.identity,
+                changes: ExternalSorter(scratch: workspace.scratch))
+            for (stated, sealed) in zip(manifest.keyspaces, details.keyspaces)
+            where stated.identity == part.identity {
+                (state.keyspace.point, state.keyspace.metadata) = (
+                    stated.point ?? empty.point, sealed.metadata
+                )
+                (state.keyspace.rowCount, state.keyspace.digest) = (stated.rowCount, sealed.digest)
+                state.base = Base(packs: stated.packs, lastKeys: sealed.lastKeys)
+            }
+            return state
         }
         // An idle segment matters only for its metadata, which a later one supersedes.
         let wanted = plan.segments.enumerated().filter {
@@ -72,14 +91,14 @@ package final class ChainSource: RestoreSource {
         var done = 0
         while let segment = try await segments.next() {
             for index in states.indices {
-                try await apply(segment, index, to: &states[index], plan)
+                try await apply(segment, to: &states[index], plan)
             }
             done += 1
             workspace.progress("reading the archive's segments", done, of: wanted.count)
         }
         for index in states.indices {
             var state = states[index]
-            try await subtractExpunged(index, from: &state)
+            try await subtractExpunged(from: &state)
             let known = Set(state.keyspace.metadata.leases.map(\.id))
             let added = Dictionary(state.leased.values.map { ($0.id, $0) }) {
                 $0.seconds > $1.seconds ? $0 : $1
@@ -89,12 +108,14 @@ package final class ChainSource: RestoreSource {
                 retention: metadata.retention, holds: metadata.holds,
                 leases: metadata.leases + added.values.filter { !known.contains($0.id) })
             keyspaces.append(state.keyspace)
+            bases.append(state.base)
             changes.append(state.changes)
             expunged.append(state.expunged)
         }
         guard !plan.segments.isEmpty else { return }
         let contents = keyspaces.map {
-            "\($0.point.revision) \($0.point.compactRevision) \($0.digest) \(Hex.encode($0.metadata.encoded))"
+            ($0.id.isPlaced ? "\($0.id) " : "")
+                + "\($0.point.revision) \($0.point.compactRevision) \($0.digest) \(Hex.encode($0.metadata.encoded))"
         }
         id = Hex.encode(try Crypto.sha256(([id] + contents).joined(separator: "\n").utf8))
     }
@@ -113,8 +134,13 @@ package final class ChainSource: RestoreSource {
     }
 
     private func apply(
-        _ segment: Segment, _ index: Int, to state: inout Progress, _ plan: RestorePlan
+        _ segment: Segment, to state: inout Progress, _ plan: RestorePlan
     ) async throws {
+        guard
+            let index = segment.manifest.keyspaces.firstIndex(where: {
+                $0.identity == state.identity
+            })
+        else { return }
         let (stated, sealed) = (segment.manifest.keyspaces[index], segment.details.keyspaces[index])
         let before = state.keyspace.point.revision
         let lastRevision = plan.cutRevision.flatMap {
@@ -179,11 +205,11 @@ package final class ChainSource: RestoreSource {
 
     /// The count and digest must be known before the rows are consumed, so this reads the packs that may hold
     /// expunged keys one more time.
-    private func subtractExpunged(_ index: Int, from state: inout Progress) async throws {
+    private func subtractExpunged(from state: inout Progress) async throws {
         let expunged = state.expunged
         guard !expunged.isEmpty else { return }
         for pack in expunged.select(
-            from: manifest.keyspaces[index].packs, lastKeys: details.keyspaces[index].lastKeys)
+            from: state.base.packs, lastKeys: state.base.lastKeys)
         {
             let rows = try await pack.rows(from: chain, with: identities)
             try expunged.subtract(rows[...], from: &state.keyspace)
@@ -197,11 +223,11 @@ package final class ChainSource: RestoreSource {
         guard let index = keyspaces.firstIndex(where: { $0.id == keyspace }) else {
             throw BackupProblem(.missing, "the backup holds no keyspace \(keyspace)")
         }
-        let skipped = details.keyspaces[index].lastKeys.prefix { last in
+        let skipped = bases[index].lastKeys.prefix { last in
             key.map { !$0.lexicographicallyPrecedes(last) } ?? false
         }
         let packs = Prefetcher(
-            Array(manifest.keyspaces[index].packs.dropFirst(skipped.count)),
+            Array(bases[index].packs.dropFirst(skipped.count)),
             bytes: \.uncompressedBytes
         ) {
             [chain, identities] in try await $0.rows(from: chain, with: identities)

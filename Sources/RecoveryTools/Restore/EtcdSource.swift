@@ -99,7 +99,7 @@ package final class EtcdSource: RestoreSource {
                 revision: revision, compactRevision: floor,
                 historyFloor: id.retainsAllVersions && floor > .none ? floor : nil),
             metadata: KeyspaceMetadata(leases: try leases(in: file)), rowCount: 0,
-            digest: LogicalDigest())
+            digest: LogicalDigest(), replicas: id.isPlaced ? 3 : nil)
         let cursor = try all.cursor()
         var next = try cursor.next()
         var liveKey: ArraySlice<UInt8>?

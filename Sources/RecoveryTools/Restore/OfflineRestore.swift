@@ -36,6 +36,8 @@ package struct OfflineRestore {
     package func run(into paths: [String], encryption: EncryptionSettings? = nil) async throws {
         guard administrator != nil || source.policy == nil else { throw Administrator.missing }
         let policy = try administrator?.policy(restoring: source.policy).encoded
+        var created: [KeyspaceID: Int] = [:]
+        for keyspace in source.keyspaces { created[keyspace.id] = keyspace.replicas }
         // RocksDB creates its files with 0644.
         umask(0o077)
         let directories = try paths.map {
@@ -55,14 +57,14 @@ package struct OfflineRestore {
                 throw error
             }
             try engine.close()
-            try first.complete()
+            try first.complete(created: created)
         }
         for directory in directories.dropFirst() where !directory.isComplete {
             workspace.note("copying to \(directory.path)")
             try directory.copyKeys(from: first)
             try Self.copy(try first.statePath(), to: try directory.statePath())
             if let policy { try directory.setPolicy(policy) }
-            try directory.complete()
+            try directory.complete(created: created)
         }
     }
 

@@ -4,6 +4,7 @@ import ObjectStorage
 import Primitives
 import RecordModel
 import SpineClient
+import WireProtocol
 
 /// Restores into a running, empty cluster through `spine.v1.Recovery`.
 ///
@@ -20,6 +21,8 @@ package final class OnlineRestore {
     private let root: (administrator: Administrator, client: SpineClient)?
     private let discardsInterrupted: Bool
     private let workspace: Workspace
+    /// The created keyspaces of the source that the cluster does not have yet.
+    private var absent: Set<KeyspaceID> = []
     private var id: String { source.id }
 
     /// - Parameter name: of the source, for messages.
@@ -47,8 +50,15 @@ package final class OnlineRestore {
         // The keyspaces that serve now, and must serve again if the restore is refused.
         var untouched: Set<KeyspaceID> = []
         var isServing = true
+        if source.keyspaces.contains(where: \.id.isPlaced) {
+            let existing = try await client.keyspaces()?.filter { !$0.deleting }.map(\.name) ?? []
+            absent = Set(
+                source.keyspaces.map(\.id).filter { $0.isPlaced && !existing.contains($0.name) })
+        }
         for keyspace in source.keyspaces {
-            let state = try await client.restoreState(keyspace: keyspace.id.name)
+            let state =
+                absent.contains(keyspace.id)
+                ? .none : try await client.restoreState(keyspace: keyspace.id.name)
             if state.phase == "none" { untouched.insert(keyspace.id) }
             if state.restoreID != id, state.isUnfinished, !discardsInterrupted {
                 throw SpineError(
@@ -198,6 +208,12 @@ package final class OnlineRestore {
     }
 
     private func begin(_ keyspace: RestoredKeyspace) async throws(SpineError) {
+        // The built-in keyspaces begin first, so a cluster that is not empty has refused by now.
+        if absent.remove(keyspace.id) != nil, let replicas = keyspace.replicas {
+            _ = try await client.createKeyspace(
+                keyspace.id.name, replicas: UInt32(replicas), allowsFewer: true)
+            workspace.note("keyspace \(keyspace.id) created")
+        }
         let point = keyspace.point
         _ = try await client.beginRestore(
             keyspace: keyspace.id.name, restoreID: id, revision: UInt64(point.revision.rawValue),

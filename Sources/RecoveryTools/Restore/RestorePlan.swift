@@ -69,8 +69,8 @@ package struct RestorePlan: Sendable {
                     "the latest state", after: last,
                     nearest: "the latest reachable time is \(span.end)")
             }
-            if let ahead = spans.last(where: {
-                zip($0.revisions, span.revisions).contains(where: >)
+            if let ahead = spans.last(where: { other in
+                other.revisions.contains { $1 > span.revisions[$0] ?? .max }
             }) {
                 throw BackupProblem(
                     .refused,
@@ -129,26 +129,38 @@ package struct RestorePlan: Sendable {
         to revision: Revision, of keyspace: KeyspaceID, _ spans: [Chain.Span], _ chain: Chain,
         _ identities: [AgeIdentity]
     ) async throws -> RestorePlan {
-        guard let index = chain.keyspaces.firstIndex(of: keyspace.name) else {
+        // Of several keyspaces that have had the name, the last one.
+        let newest = chain.entries.reversed().lazy.compactMap {
+            $0.parts.first { $0.name == keyspace.name }
+        }.first
+        guard let identity = newest?.identity else {
             throw BackupProblem(.unreachable, "the repository holds no keyspace \(keyspace)")
         }
         let number = revision.rawValue
-        let fitting = spans.filter {
-            $0.point.revisions[index].upperBound <= number && number <= $0.revisions[index]
+        func reach(_ span: Chain.Span) -> ClosedRange<Int64>? {
+            span.revisions[identity].map {
+                (span.point.part(identity)?.revisions.upperBound ?? 1)...$0
+            }
         }
+        let fitting = spans.filter { reach($0)?.contains(number) == true }
         var fromLaterPoint: RestorePlan?
         for span in fitting.reversed() {
             var plan = RestorePlan(span, chain)
-            let isInPoint = span.point.revisions[index].upperBound == number
+            let isInPoint = span.point.part(identity)?.revisions.upperBound == number
             let holder =
                 isInPoint
-                ? nil : plan.segments.firstIndex { $0.revisions[index].upperBound >= number }
+                ? nil
+                : plan.segments.firstIndex {
+                    $0.part(identity)?.revisions.upperBound ?? 0 >= number
+                }
             let manifest = try await chain.manifest(
                 of: holder.map { plan.segments[$0] } ?? span.point)
+            guard let stated = manifest.keyspaces.first(where: { $0.identity == identity }) else {
+                continue
+            }
             let time =
                 isInPoint
-                ? manifest.keyspaces[index].lastWrite
-                : try await timestamp(of: revision, manifest.keyspaces[index], chain, identities)
+                ? stated.lastWrite : try await timestamp(of: revision, stated, chain, identities)
             // The point must not hold later writes to the other keyspaces.
             guard span.start <= time else { continue }
             plan.cut(at: time, keeping: holder.map { $0 + 1 } ?? 0)
@@ -162,7 +174,7 @@ package struct RestorePlan: Sendable {
             fromLaterPoint = plan
         }
         if let fromLaterPoint { return fromLaterPoint }
-        let bounds = spans.flatMap { [$0.point.revisions[index].upperBound, $0.revisions[index]] }
+        let bounds = spans.compactMap(reach).flatMap { [$0.lowerBound, $0.upperBound] }
         var nearest = [bounds.filter { $0 < number }.max(), bounds.filter { $0 > number }.min()]
             .compactMap { $0.map { "--to-revision \(keyspace)=\($0)" } }
         if let span = fitting.first {

@@ -1,5 +1,6 @@
 import AccessModel
 import BackupRepository
+import MultiRaft
 import Primitives
 import RecordModel
 import SnapshotArchive
@@ -11,9 +12,13 @@ package struct RestoredKeyspace: Sendable {
     package var metadata: KeyspaceMetadata
     package var rowCount: UInt64
     package var digest: LogicalDigest
+    /// Of a created keyspace: how many it is to have.
+    package var replicas: Int?
 
-    static func id(named name: String) throws(BackupProblem) -> KeyspaceID {
-        guard let id = KeyspaceID(name: name), id != .system else {
+    static func id(named name: String, replicas: Int?) throws(BackupProblem) -> KeyspaceID {
+        guard let id = KeyspaceID(name: name), id != .system,
+            replicas.map(Placement.replicaCounts.contains) ?? true, id.isPlaced == (replicas != nil)
+        else {
             throw BackupProblem(
                 .refused, "the backup holds keyspace \(name), which this release cannot restore")
         }
@@ -102,12 +107,13 @@ package final class DirectorySource: RestoreSource {
         }
         keyspaces = try reader.manifest.keyspaces.map { keyspace throws(BackupProblem) in
             RestoredKeyspace(
-                id: try RestoredKeyspace.id(named: keyspace.name),
+                id: try RestoredKeyspace.id(named: keyspace.name, replicas: keyspace.replicas),
                 point: RestoreCommand.Point(
                     revision: keyspace.revision, compactRevision: keyspace.compactRevision,
                     historyFloor: keyspace.historyFloor, skippedRevisions: keyspace.skippedRevisions
                 ),
-                metadata: keyspace.metadata, rowCount: keyspace.rowCount, digest: keyspace.digest)
+                metadata: keyspace.metadata, rowCount: keyspace.rowCount, digest: keyspace.digest,
+                replicas: keyspace.replicas)
         }
     }
 

@@ -69,6 +69,15 @@ package nonisolated struct Spine_V1_ChangeMembersRequest: Sendable {
     set {change = .autopilot(newValue)}
   }
 
+  /// A member that holds only replicas of created keyspaces.
+  package var addStorage: Spine_V1_ChangeMembersRequest.AddStandby {
+    get {
+      if case .addStorage(let v)? = change {return v}
+      return Spine_V1_ChangeMembersRequest.AddStandby()
+    }
+    set {change = .addStorage(newValue)}
+  }
+
   /// Checks the change and responds with the state that it would record.
   package var dryRun: Bool = false
 
@@ -79,6 +88,8 @@ package nonisolated struct Spine_V1_ChangeMembersRequest: Sendable {
     case replace(Spine_V1_ChangeMembersRequest.Replace)
     case addStandby(Spine_V1_ChangeMembersRequest.AddStandby)
     case autopilot(Spine_V1_ChangeMembersRequest.Autopilot)
+    /// A member that holds only replicas of created keyspaces.
+    case addStorage(Spine_V1_ChangeMembersRequest.AddStandby)
 
   }
 
@@ -178,6 +189,7 @@ package nonisolated struct Spine_V1_MemberState: Sendable {
     case learner // = 2
     case standby // = 3
     case leaving // = 4
+    case storage // = 5
     case UNRECOGNIZED(Int)
 
     package init() {
@@ -191,6 +203,7 @@ package nonisolated struct Spine_V1_MemberState: Sendable {
       case 2: self = .learner
       case 3: self = .standby
       case 4: self = .leaving
+      case 5: self = .storage
       default: self = .UNRECOGNIZED(rawValue)
       }
     }
@@ -202,6 +215,7 @@ package nonisolated struct Spine_V1_MemberState: Sendable {
       case .learner: return 2
       case .standby: return 3
       case .leaving: return 4
+      case .storage: return 5
       case .UNRECOGNIZED(let i): return i
       }
     }
@@ -213,6 +227,7 @@ package nonisolated struct Spine_V1_MemberState: Sendable {
       .learner,
       .standby,
       .leaving,
+      .storage,
     ]
 
   }
@@ -264,7 +279,7 @@ nonisolated extension Spine_V1_MembersRequest: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Spine_V1_ChangeMembersRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ChangeMembersRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}drain\0\u{1}replace\0\u{3}add_standby\0\u{1}autopilot\0\u{3}dry_run\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}drain\0\u{1}replace\0\u{3}add_standby\0\u{1}autopilot\0\u{3}dry_run\0\u{3}add_storage\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -325,6 +340,19 @@ nonisolated extension Spine_V1_ChangeMembersRequest: SwiftProtobuf.Message, Swif
         }
       }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.dryRun) }()
+      case 6: try {
+        var v: Spine_V1_ChangeMembersRequest.AddStandby?
+        var hadOneofValue = false
+        if let current = self.change {
+          hadOneofValue = true
+          if case .addStorage(let m) = current {v = m}
+        }
+        try decoder.decodeSingularMessageField(value: &v)
+        if let v = v {
+          if hadOneofValue {try decoder.handleConflictingOneOf()}
+          self.change = .addStorage(v)
+        }
+      }()
       default: break
       }
     }
@@ -352,11 +380,14 @@ nonisolated extension Spine_V1_ChangeMembersRequest: SwiftProtobuf.Message, Swif
       guard case .autopilot(let v)? = self.change else { preconditionFailure() }
       try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
     }()
-    case nil: break
+    default: break
     }
     if self.dryRun != false {
       try visitor.visitSingularBoolField(value: self.dryRun, fieldNumber: 5)
     }
+    try { if case .addStorage(let v)? = self.change {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -574,7 +605,7 @@ nonisolated extension Spine_V1_MemberState: SwiftProtobuf.Message, SwiftProtobuf
 }
 
 nonisolated extension Spine_V1_MemberState.Role: SwiftProtobuf._ProtoNameProviding {
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0ROLE_UNSPECIFIED\0\u{1}VOTER\0\u{1}LEARNER\0\u{1}STANDBY\0\u{1}LEAVING\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0ROLE_UNSPECIFIED\0\u{1}VOTER\0\u{1}LEARNER\0\u{1}STANDBY\0\u{1}LEAVING\0\u{1}STORAGE\0")
 }
 
 nonisolated extension Spine_V1_MembersResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {

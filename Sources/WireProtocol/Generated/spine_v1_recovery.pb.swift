@@ -153,6 +153,12 @@ package nonisolated struct Spine_V1_SnapshotChunk: Sendable {
     /// Every write acknowledged before this time is included. 0 for a stale stream.
     package var coveredUs: UInt64 = 0
 
+    /// Of a created keyspace: the replicas that it is to have, and a number that tells it from an
+    /// earlier keyspace of the same name.
+    package var replicas: UInt32 = 0
+
+    package var incarnation: UInt64 = 0
+
     package var unknownFields = SwiftProtobuf.UnknownStorage()
 
     package init() {}
@@ -201,6 +207,9 @@ package nonisolated struct Spine_V1_SnapshotChunk: Sendable {
     /// Users and roles without their credentials (docs/formats/access.md). Set with `with_metadata`,
     /// if authentication is on.
     package var policy: Data = Data()
+
+    /// With `stale`: the created keyspaces that are left out because no replica responded.
+    package var missingKeyspaces: [String] = []
 
     package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -537,7 +546,7 @@ nonisolated extension Spine_V1_SnapshotChunk: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Spine_V1_SnapshotChunk.KeyspaceStart: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = Spine_V1_SnapshotChunk.protoMessageName + ".KeyspaceStart"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{1}revision\0\u{3}timestamp_us\0\u{3}compact_revision\0\u{3}row_count_hint\0\u{3}cluster_id\0\u{1}digest\0\u{3}history_floor\0\u{3}skipped_revisions\0\u{1}metadata\0\u{3}covered_us\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{1}revision\0\u{3}timestamp_us\0\u{3}compact_revision\0\u{3}row_count_hint\0\u{3}cluster_id\0\u{1}digest\0\u{3}history_floor\0\u{3}skipped_revisions\0\u{1}metadata\0\u{3}covered_us\0\u{1}replicas\0\u{1}incarnation\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -556,6 +565,8 @@ nonisolated extension Spine_V1_SnapshotChunk.KeyspaceStart: SwiftProtobuf.Messag
       case 9: try { try decoder.decodeRepeatedMessageField(value: &self.skippedRevisions) }()
       case 10: try { try decoder.decodeSingularBytesField(value: &self.metadata) }()
       case 11: try { try decoder.decodeSingularUInt64Field(value: &self.coveredUs) }()
+      case 12: try { try decoder.decodeSingularUInt32Field(value: &self.replicas) }()
+      case 13: try { try decoder.decodeSingularUInt64Field(value: &self.incarnation) }()
       default: break
       }
     }
@@ -599,6 +610,12 @@ nonisolated extension Spine_V1_SnapshotChunk.KeyspaceStart: SwiftProtobuf.Messag
     if self.coveredUs != 0 {
       try visitor.visitSingularUInt64Field(value: self.coveredUs, fieldNumber: 11)
     }
+    if self.replicas != 0 {
+      try visitor.visitSingularUInt32Field(value: self.replicas, fieldNumber: 12)
+    }
+    if self.incarnation != 0 {
+      try visitor.visitSingularUInt64Field(value: self.incarnation, fieldNumber: 13)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -614,6 +631,8 @@ nonisolated extension Spine_V1_SnapshotChunk.KeyspaceStart: SwiftProtobuf.Messag
     if lhs.skippedRevisions != rhs.skippedRevisions {return false}
     if lhs.metadata != rhs.metadata {return false}
     if lhs.coveredUs != rhs.coveredUs {return false}
+    if lhs.replicas != rhs.replicas {return false}
+    if lhs.incarnation != rhs.incarnation {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -701,7 +720,7 @@ nonisolated extension Spine_V1_SnapshotChunk.KeyspaceEnd: SwiftProtobuf.Message,
 
 nonisolated extension Spine_V1_SnapshotChunk.End: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = Spine_V1_SnapshotChunk.protoMessageName + ".End"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}policy\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}policy\0\u{3}missing_keyspaces\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -710,6 +729,7 @@ nonisolated extension Spine_V1_SnapshotChunk.End: SwiftProtobuf.Message, SwiftPr
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularBytesField(value: &self.policy) }()
+      case 2: try { try decoder.decodeRepeatedStringField(value: &self.missingKeyspaces) }()
       default: break
       }
     }
@@ -719,11 +739,15 @@ nonisolated extension Spine_V1_SnapshotChunk.End: SwiftProtobuf.Message, SwiftPr
     if !self.policy.isEmpty {
       try visitor.visitSingularBytesField(value: self.policy, fieldNumber: 1)
     }
+    if !self.missingKeyspaces.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.missingKeyspaces, fieldNumber: 2)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_SnapshotChunk.End, rhs: Spine_V1_SnapshotChunk.End) -> Bool {
     if lhs.policy != rhs.policy {return false}
+    if lhs.missingKeyspaces != rhs.missingKeyspaces {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

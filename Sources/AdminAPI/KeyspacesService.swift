@@ -1,0 +1,123 @@
+import MultiRaft
+import Primitives
+import RPC
+import RecordModel
+import ServiceSupport
+import StoreAPI
+import WireProtocol
+
+/// `spine.v1.Keyspaces` (docs/operations/keyspaces.md).
+package struct KeyspacesService: StoreService {
+    package let store: any Store
+
+    package init(store: any Store) { self.store = store }
+
+    package var methods: [String: RPCMethod] {
+        [
+            MethodPath.Keyspaces.list: unary(Spine_V1_ListKeyspacesRequest.self) { wire, call in
+                Task {
+                    await respond(
+                        to: call, only: wire.name, linearizable: !wire.serializable, mustExist: true
+                    )
+                }
+            },
+            MethodPath.Keyspaces.create: unary(Spine_V1_CreateKeyspaceRequest.self) {
+                wire, call throws(EtcdError) in
+                guard let keyspace = KeyspaceID(name: wire.name) else {
+                    throw .malformed("a keyspace's name has \(KeyspaceID.nameRule)")
+                }
+                guard Placement.replicaCounts.contains(Int(wire.replicas)) else {
+                    throw .malformed("a keyspace has 1, 3 or 5 replicas, not \(wire.replicas)")
+                }
+                change(
+                    .create(keyspace, replicas: Int(wire.replicas), allowsFewer: wire.allowFewer),
+                    of: keyspace, call)
+            },
+            MethodPath.Keyspaces.delete: unary(Spine_V1_DeleteKeyspaceRequest.self) {
+                wire, call throws(EtcdError) in
+                guard let keyspace = KeyspaceID(name: wire.name) else {
+                    throw .unknownKeyspace(wire.name)
+                }
+                change(.delete(keyspace), of: keyspace, call)
+            },
+        ]
+    }
+
+    private func change(_ request: KeyspaceRequest, of keyspace: KeyspaceID, _ call: ServiceCall) {
+        let context = call.context(.system)
+        Task {
+            guard await store.awaitLevel(.two, context) else {
+                return call.fail(
+                    .precondition(
+                        "created keyspaces need cluster level 2; see spinectl upgrade status")
+                        as EtcdError)
+            }
+            switch await store.change(request, context) {
+            case .failure(let error): call.fail(error)
+            case .success:
+                await respond(to: call, only: keyspace.name, linearizable: false, mustExist: false)
+            }
+        }
+    }
+
+    private func respond(
+        to call: ServiceCall, only name: String, linearizable: Bool, mustExist: Bool
+    ) async {
+        switch await store.keyspaces(linearizable: linearizable, call.context(.system)) {
+        case .failure(let error): call.fail(error)
+        case .success(let report):
+            var response = Spine_V1_KeyspacesResponse()
+            let all =
+                KeyspaceID.all.map { state(of: $0, report) }
+                + report.placements.map { state(of: $0, report) }
+            response.keyspaces = all.filter { name.isEmpty || $0.name == name }
+            guard !response.keyspaces.isEmpty || !mustExist else {
+                return call.fail(EtcdError.unknownKeyspace(name))
+            }
+            call.succeed(response)
+        }
+    }
+
+    private func state(of builtIn: KeyspaceID, _ report: KeyspaceReport) -> Spine_V1_KeyspaceState {
+        var state = Spine_V1_KeyspaceState()
+        (state.name, state.builtIn) = (builtIn.name, true)
+        state.servedHere = store.location(of: builtIn) == .here
+        state.replicasWanted = UInt32(report.membership.voters.count)
+        state.replicas = report.membership.members.filter { !$0.isStorage || builtIn == .system }
+            .map {
+                Self.replica(
+                    on: $0.node,
+                    $0.role == .voter ? .serving : $0.role == .leaving ? .leaving : .learner, report
+                )
+            }
+        return state
+    }
+
+    private func state(of placement: Placement, _ report: KeyspaceReport) -> Spine_V1_KeyspaceState
+    {
+        var state = Spine_V1_KeyspaceState()
+        (state.name, state.deleting) = (placement.name, placement.isDeleted)
+        state.servedHere = store.location(of: placement.keyspace) == .here
+        state.replicasWanted = UInt32(placement.replicasWanted)
+        state.replicas = placement.replicas.map {
+            Self.replica(
+                on: $0.node, .init(rawValue: Int($0.state.rawValue)) ?? .unspecified, report)
+        }
+        return state
+    }
+
+    private static func replica(
+        on node: NodeID, _ state: Spine_V1_KeyspaceReplica.State, _ report: KeyspaceReport
+    )
+        -> Spine_V1_KeyspaceReplica
+    {
+        let record = report.records.first { $0.id == node }
+        var replica = Spine_V1_KeyspaceReplica()
+        (replica.memberID, replica.state) = (node.rawValue, state)
+        (replica.memberName, replica.zone) = (record?.name ?? "", record?.zone ?? "")
+        (replica.clientUrls, replica.reachable) = (
+            record?.clientURLs ?? [], report.reachable.contains(node)
+        )
+        return replica
+    }
+}

@@ -1,0 +1,217 @@
+import Dispatch
+import MultiRaft
+import NIOCore
+import Primitives
+import RPC
+import RecordModel
+import RecordStore
+import ServiceSupport
+import StoreAPI
+import SwiftProtobuf
+import Synchronization
+import WireProtocol
+import struct Foundation.Data
+
+/// `spine.v1.Archive`: this member's replicas, for the member that makes a backup.
+extension RecoveryService {
+    /// They check no credentials, so only members may reach them.
+    package var archiveMethods: [String: RPCMethod] {
+        [
+            MethodPath.Archive.position: unary(Spine_V1_ArchivePositionRequest.self) {
+                _, call throws(EtcdError) in
+                store.read(.linearizable, try served(call.context(try call.keyspace()))) { result in
+                    switch result {
+                    case .success(let reader): call.succeed(Spine_V1_ArchivePosition(reader))
+                    case .failure(let error): call.fail(error)
+                    }
+                }
+            },
+            MethodPath.Archive.hold: unary(Spine_V1_ArchiveHoldRequest.self) {
+                request, call throws(EtcdError) in
+                let context = try served(call.context(try call.keyspace()))
+                Task {
+                    await ArchiveHold.set(
+                        Revision(request.revision), seconds: request.seconds, store, context)
+                    call.succeed(Spine_V1_ArchiveHoldResponse())
+                }
+            },
+            MethodPath.Archive.point: streaming(exportPoint),
+            MethodPath.Archive.changes: streaming(exportChanges),
+        ]
+    }
+
+    private func served(_ context: RequestContext) throws(EtcdError) -> RequestContext {
+        guard store.location(of: context.keyspace) == .here else { throw KeyspaceRouter.notHere }
+        return context
+    }
+
+    private func streaming<Request: SwiftProtobuf.Message>(
+        _ handle: @escaping @Sendable (Request, RequestContext, RPCStreamWriter) -> Void
+    ) -> RPCMethod {
+        .serverStreaming { message, call, writer in
+            do throws(EtcdError) {
+                handle(
+                    try messageLimits.decode(message),
+                    try served(RequestContext(call, keyspace: try call.metadata.keyspace())), writer
+                )
+            } catch {
+                writer.finish(Self.status(error))
+            }
+        }
+    }
+
+    /// The placement is read after the records, so they are not those of a later keyspace with the same name.
+    private func reader(of incarnation: UInt64, linearizable: Bool, _ context: RequestContext)
+        async throws(NodeError)
+        -> (RecordReader, KeyspaceCreation)
+    {
+        func check() async throws(NodeError) -> KeyspaceCreation {
+            let report = try await store.keyspaces(
+                linearizable: linearizable, context.with(.system)
+            ).get()
+            guard
+                let placement = report.placements.first(where: {
+                    $0.group == context.keyspace.group
+                }),
+                placement.incarnation == incarnation, store.location(of: context.keyspace) == .here
+            else { throw .untrusted }
+            return KeyspaceCreation(replicas: placement.replicasWanted, incarnation: incarnation)
+        }
+        _ = try await check()
+        let reader = try await store.value(ReadMode(linearizable: linearizable), context, { $0 })
+            .get()
+        return (reader, try await check())
+    }
+
+    private func exportPoint(
+        _ request: Spine_V1_ArchivePointRequest, _ context: RequestContext,
+        _ writer: RPCStreamWriter
+    ) {
+        begin(writer) {
+            let holds = request.options.confirm ? [await PointHold(store, context)] : []
+            let release: @Sendable () -> Void = {
+                Task { for hold in holds { await hold.release() } }
+            }
+            do throws(NodeError) {
+                let covered = request.options.stale ? nil : store.now
+                let (reader, created) = try await reader(
+                    of: request.incarnation, linearizable: !request.options.stale, context)
+                return .success {
+                    if stream(
+                        reader, created, covered: covered, holds: holds, request.options, context,
+                        to: writer)
+                    {
+                        writer.finish()
+                    }
+                    release()
+                }
+            } catch {
+                release()
+                return .failure(error)
+            }
+        }
+    }
+
+    private func exportChanges(
+        _ request: Spine_V1_ArchiveChangesRequest, _ context: RequestContext,
+        _ writer: RPCStreamWriter
+    ) {
+        begin(writer) {
+            do throws(NodeError) {
+                let (reader, _) = try await reader(
+                    of: request.incarnation, linearizable: true, context)
+                return .success {
+                    do {
+                        try streamChanges(
+                            of: reader, after: Revision(request.afterRevision), context, to: writer)
+                    } catch {
+                        finish(writer, after: error, of: reader)
+                    }
+                }
+            } catch {
+                return .failure(error)
+            }
+        }
+    }
+
+    private func streamChanges(
+        of reader: RecordReader, after: Revision, _ context: RequestContext,
+        to writer: RPCStreamWriter
+    )
+        throws
+    {
+        guard reader.historyFloor <= after, after <= reader.revision else {
+            return writer.finish(
+                RPCStatus(.outOfRange, "history was compacted before it was archived"))
+        }
+        let changes = try ArchiveSource.Changes(of: reader, after: after, store, context)
+        var summary = Spine_V1_ArchiveChangesChunk.Summary()
+        (summary.hasAllLeases_p, summary.nextTimestampUs) = (
+            changes.hasAllLeases, changes.export.nextTimestamp?.microseconds ?? 0
+        )
+        var start = start(of: reader)
+        (start.revision, start.skippedRevisions) = (UInt64(changes.export.through.rawValue), [])
+        start.metadata = Data(changes.metadata.encoded)
+        var end = Spine_V1_SnapshotChunk.KeyspaceEnd()
+        (end.rowCount, end.digest) = (changes.export.count, Data(changes.export.digest.bytes))
+        (end.agreeing, end.voters) = (
+            UInt32(changes.agreement?.agreeing ?? 0), UInt32(changes.agreement?.voters ?? 0)
+        )
+
+        func send(_ part: Spine_V1_SnapshotChunk.OneOf_Part) -> Bool {
+            self.send(Spine_V1_ArchiveChangesChunk.with { $0.chunk.part = part }, to: writer)
+        }
+        guard self.send(Spine_V1_ArchiveChangesChunk.with { $0.summary = summary }, to: writer),
+            send(.keyspaceStart(start)),
+            changes.export.chunks.allSatisfy({ rows in
+                send(.rows(.with { $0.encodedRows = Data(rows) }))
+            }),
+            send(.keyspaceEnd(end))
+        else { return }
+        writer.finish()
+    }
+
+    /// Passes a created keyspace's part of a recovery point on. Blocks.
+    ///
+    /// - Parameter hasBegun: set once a replica has responded.
+    /// - Returns: false if the client has gone.
+    func relay(
+        _ keyspace: ArchiveClient.Keyspace, _ options: Spine_V1_CreateSnapshotRequest,
+        to writer: RPCStreamWriter, hasBegun: inout Bool
+    )
+        throws -> Bool
+    {
+        let stream = try Self.wait { try await archive.point(of: keyspace, options) }
+        hasBegun = true
+        while let chunk = try Self.wait(for: stream.next) {
+            guard send(chunk, to: writer) else { return false }
+        }
+        return true
+    }
+
+    private static func wait<Value: Sendable>(
+        for work: @escaping @Sendable () async throws -> Value
+    ) throws -> Value {
+        let (result, done) = (Slot<Value>(), DispatchSemaphore(value: 0))
+        Task {
+            let outcome: Result<Value, any Error>
+            do { outcome = .success(try await work()) } catch { outcome = .failure(error) }
+            result.value.withLock { $0 = outcome }
+            done.signal()
+        }
+        done.wait()
+        return try result.value.withLock(\.self).get()
+    }
+
+    private final class Slot<Value: Sendable>: Sendable {
+        let value = Mutex<Result<Value, any Error>>(.failure(CancellationError()))
+    }
+}
+
+extension Spine_V1_ArchivePosition {
+    init(_ reader: RecordReader) {
+        self.init()
+        (revision, historyFloor) = (reader.revision.rawValue, reader.historyFloor.rawValue)
+        hasRestore_p = reader.restoreProgress.phase != .none
+    }
+}

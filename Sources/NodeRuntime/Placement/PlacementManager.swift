@@ -1,0 +1,211 @@
+import Consensus
+import Logging
+import MultiRaft
+import Primitives
+import RecordModel
+import RecordStore
+import StoreAPI
+import Synchronization
+
+/// Follows the placements of created keyspaces (docs/decisions/0040-placed-keyspaces.md). Every node opens and erases
+/// its own replicas, the leader of each group changes that group's configuration, and the leader of group 0 plans.
+final class PlacementManager: NodeComponent {
+    private static let idleInterval: Duration = .seconds(1)
+    private static let busyInterval: Duration = .milliseconds(50)
+    /// A member that has been silent for this long loses the replicas that are joining there.
+    private static let downAfter: Duration = .seconds(30)
+
+    let context: NodeContext
+    let membership: MembershipManager
+    let host: ReplicaHost
+    private let keeper: MembershipKeeper
+    private let silentSince = Mutex<[NodeID: ContinuousClock.Instant]>([:])
+
+    /// - Parameter keeper: wakes this manager.
+    init(
+        _ context: NodeContext, membership: MembershipManager, host: ReplicaHost,
+        keeper: MembershipKeeper
+    ) {
+        self.context = context
+        self.membership = membership
+        self.host = host
+        self.keeper = keeper
+    }
+
+    /// Until the task is cancelled.
+    func run() async {
+        var timer: Task<Void, Never>?
+        keeper.wake()
+        for await _ in keeper.changes {
+            let pause = await look() ? Self.busyInterval : Self.idleInterval
+            timer?.cancel()
+            timer = Task { [keeper] in
+                if (try? await Task.sleep(for: pause)) != nil { keeper.wake() }
+            }
+            // With auditing on, group 0 changes many times a second.
+            try? await Task.sleep(for: Self.busyInterval / 2)
+        }
+        timer?.cancel()
+    }
+
+    func location(of keyspace: KeyspaceID) -> KeyspaceLocation {
+        let roster = membership.roster
+        guard keyspace.isPlaced else {
+            let isHere = !context.origin.isStorage || keyspace == .system
+            return isHere ? .here : .elsewhere(ordered(roster.voters(of: keyspace.group)))
+        }
+        guard let placement = roster.placement(of: keyspace.group), !placement.isDeleted,
+            placement.name == keyspace.name
+        else { return .unknown }
+        if let own = placement.replica(on: id), own.state == .serving,
+            host.isOpen(own.id, of: keyspace.group)
+        {
+            return .here
+        }
+        return .elsewhere(ordered(placement.nodes(.serving)))
+    }
+
+    /// Connected members first, and of those the ones in this zone. Each node starts at another, to spread the load.
+    private func ordered(_ nodes: [NodeID]) -> [NodeID] {
+        let roster = membership.roster
+        let zone = roster.zone(of: id)
+        return nodes.filter { $0 != id }.map { node in
+            let rank =
+                (membership.transport.reaches(node) ? 0 : 2)
+                + (roster.zone(of: node) == zone ? 0 : 1)
+            return (rank, node.rawValue ^ id.rawValue, node)
+        }.sorted { $0 < $1 }.map(\.2)
+    }
+
+    /// Reads group 0, and makes what it finds known to the rest of the node.
+    func refresh(linearizable: Bool) async -> Result<PlacementRecords, NodeError> {
+        let read = await membership.reads.read(
+            .system, linearizable: linearizable, isProbe: true, PlacementRecords.read)
+        return read.flatMap(\.self).map { records in
+            membership.roster.learn(records)
+            host.follow(records)
+            return records
+        }
+    }
+
+    /// - Returns: whether the write took place.
+    func write(_ txn: TxnRequest) async -> Result<Bool, NodeError> {
+        await membership.proposer.submit(.operation(.txn(txn)), to: .system).flatMap { outcome in
+            guard case .success(.operation(.txn(let result))) = outcome.result else {
+                return .failure(.storage("group 0 refused a record of a keyspace"))
+            }
+            return .success(result.succeeded)
+        }
+    }
+
+    func planner(_ records: PlacementRecords) -> PlacementPlanner {
+        let (now, reachable, zones) = (
+            ContinuousClock.now, membership.reachable, records.cluster.zones
+        )
+        let members = (records.cluster.membership ?? membership.founding).members
+        let silence = silentSince.withLock { since in
+            let silent = members.map(\.node).filter { !reachable.contains($0) }
+            since = Dictionary(uniqueKeysWithValues: silent.map { ($0, since[$0] ?? now) })
+            return since.mapValues { now - $0 }
+        }
+        let nodes = members.map { member in
+            let isHolder = (member.role == .voter || member.isStorage) && zones[member.node] != nil
+            let condition: PlacementPlanner.Node.Condition =
+                if member.role == .leaving {
+                    .leaving
+                } else if let silent = silence[member.node] {
+                    silent >= Self.downAfter ? .down : .idle
+                } else {
+                    member.isDrained ? .drained : isHolder ? .available : .idle
+                }
+            return PlacementPlanner.Node(
+                member.node, zone: zones[member.node] ?? .unknown, condition)
+        }
+        return PlacementPlanner(nodes: nodes, placements: records.placements)
+    }
+
+    /// - Returns: whether there is more to do soon.
+    private func look() async -> Bool {
+        guard case .success(let records) = await refresh(linearizable: false),
+            !records.placements.isEmpty
+        else {
+            return false
+        }
+        let isErasing = await acknowledgeErasures(records)
+        let isChanging = await reconcileLedGroups(records)
+        return await plan(records) || isErasing || isChanging
+    }
+
+    private func acknowledgeErasures(_ records: PlacementRecords) async -> Bool {
+        let retired = records.placements.filter { $0.replica(on: id)?.state == .retired }
+        let held = host.current
+        for var placement in retired
+        where !held.entries.contains(where: { $0.keyspace.group == placement.group }) {
+            // Until the host has seen the retirement, it may still be opening the replica.
+            guard held.revision >= records.version(of: placement) else { continue }
+            placement.replicas.removeAll { $0.node == id }
+            _ = await write(records.writing(placement))
+        }
+        return !retired.isEmpty
+    }
+
+    private func reconcileLedGroups(_ known: PlacementRecords) async -> Bool {
+        let led = known.placements.map(\.group).filter { board.status(of: $0)?.role == .leader }
+        guard !led.isEmpty else { return false }
+        let found = await mailboxes.withGroups { multi in led.compactMap { multi.view(of: $0) } }
+        guard let views = found else { return false }
+        let isOverridden = await membership.zoneRuleIsOverridden()
+        func steps(_ records: PlacementRecords) -> [PlacementStep] {
+            views.flatMap {
+                records.placement(of: $0.group)?.nextSteps(
+                    seeing: $0, in: records.cluster.membership ?? membership.founding,
+                    zones: records.cluster.zones,
+                    isOverridden: isOverridden) ?? []
+            }
+        }
+        guard !steps(known).isEmpty else { return !views.allSatisfy(\.isSettled) }
+        // The steps are taken from a record that is newer than the views.
+        guard case .success(let records) = await refresh(linearizable: true) else { return true }
+        for step in steps(records) {
+            switch step {
+            case .order(let order): await membership.carryOut(order)
+            case .record(let placement):
+                guard let view = views.first(where: { $0.group == placement.group }),
+                    await isCurrent(view)
+                else { continue }
+                _ = await write(records.writing(placement))
+            }
+        }
+        return true
+    }
+
+    /// A deposed leader may not know of a replica that its successor has added, and must not have it erased.
+    private func isCurrent(_ view: GroupView) async -> Bool {
+        let confirmed = await withCheckedContinuation { continuation in
+            membership.reads.confirm(KeyspaceID(group: view.group)) {
+                continuation.resume(returning: $0)
+            }
+        }
+        guard case .success = confirmed else { return false }
+        return await mailboxes.withGroups { $0.view(of: view.group) == view } == true
+    }
+
+    private func plan(_ records: PlacementRecords) async -> Bool {
+        guard board.status(of: .system)?.role == .leader else {
+            silentSince.withLock { $0 = [:] }
+            return false
+        }
+        var planner = planner(records)
+        let changes = planner.plan(revision: records.revision)
+        for placement in changes {
+            guard case .success(true) = await write(records.writing(placement, addsReplicas: true))
+            else { continue }
+            let replicas = placement.replicas.map { "\($0.node) \($0.state)" }.joined(
+                separator: ", ")
+            logger.notice(
+                "placement changed",
+                metadata: ["keyspace": "\(placement.name)", "replicas": "\(replicas)"])
+        }
+        return !changes.isEmpty
+    }
+}

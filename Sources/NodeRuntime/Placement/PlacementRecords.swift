@@ -1,0 +1,79 @@
+import MultiRaft
+import Primitives
+import RecordModel
+import RecordStore
+import StoreAPI
+
+/// The records `keyspace/NAME` of group 0, and the members, at one revision.
+struct PlacementRecords: Sendable {
+    private static let prefix = Bytes("keyspace/".utf8)
+
+    var cluster: MembershipRecords
+    /// By name.
+    var placements: [Placement] = []
+    var revision: UInt64
+    /// The placements of an offline restore have been written.
+    var hasRestored = false
+    var versions: [String: Revision] = [:]
+
+    static func read(_ reader: RecordReader) throws(RecordReadFailure) -> Result<
+        PlacementRecords, NodeError
+    > {
+        let stored = try reader.range(RangeRequest(range: .prefix(prefix))).records
+        let hasRestored = try reader.record(RestoredKeyspaces.recordKey) != nil
+        return try MembershipRecords.read(reader).flatMap { cluster in
+            var found = PlacementRecords(
+                cluster: cluster, revision: UInt64(reader.revision.rawValue),
+                hasRestored: hasRestored)
+            for record in stored {
+                do throws(DecodingFailure) {
+                    let placement = try Placement(decoding: record.value)
+                    found.placements.append(placement)
+                    found.versions[placement.name] = record.modRevision
+                } catch {
+                    return .failure(.storage("a record of group 0 about a keyspace: \(error)"))
+                }
+            }
+            return .success(found)
+        }
+    }
+
+    static func key(of placement: Placement) -> Bytes { prefix + placement.name.utf8 }
+
+    func placement(of group: GroupID) -> Placement? { placements.first { $0.group == group } }
+
+    /// The revision at which its record was last written.
+    func version(of placement: Placement) -> UInt64 {
+        UInt64(versions[placement.name]?.rawValue ?? 0)
+    }
+
+    /// Writes the placement unless its record has changed since. A deleted keyspace without replicas loses its record.
+    ///
+    /// - Parameter addsReplicas: the members and the other keyspaces must be unchanged too. A member that is being
+    ///   removed then gets no replica, and two new keyspaces do not share a group.
+    func writing(_ placement: Placement, addsReplicas: Bool = false) -> TxnRequest {
+        let key = Self.key(of: placement)
+        var compares = [
+            Compare(
+                range: .key(key), relation: .equal,
+                target: .modRevision(versions[placement.name] ?? .none))
+        ]
+        if addsReplicas {
+            let later = Compare.Target.modRevision(Revision(Int64(revision)).next)
+            compares.append(
+                Compare(range: .key(MembershipRecords.key), relation: .less, target: later))
+            if versions[placement.name] == nil {
+                compares.append(
+                    Compare(range: .prefix(Self.prefix), relation: .less, target: later))
+            }
+        }
+        let isGone = placement.isDeleted && placement.replicas.isEmpty
+        return TxnRequest(
+            compares: compares,
+            success: [
+                isGone
+                    ? .deleteRange(DeleteRangeRequest(range: .key(key)))
+                    : .put(PutRequest(key: key, value: placement.encoded()))
+            ])
+    }
+}

@@ -1,0 +1,235 @@
+import NIOCore
+import Primitives
+import RPC
+import RecordModel
+import StoreAPI
+import SwiftProtobuf
+import WireProtocol
+
+/// Sends each call for a keyspace to a member that has a replica of it (docs/operations/keyspaces.md).
+///
+/// It stands before access control: the member that serves the call authenticates, throttles and audits it.
+package struct KeyspaceRouter: Sendable {
+    /// A connection to another member's forwarding server; nil if the member is not known.
+    package typealias Connections = @Sendable (NodeID) -> RPCClient?
+
+    enum Scope {
+        /// Any replica of the keyspace can serve it.
+        case keyspace
+        /// It is about this member's own replica.
+        case replica
+        /// The keyspace, if it names one, only has to exist.
+        case cluster
+        /// A step of a restore, whose message names the keyspace.
+        case restore
+        /// It needs replicas of the built-in keyspaces, whatever keyspace it names.
+        case backup
+    }
+
+    enum Route: Sendable {
+        case local
+        case remote([RPCClient])
+        case refused(EtcdError)
+    }
+
+    /// The response of a member that was sent a call for a replica that it does not serve. Nothing has been done.
+    package static let notHere = EtcdError(
+        14, "\(EtcdError.notAppliedText) this member serves no replica of the keyspace")
+
+    /// Without access control.
+    private let store: any Store
+    private let connections: Connections?
+
+    /// - Parameter connections: nil for the server that takes forwarded calls, which are never forwarded again.
+    package init(store: any Store, connections: Connections?) {
+        self.store = store
+        self.connections = connections
+    }
+
+    package func routing(_ methods: [String: RPCMethod]) -> [String: RPCMethod] {
+        var routed = methods
+        for (path, method) in methods {
+            if let scope = Self.scope(of: path) { routed[path] = wrap(method, scope) }
+        }
+        return routed
+    }
+
+    /// nil for a method that is served without a look at its keyspace.
+    private static func scope(of path: String) -> Scope? {
+        let services = [
+            "/etcdserverpb.KV/", "/etcdserverpb.Watch/", "/etcdserverpb.Lease/", "/v3lockpb.Lock/",
+            "/v3electionpb.Election/", "/spine.v1.Records/",
+        ]
+        if services.contains(where: path.hasPrefix) { return .keyspace }
+        if path.hasPrefix("/spine.v1.Backup/") || path == MethodPath.Recovery.createSnapshot {
+            return .backup
+        }
+        if path.hasPrefix("/spine.v1.Recovery/") { return .restore }
+        switch path {
+        case MethodPath.Maintenance.status, MethodPath.Maintenance.hash,
+            MethodPath.Maintenance.hashKV,
+            MethodPath.Maintenance.moveLeader, MethodPath.Maintenance.snapshot,
+            MethodPath.Cluster.memberList:
+            return .replica
+        // A permission outlives its keyspace, and must still be shown and revoked.
+        case MethodPath.Auth.roleGet, MethodPath.Auth.roleRevokePermission: return nil
+        default: return path.hasPrefix("/spine.v1.Keyspaces/") ? nil : .cluster
+        }
+    }
+
+    private func wrap(_ method: RPCMethod, _ scope: Scope) -> RPCMethod {
+        switch method {
+        case .unary(let handle):
+            .unary { message, call, reply in
+                guard let keyspace = toRoute(call, message, scope) else {
+                    return handle(message, call, reply)
+                }
+                route(call, keyspace, scope) { route in
+                    switch route {
+                    case .local: handle(message, call, reply)
+                    case .refused(let error): reply.fail(RPCStatus(error))
+                    case .remote(let members):
+                        Relay(call, keyspace, to: members).unary(message, reply)
+                    }
+                }
+            }
+        case .serverStreaming(let handle):
+            .serverStreaming { message, call, writer in
+                guard let keyspace = toRoute(call, message, scope) else {
+                    return handle(message, call, writer)
+                }
+                route(call, keyspace, scope) { route in
+                    switch route {
+                    case .local: handle(message, call, writer)
+                    case .refused(let error): writer.finish(RPCStatus(error))
+                    case .remote(let members):
+                        Relay(call, keyspace, to: members).stream(message, writer)
+                    }
+                }
+            }
+        case .bidirectional(let start):
+            .bidirectional { call, writer in
+                guard let keyspace = toRoute(call, nil, scope) else { return start(call, writer) }
+                let deferred = DeferredStream(writer)
+                route(call, keyspace, scope) { route in
+                    deferred.begin {
+                        switch route {
+                        case .local: start(call, writer)
+                        case .refused(let error): RefusedStream(error, writer)
+                        case .remote(let members):
+                            Relay(call, keyspace, to: members).bidirectional(writer)
+                        }
+                    }
+                }
+                return deferred
+            }
+        }
+    }
+
+    /// The call's keyspace; nil if this member serves the call at once, as it does nearly all. The method reports a
+    /// name that no keyspace can have.
+    private func toRoute(_ call: RPCCallContext, _ message: ByteBuffer?, _ scope: Scope)
+        -> KeyspaceID?
+    {
+        let keyspace: KeyspaceID? =
+            switch scope {
+            case .keyspace: try? call.metadata.keyspace()
+            case .replica, .cluster:
+                (try? call.metadata.keyspace()).flatMap { $0.isPlaced ? $0 : nil }
+            case .restore: message.flatMap(Self.restoredKeyspace)
+            case .backup: .default
+            }
+        return keyspace.flatMap { store.location(of: $0) == .here ? nil : $0 }
+    }
+
+    /// Every message of a restore has the keyspace as field 1.
+    private static func restoredKeyspace(_ message: ByteBuffer) -> KeyspaceID? {
+        var options = BinaryDecodingOptions()
+        options.discardUnknownFields = true
+        let request = try? Spine_V1_RestoreStatusRequest(
+            serializedBytes: Array(message.readableBytesView), options: options)
+        return request.flatMap { KeyspaceID(name: $0.keyspace) }
+    }
+
+    /// Completes on the call's event loop, but never within this function.
+    private func route(
+        _ call: RPCCallContext, _ keyspace: KeyspaceID, _ scope: Scope,
+        _ completion: @escaping @Sendable (Route) -> Void
+    ) {
+        let known = store.location(of: keyspace)
+        if case .elsewhere(let nodes) = known, connections != nil, !nodes.isEmpty {
+            let route = route(to: known, keyspace, scope)
+            return call.eventLoop.execute { completion(route) }
+        }
+        // This member may not have applied the keyspace's creation, or the last move, yet.
+        Task {
+            let route = await confirmedRoute(
+                keyspace, scope, RequestContext(call, keyspace: .system))
+            call.eventLoop.execute { completion(route) }
+        }
+    }
+
+    private func confirmedRoute(_ keyspace: KeyspaceID, _ scope: Scope, _ context: RequestContext)
+        async -> Route
+    {
+        let report: KeyspaceReport
+        switch await store.keyspaces(linearizable: true, context) {
+        case .failure: return .refused(.noLeader)
+        case .success(let found): report = found
+        }
+        // A founding replica takes some syncs to open.
+        if report.isServed(keyspace, by: store.member) {
+            for _ in 0..<100 where store.location(of: keyspace) != .here && !context.isCancelled {
+                try? await Task.sleep(for: .milliseconds(10))
+            }
+        }
+        return route(to: store.location(of: keyspace), keyspace, scope)
+    }
+
+    private func route(to location: KeyspaceLocation, _ keyspace: KeyspaceID, _ scope: Scope)
+        -> Route
+    {
+        switch (location, scope) {
+        case (.unknown, _): .refused(.unknownKeyspace(keyspace.name))
+        case (.here, _), (.elsewhere, .cluster): .local
+        case (.elsewhere, .replica):
+            .refused(
+                .precondition(
+                    "this member has no replica of keyspace \(keyspace); `spinectl keyspace describe` lists those that do"
+                ))
+        case (.elsewhere(let nodes), _):
+            connections.map { .remote(nodes.compactMap($0)) } ?? .refused(Self.notHere)
+        }
+    }
+}
+
+/// A stream whose messages wait until its handler is known. Event loop only.
+private final class DeferredStream: RPCStreamHandler, @unchecked Sendable {
+    private let writer: RPCStreamWriter
+    private var handler: (any RPCStreamHandler)?
+    private var (isCancelled, owesHalfClose) = (false, false)
+
+    init(_ writer: RPCStreamWriter) {
+        self.writer = writer
+        writer.holdReading(true, by: .routing)
+    }
+
+    func begin(_ make: () -> any RPCStreamHandler) {
+        guard !isCancelled else { return }
+        handler = make()
+        writer.holdReading(false, by: .routing)
+        if owesHalfClose { handler?.receivedHalfClose() }
+    }
+
+    func received(message: ByteBuffer) { handler?.received(message: message) }
+    func becameWritable() { handler?.becameWritable() }
+
+    func receivedHalfClose() {
+        if let handler { handler.receivedHalfClose() } else { owesHalfClose = true }
+    }
+
+    func cancelled() {
+        isCancelled = true
+        handler.take()?.cancelled()
+    }
+}

@@ -1,0 +1,60 @@
+import RPC
+import SwiftProtobuf
+import WireProtocol
+
+extension SpineClient {
+    /// How long the client keeps to what it has learned about its keyspace's replicas.
+    static let placementInterval: Duration = .seconds(10)
+
+    /// - Parameter name: empty for all.
+    /// - Returns: nil if the server is etcd, or a release without created keyspaces.
+    package func keyspaces(named name: String = "", serializable: Bool = false)
+        async throws(SpineError)
+        -> [Spine_V1_KeyspaceState]?
+    {
+        var request = Spine_V1_ListKeyspacesRequest()
+        (request.name, request.serializable) = (name, serializable)
+        return try await callWhereImplemented(
+            MethodPath.Keyspaces.list, request, Spine_V1_KeyspacesResponse.self)?
+            .keyspaces
+    }
+
+    package func createKeyspace(_ name: String, replicas: UInt32, allowsFewer: Bool = false)
+        async throws(SpineError) -> [Spine_V1_KeyspaceState]
+    {
+        var request = Spine_V1_CreateKeyspaceRequest()
+        (request.name, request.replicas, request.allowFewer) = (name, replicas, allowsFewer)
+        return try await call(
+            MethodPath.Keyspaces.create, request, Spine_V1_KeyspacesResponse.self,
+            repetition: .harmful
+        )
+        .keyspaces
+    }
+
+    /// - Returns: the keyspace, if some member has not erased it yet.
+    package func deleteKeyspace(_ name: String) async throws(SpineError) -> Spine_V1_KeyspaceState?
+    {
+        var request = Spine_V1_DeleteKeyspaceRequest()
+        request.name = name
+        return try await call(
+            MethodPath.Keyspaces.delete, request, Spine_V1_KeyspacesResponse.self,
+            repetition: .harmful
+        )
+        .keyspaces.first
+    }
+
+    /// The first endpoint, from the one in use on, that serves the keyspace without forwarding.
+    func endpointWithReplica() async -> Int? {
+        var request = Spine_V1_ListKeyspacesRequest()
+        (request.name, request.serializable) = (keyspace, true)
+        guard let message = try? encode(request) else { return nil }
+        let (start, count) = (first, endpoints.count)
+        for index in (0..<count).map({ (start + $0) % count }) where !isClosed {
+            let response = try? await connection(index).unary(
+                MethodPath.Keyspaces.list, message, metadata: [:], timeout: .seconds(1))
+            let found = response.flatMap { try? Spine_V1_KeyspacesResponse(answer: $0) }
+            if found?.keyspaces.first?.servedHere == true { return index }
+        }
+        return nil
+    }
+}

@@ -1,0 +1,73 @@
+import MultiRaft
+import Primitives
+import RecordModel
+import WireProtocol
+
+/// The part of `Store` that concerns created keyspaces (docs/operations/keyspaces.md).
+package protocol KeyspaceAdministration: Sendable {
+    /// As far as this member has applied group 0. It contacts no other member.
+    func location(of keyspace: KeyspaceID) -> KeyspaceLocation
+
+    /// All created keyspaces. A linearizable read also brings `location(of:)` up to date.
+    func keyspaces(linearizable: Bool, _ context: RequestContext) async -> Result<
+        KeyspaceReport, NodeError
+    >
+
+    /// Returns once a new keyspace has a leader, or every running member has erased a deleted one.
+    func change(_ request: KeyspaceRequest, _ context: RequestContext) async -> Result<
+        Void, EtcdError
+    >
+}
+
+/// For a store with only the built-in keyspaces.
+extension KeyspaceAdministration {
+    package func location(of keyspace: KeyspaceID) -> KeyspaceLocation {
+        keyspace.isPlaced ? .unknown : .here
+    }
+
+    package func keyspaces(linearizable: Bool, _ context: RequestContext) async -> Result<
+        KeyspaceReport, NodeError
+    > {
+        .success(KeyspaceReport())
+    }
+
+    package func change(_ request: KeyspaceRequest, _ context: RequestContext) async -> Result<
+        Void, EtcdError
+    > {
+        .failure(.precondition("this store cannot create or delete keyspaces"))
+    }
+}
+
+package enum KeyspaceLocation: Hashable, Sendable {
+    /// This member serves it from its own replica.
+    case here
+    /// These members serve it, in the order in which to try them.
+    case elsewhere([NodeID])
+    /// It does not exist, or this member has not learned of it yet.
+    case unknown
+}
+
+package enum KeyspaceRequest: Hashable, Sendable {
+    /// - Parameter allowsFewer: start with fewer replicas if there are too few members.
+    case create(KeyspaceID, replicas: Int, allowsFewer: Bool)
+    case delete(KeyspaceID)
+}
+
+package struct KeyspaceReport: Sendable {
+    /// By name, including those that are being deleted.
+    package var placements: [Placement] = []
+    package var membership = Membership(members: [])
+    /// Of the members that have started.
+    package var records: [MemberRecord] = []
+    package var reachable: Set<NodeID> = []
+
+    package init() {}
+
+    package func isServed(_ keyspace: KeyspaceID, by node: NodeID) -> Bool {
+        placements.contains { $0.group == keyspace.group && $0.nodes(.serving).contains(node) }
+    }
+}
+
+extension Placement {
+    package var keyspace: KeyspaceID { KeyspaceID(name: name) ?? KeyspaceID(group: group) }
+}

@@ -1,0 +1,190 @@
+import ArgumentParser
+import Foundation
+import SpineClient
+import WireProtocol
+
+/// RPCs: `spine.v1.Keyspaces`.
+struct KeyspaceCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "keyspace", abstract: "Creates, lists and deletes keyspaces.",
+        subcommands: [Create.self, List.self, Describe.self, Delete.self])
+
+    struct Create: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Creates a keyspace, with replicas spread over zones.")
+
+        @OptionGroup var connection: ConnectionOptions
+        @OptionGroup var output: OutputOptions
+        @Option(help: "1, 3 or 5. A keyspace with one replica is lost with its member.")
+        var replicas: UInt32 = 3
+        @Argument var name: String
+
+        func run() async throws {
+            try await connection.run { client in
+                for state in try await client.createKeyspace(name, replicas: replicas) {
+                    try Row(state).print(output)
+                }
+            }
+        }
+    }
+
+    struct List: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(abstract: "Lists the keyspaces.")
+
+        @OptionGroup var connection: ConnectionOptions
+        @OptionGroup var output: OutputOptions
+
+        func run() async throws {
+            try await connection.run { client in
+                let rows = try await Row.read(named: "", client)
+                try output.print(
+                    columns: ["NAME", "STATUS", "REPLICAS", "MEMBERS"],
+                    rows: rows.map { row in
+                        let serving = row.replicas.filter { $0.state == "serving" }
+                        let members = serving.map {
+                            printable($0.name.isEmpty ? $0.member : $0.name)
+                        }
+                        return [
+                            row.name, row.status, "\(serving.count)/\(row.replicasWanted)",
+                            members.joined(separator: ","),
+                        ]
+                    }, json: rows, inSnakeCase: true)
+            }
+        }
+    }
+
+    struct Describe: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(abstract: "Shows a keyspace's replicas.")
+
+        @OptionGroup var connection: ConnectionOptions
+        @OptionGroup var output: OutputOptions
+        @Argument var name: String
+
+        func validate() throws {
+            guard !name.isEmpty else { throw ValidationError("the name must not be empty") }
+        }
+
+        func run() async throws {
+            try await connection.run { client in
+                for row in try await Row.read(named: name, client) { try row.print(output) }
+            }
+        }
+    }
+
+    struct Delete: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Erases a keyspace with all its records and history.")
+
+        @OptionGroup var connection: ConnectionOptions
+        @OptionGroup var output: OutputOptions
+        @Option(help: "The keyspace's name again. Without it, the command asks at the terminal.")
+        var confirm: String?
+        @Argument var name: String
+
+        private struct Outcome: Encodable {
+            var name: String
+            /// The members that have not erased their replicas yet.
+            var waitingFor: [String]
+        }
+
+        func run() async throws {
+            var typed = confirm
+            if typed == nil, isatty(STDIN_FILENO) == 1 {
+                FileHandle.standardError.write(
+                    Data(
+                        "This erases all records of \(printable(name)). Type its name to confirm: "
+                            .utf8))
+                typed = readLine()
+            }
+            guard typed == name else {
+                complain(
+                    "nothing was deleted: confirm with the keyspace's name, as in --confirm \(printable(name))"
+                )
+                throw ExitCode(1)
+            }
+            try await connection.run { client in
+                let waiting =
+                    try await client.deleteKeyspace(name)?.replicas.map { hexadecimal($0.memberID) }
+                    ?? []
+                let note =
+                    "members that will erase it when they return: \(waiting.joined(separator: ", "))"
+                try output.print(
+                    columns: [],
+                    rows: [["OK", "keyspace \(name) deleted"]] + (waiting.isEmpty ? [] : [[note]]),
+                    json: Outcome(name: name, waitingFor: waiting), inSnakeCase: true)
+            }
+        }
+    }
+
+    private struct Row: Encodable {
+        struct Replica: Encodable {
+            var member: String
+            var name: String
+            var zone: String
+            var state: String
+            var reachable: Bool
+            var clientUrls: [String]
+        }
+
+        var name: String
+        var builtIn: Bool
+        var status: String
+        var replicasWanted: UInt32
+        var replicas: [Replica]
+
+        init(_ state: Spine_V1_KeyspaceState) {
+            (name, builtIn, replicasWanted) = (
+                printable(state.name), state.builtIn, state.replicasWanted
+            )
+            replicas = state.replicas.map {
+                Replica(
+                    member: hexadecimal($0.memberID), name: $0.memberName, zone: $0.zone,
+                    state: "\($0.state)",
+                    reachable: $0.reachable, clientUrls: $0.clientUrls)
+            }
+            let serving = state.replicas.filter { $0.state == .serving }
+            let running = serving.count(where: \.reachable)
+            status =
+                if state.deleting {
+                    "deleting"
+                } else if running <= serving.count / 2 {
+                    "unavailable"
+                } else if running < replicasWanted {
+                    "degraded"
+                } else {
+                    state.replicas.contains { $0.state == .joining || $0.state == .leaving }
+                        ? "moving" : "ready"
+                }
+        }
+
+        /// Falls back to one member's copy when group 0 has no quorum.
+        static func read(named name: String, _ client: SpineClient) async throws -> [Row] {
+            var states: [Spine_V1_KeyspaceState]?
+            do throws(SpineError) {
+                states = try await client.keyspaces(named: name)
+            } catch {
+                guard error.code == .unavailable else { throw error }
+                states = try await client.keyspaces(named: name, serializable: true)
+                complain("no quorum responded; this is one member's last view")
+            }
+            guard let states else {
+                complain("the server has only the built-in keyspaces; see spinectl upgrade status")
+                throw ExitCode(1)
+            }
+            return states.map(Row.init)
+        }
+
+        func print(_ output: OutputOptions) throws {
+            let rows = replicas.map {
+                [
+                    $0.member, printable($0.name), printable($0.zone), $0.state,
+                    $0.reachable ? "yes" : "no",
+                ]
+            }
+            try output.print(
+                columns: ["MEMBER", "NAME", "ZONE", "STATE", "REACHABLE"],
+                rows: rows + [["keyspace \(name) is \(status)"]],
+                json: self, inSnakeCase: true)
+        }
+    }
+}
