@@ -1,0 +1,160 @@
+"""Access control and auditing of forwarded requests, with TLS on the client and peer ports (docs/operations/keyspaces.md)."""
+
+import secrets
+import subprocess
+from pathlib import Path
+
+import support
+from support import PATIENCE, Watch, eventually, failure
+
+# isort: split
+from lib import auth, backups, records  # noqa: F401 (auth defines its messages)
+from lib.secured import write_secret
+
+RX, OTHER = "prescriptions", "referrals"
+DENIED = "PERMISSION_DENIED"
+# `client` is no user's name. It gets a connection to those who show a token, or nothing.
+CERTIFICATES = ("root", "client", "pharmacy", "operator")
+
+
+def set_up(site):
+    """Returns the password of the user `surgery`."""
+    members = ",".join(f"{node.name}={node.peer}" for node in [*site.voters, site.node(4, "z1")])
+    site.spinectl.ok("cert", "create", "--dir", site.certificates, "--member", members,
+                     *(word for name in CERTIFICATES for word in ("--client", name)))
+    site.start()
+    site.wait_serving()
+    site.wait_serving([site.add_storage("z1")])
+    password = secrets.token_hex(12)
+    write_secret(site.folder / "password", password)
+    site.ok("role", "add", "dispensing")
+    for user, role in (("root", "root"), ("operator", "operator"), ("pharmacy", "dispensing"), ("surgery", "dispensing")):
+        site.ok("user", "add", user, *(["--password-file", site.folder / "password"] if user == "surgery" else ["--no-password"]))
+        site.ok("user", "grant-role", user, role)
+    site.ok("auth", "enable")
+    return password
+
+
+def client_addresses(node):
+    """Of the connections to a member's client port (proc_net(5))."""
+    rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
+    return {f"127.0.0.1:{int(row[2].split(':')[1], 16)}" for row in rows if int(row[1].split(":")[1], 16) == node.client_port}
+
+
+def administration(checks, site):
+    with checks.check("create needs the role operator, and delete needs root"):
+        site.refuses("keyspace", "create", RX, user="pharmacy", saying="permission denied")
+        site.ok("keyspace", "create", RX, user="operator", at=site.nodes[3])
+        site.ok("keyspace", "create", OTHER, "--replicas", 1, user="operator")
+        site.refuses("keyspace", "delete", RX, "--confirm", RX, user="operator", saying="permission denied")
+        assert RX in site.ok("keyspace", "list", user="pharmacy")
+        assert set(site.wait_placed("one replica on each member", lambda counts: len(counts) == 4)) == {RX, OTHER}
+    (outsider,) = site.split(RX)[1]
+    with checks.check("a permission and an audit setting name their keyspace"):
+        site.ok("role", "grant-permission", "dispensing", "readwrite", "rx/", "--prefix", "--keyspace", RX, at=outsider)
+        site.ok("audit", "set", "all", "--keyspace", RX, at=outsider)
+        for words in (["get", "dispensing"], ["list"]):
+            rows = [line.split() for line in site.ok("role", *words, at=outsider).splitlines() if line.startswith("dispensing")]
+            assert [row[1:3] for row in rows] == [[RX, "readwrite"]] and "rx/" in rows[0][3], rows
+    with checks.check("a mistyped keyspace is rejected"):
+        site.refuses("audit", "set", "all", "--keyspace", "prescription", saying="prescription")
+        site.refuses("role", "grant-permission", "dispensing", "read", "k", "--keyspace", "prescription", saying="prescription")
+        status = site.json("audit", "status")
+        assert status["reads"] == status["writes"] == [RX], status
+    with checks.check("the Archive service is not on the client port"):
+        for node in site.nodes:
+            for method in ("Position", "Hold", "Point", "Changes"):
+                result = failure(site.client(node, RX).raw(f"/spine.v1.Archive/{method}", b"", 30).result)
+                assert result[0] == "UNIMPLEMENTED", (node.name, method, result)
+
+
+def permissions(checks, site, user, login):
+    """Returns a client of the user whose requests are forwarded."""
+    (outsider,) = site.split(RX)[1]
+    client, key = site.connect(outsider, RX, **login), b"rx/" + user.encode()
+    with checks.check(f"{user}: forwarded requests are allowed in the permitted range only"):
+        client.put(key, b"amoxicillin", timeout=30)
+        assert client.get(key, timeout=30)["count"] == 1
+        assert client.records("History", {"key": key})["versions"][0]["actor"] == user.encode()
+        assert failure(client.put, b"other/" + key, b"")[0] == failure(client.get, b"other")[0] == DENIED
+    with checks.check(f"{user}: the permission holds in no other keyspace"):
+        for keyspace, node in ((OTHER, site.split(OTHER)[1][0]), ("default", site.nodes[3])):
+            elsewhere = site.connect(node, keyspace, **login)
+            assert failure(elsewhere.put, key, b"")[0] == failure(elsewhere.get, key)[0] == DENIED
+            assert failure(elsewhere.call, "LeaseGrant", {"TTL": 60})[0] == DENIED
+    with checks.check(f"{user}: forwarded streams obey the permission"):
+        assert "permission denied" in Watch(client, b"").end()
+        assert failure(next, client.feed(PATIENCE))[0] == DENIED
+        pipeline = client.pipeline(PATIENCE)
+        pipeline.send({1: {"get": {"key": key}}, 2: {"get": {"key": b"other"}}, 3: {"write": {"writes": [records.put(b"other", b"")]}}})
+        results = pipeline.results(3)
+        assert results[1]["get"]["record"]["value"] == b"amoxicillin" and results[2]["error"]["code"] == results[3]["error"]["code"] == 7
+        pipeline.end()
+    with checks.check(f"{user}: the audit log has a forwarded request once, with its keyspace, user and address"):
+        def search():
+            return [entry for entry in site.json("audit", "search", "--actor", user, "--keyspace", RX) if entry["operation"] == "KV/Put"]
+
+        eventually("the entries", lambda: len(search()) >= 2)
+        found = search()
+        assert [(e["kind"], e["keyspace"], e["actor"], e["keys"], e["count"]) for e in found] == [
+            ("write", RX, user, [key.decode()], 1), ("denied", RX, user, [f"other/{key.decode()}"], 1)], found
+        assert {entry["address"] for entry in found} <= client_addresses(outsider), found
+    return client
+
+
+def revocation(checks, site, clients):
+    (outsider,) = site.split(RX)[1]
+    with checks.check("the forwarding member lends no identity to a caller without one"):
+        assert failure(site.connect(outsider, RX, user="client").get, b"rx/surgery")[0] == DENIED
+        assert failure(site.connect(outsider, RX, token="expired").get, b"rx/surgery")[0] == "UNAUTHENTICATED"
+    with checks.check("revoking the permission ends forwarded watches and feeds"):
+        root = site.client(outsider, RX)
+        watches = [Watch(client, b"rx/") for client in clients]
+        feeds = [client.feed(PATIENCE, key=b"rx/", range_end=b"rx0") for client in clients]
+        root.put(b"rx/before", b"")
+        assert all(watch.events(1)[0]["kv"]["key"] == b"rx/before" for watch in watches)
+        site.ok("role", "revoke-permission", "dispensing", "rx/", "--prefix", "--keyspace", RX, at=outsider)
+        root.put(b"rx/after", b"")
+        for watch, feed in zip(watches, feeds, strict=True):
+            assert "permission denied" in (reason := watch.end()), reason
+            keys = []
+            assert failure(keys.extend, (change["key"] for message in feed for change in message["changes"]))[0] == DENIED
+            assert b"rx/after" not in keys
+
+
+def deletion(checks, site):
+    with checks.check("under the two-person rule, a deletion needs an approval for that keyspace"):
+        key, public = site.folder / "approver.pem", site.folder / "approver.pub"
+        backups.make_signing_key(key)
+        subprocess.run(["openssl", "pkey", "-in", key, "-pubout", "-out", public], check=True)
+        site.ok("approval", "enrol", "approver", public)
+        site.ok("approval", "enable")
+        site.ok("role", "grant-permission", "dispensing", "read", "rx/", "--prefix", "--keyspace", RX)
+        said = site.refuses("keyspace", "delete", RX, "--confirm", RX, saying="second person's approval")
+        request = said.split("--signing-key FILE ")[1].split()[0]
+        assert RX in site.spinectl.ok("approval", "show", request).stdout
+        site.ok("approval", "submit", site.spinectl.ok("approval", "sign", "--signing-key", key, request).stdout.strip())
+        site.refuses("keyspace", "delete", OTHER, "--confirm", OTHER, saying="second person's approval")
+        site.ok("keyspace", "delete", RX, "--confirm", RX)
+        assert set(site.placements()) == {OTHER}
+    with checks.check("a permission outlives its keyspace, and is still shown"):
+        for words in (["list"], ["get", "dispensing", "--keyspace", RX], ["get", "dispensing"]):
+            assert RX in (text := site.ok("role", *words)), (words, text)
+    with checks.check("it applies to a new keyspace of that name"):
+        site.ok("keyspace", "create", RX)
+        site.ok("get", "rx/", "--prefix", "--keyspace", RX, user="pharmacy")
+
+
+def run(checks, site):
+    password = set_up(site)
+    administration(checks, site)
+    anonymous = site.connect(site.nodes[3], user="client")
+    token = anonymous.call("Authenticate", {"name": b"surgery", "password": password.encode()}, 60)["token"].decode()
+    clients = [permissions(checks, site, "surgery", {"user": "client", "token": token}),
+               permissions(checks, site, "pharmacy", {"user": "pharmacy"})]
+    revocation(checks, site, clients)
+    deletion(checks, site)
+
+
+if __name__ == "__main__":
+    support.main("Access to created keyspaces", run, secure=True)

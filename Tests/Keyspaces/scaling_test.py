@@ -1,0 +1,224 @@
+"""Growing from three to nine members and back under load, with crashes (docs/operations/keyspaces.md)."""
+
+import os
+import random
+import re
+import threading
+import time
+from collections import Counter
+
+import support
+from support import JOINING, PATIENCE, Watch, eventually, log
+
+# isort: split
+import grpc
+from lib import etcd, processes
+from lib.history import ACKNOWLEDGED, COUNTER, History, count_of
+
+KEYSPACES = [f"service-{number}" for number in range(6)]
+ZONES = ["z1", "z2", "z3"]
+LOG_BYTES = 8 << 20
+KEYS = [b"k/%d" % number for number in range(4)]
+CLIENTS, PAUSE = 3, 0.08
+TRANSIENT = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
+
+
+class Load:
+    """Clients that use every keyspace through every member, and a watcher per keyspace that feeds its history."""
+
+    def __init__(self, site):
+        self.site = site
+        self.histories = {keyspace: History() for keyspace in KEYSPACES}
+        self.errors, self.served, self.problems = Counter(), Counter(), []
+        self.stopped, self.watches = threading.Event(), {}
+        self.is_watching = True
+        self.clients = [self.spawn(self.work, random.Random(seed)) for seed in range(CLIENTS)]
+        self.watchers = [self.spawn(self.follow, keyspace) for keyspace in KEYSPACES]
+
+    def spawn(self, function, argument):
+        def guarded():
+            try:
+                function(argument)
+            except Exception as error:  # noqa: BLE001 (the main thread reports it)
+                self.problems.append(f"{function.__name__}: {error!r}")
+
+        thread = threading.Thread(target=guarded, daemon=True)
+        thread.start()
+        return thread
+
+    def member(self):
+        return random.choice([node for node in list(self.site.nodes) if node.process is not None])
+
+    def note(self, error, node, keyspace):
+        self.errors[error.code().name] += 1
+        if error.code() not in TRANSIENT:
+            self.problems.append(f"{keyspace} at {node.name}: {error.code().name}: {error.details()}")
+
+    def work(self, chance):
+        while not self.stopped.wait(PAUSE):
+            node, keyspace = self.member(), chance.choice(KEYSPACES)
+            client, history = self.site.client(node, keyspace), self.histories[keyspace]
+            try:
+                if chance.random() < 0.5:
+                    self.write(client, history, chance.sample(KEYS, 2))
+                else:
+                    self.increment(client, history)
+                self.served[node.name] += 1
+            except grpc.RpcError as error:
+                self.note(error, node, keyspace)
+
+    @staticmethod
+    def write(client, history, keys, suffix=b"", compare=(), timeout=5):
+        operation = history.begin(lambda number: dict.fromkeys(keys, b"%d#" % number + suffix))
+        puts = [{"request_put": {"key": key, "value": b"%d#" % operation.number + suffix}} for key in keys]
+        try:
+            response = client.txn(compare, puts, timeout=timeout)
+        except grpc.RpcError as error:
+            (history.refused if "spine: not applied:" in error.details() else history.unknown)(operation)
+            raise
+        (history.acknowledged if response["succeeded"] else history.refused)(operation, response["header"]["revision"])
+
+    def increment(self, client, history):
+        """A linearizable read, and a compare-and-swap on what it found."""
+        after, key = history.newest, COUNTER + b"0"
+        response = client.get(COUNTER, range_end=b"k0")
+        found = {kv["key"]: kv for kv in response["kvs"]}
+        history.read(after, response["header"]["revision"], {k: found[k]["value"] if k in found else None for k in [key, *KEYS]})
+        count, revision = (count_of(found[key]["value"]), found[key]["mod_revision"]) if key in found else (0, 0)
+        self.write(client, history, [key], b"%d#" % (count + 1), [{"key": key, "target": etcd.MOD, "mod_revision": revision}])
+
+    def follow(self, keyspace):
+        history = self.histories[keyspace]
+        while self.is_watching:
+            node = self.member()
+            try:
+                self.watches[keyspace] = watch = Watch(self.site.client(node, keyspace), b"", etcd.STREAM_SECONDS,
+                                                       start_revision=history.applied + 1)
+                assert not watch.first["canceled"], watch.first
+                for response in watch.call:
+                    assert not response["canceled"], response
+                    revisions = {}
+                    for event in response["events"]:
+                        revisions.setdefault(event["kv"]["mod_revision"], {})[event["kv"]["key"]] = event["kv"]["value"]
+                    for revision, changes in revisions.items():
+                        assert revision == history.applied + 1, f"{keyspace}: revision {revision} follows {history.applied}"
+                        history.apply(revision, changes)
+            except grpc.RpcError as error:
+                if self.is_watching:
+                    self.note(error, node, keyspace)
+                    time.sleep(0.2)
+
+    def wait_progress(self):
+        """Until every keyspace has acknowledged another write."""
+        before = {history: history.counts[ACKNOWLEDGED] for history in self.histories.values()}
+        eventually("writes to every keyspace", lambda: all(h.counts[ACKNOWLEDGED] > count for h, count in before.items()))
+
+    def finish(self):
+        self.stopped.set()
+        assert not processes.join_all(self.clients, PATIENCE)
+        for keyspace, history in self.histories.items():
+            self.write(self.site.client(self.site.voters[0], keyspace), history, KEYS, timeout=30)
+        eventually("the watchers", lambda: self.problems or all(h.applied >= h.newest for h in self.histories.values()))
+        self.is_watching = False
+        for watch in self.watches.values():
+            watch.call.cancel()
+
+
+def wait_balanced(site, load, members):
+    names = {node.name for node in members}
+
+    def is_even(counts):
+        numbers = [counts[name] for name in names]
+        return set(counts) <= names and max(numbers) - min(numbers) <= 1 and sum(numbers) == 3 * len(KEYSPACES)
+
+    for keyspace, placement in site.wait_placed(f"balance over {sorted(names)}", is_even).items():
+        assert sorted(replica["zone"].decode() for replica in placement.values()) == ZONES, (keyspace, placement)
+    load.wait_progress()
+    site.assert_running()
+
+
+def remove(site, node):
+    result = site.run("member", "remove", site.ids[node.name])
+    assert result.returncode == 0 or "timed out" in result.stderr, result
+    eventually(f"the removal of {node.name}", lambda: site.ids[node.name] not in site.ok("member", "list"), pause=1)
+    if node.process is not None:
+        assert node.process.wait(PATIENCE) == 0, node.log_tail(20)
+    site.nodes.remove(node)
+
+
+def grow(checks, site, load):
+    with checks.check("a member that is killed while a replica joins it completes the move after a restart"):
+        first = site.add_storage("z1")
+        eventually("a joining replica", lambda: "replica opened" in log(first) and any(
+            placement.get(first.name, {}).get("state") == JOINING for placement in site.placements().values()), pause=0.02)
+        site.kill([first])
+        load.wait_progress()
+        site.start([first])
+        site.wait_placed("half of the zone's replicas on it", lambda counts: counts[first.name] == counts["n1"] == 3)
+    with checks.check("nine members hold two replicas each, and each keyspace is in three zones"):
+        for zone in ("z2", "z3", *ZONES):
+            site.add_storage(zone)
+        site.wait_serving()
+        wait_balanced(site, load, site.nodes)
+    with checks.check("a move used a group snapshot"):
+        groups = {group for node in site.nodes[3:] for group in re.findall(r"group=(\d+) .*a group snapshot is installed", log(node))}
+        assert groups - {"0"}, groups
+    with checks.check("doctor finds nothing wrong"):
+        site.ok("doctor", "--skip", support.DOCTOR_SKIPS)
+
+
+def shrink(checks, site, load):
+    drained, dead = site.nodes[3:5]
+    with checks.check("a drained member is emptied, and erases its replicas"):
+        site.ok("member", "drain", drained.name)
+        wait_balanced(site, load, [node for node in site.nodes if node is not drained])
+        assert log(drained).count("replica erased") >= 3
+    with checks.check("a dead member's keyspaces are degraded until it is removed, and are then repaired"):
+        held = {keyspace for keyspace, placement in site.placements().items() if dead.name in placement}
+        site.kill([dead])
+        eventually("the status", lambda: {row["name"] for row in site.json("keyspace", "list") if row["status"] == "degraded"} == held, 1)
+        load.wait_progress()
+        remove(site, dead)
+        wait_balanced(site, load, [node for node in site.nodes if node is not drained])
+    with checks.check("removing the running storage members returns all replicas to the voters"):
+        for node in site.nodes[3:]:
+            remove(site, node)
+        wait_balanced(site, load, site.voters)
+
+
+def run(checks, site):
+    site.start()
+    site.wait_serving()
+    for keyspace in KEYSPACES:
+        site.ok("keyspace", "create", keyspace)
+    load = Load(site)
+    load.wait_progress()
+    oldest = [min((node.data / "log").glob("segment-*")) for node in site.voters]
+    # More than the log keeps, so that a new replica cannot catch up from the log.
+    for number in range(2 * LOG_BYTES >> 19):
+        load.write(site.client(site.voters[0], KEYSPACES[0]), load.histories[KEYSPACES[0]], [b"scan/%d" % number],
+                   os.urandom(1 << 19), timeout=60)
+    eventually("the truncation of the logs", lambda: not any(file.exists() for file in oldest))
+    grow(checks, site, load)
+    shrink(checks, site, load)
+    with checks.check("every member served requests, and every error was transient"):
+        load.finish()
+        print(f"        served {dict(sorted(load.served.items()))}, errors {dict(load.errors)}")
+        assert not load.problems, load.problems[:10]
+        assert len(load.served) == support.MEMBERS_MAX, load.served
+    with checks.check("no server logged an error"):
+        errors = [f"{file.parent.name}: {line}" for file in sorted(site.folder.glob("n*/log"))
+                  for line in file.read_text(errors="replace").splitlines() if re.match(r"\S+ (error|critical) ", line)]
+        assert not errors, "\n".join(errors[:10])
+    with checks.check("each history is linearizable, and every replica has every acknowledged write"):
+        for keyspace, history in load.histories.items():
+            history.settle()
+            history.counters()
+            assert not history.problems and not history.answered and not history.reads, (keyspace, history.problems)
+            for node in site.voters:
+                stored = {kv["key"]: (kv["mod_revision"], kv["value"]) for kv in site.client(node, keyspace).all(revision=history.applied)}
+                assert stored == history.state, f"{keyspace} differs at {node.name}"
+
+
+if __name__ == "__main__":
+    support.main("Scaling", run, flags=["--log-bytes-kept", str(LOG_BYTES)])
