@@ -82,6 +82,10 @@ monitoring       full  second  Tests/Monitoring/scrape_test.py
 alert-runbook    full  second  Tests/Monitoring/runbook_test.py
 members          full  second  Tests/Clients/member_test.py
 replacement      full  second  Tests/Durability/replacement_test.py
+keyspaces        test  second  Tests/Keyspaces/placement_test.py
+keyspace-access  full  first   Tests/Keyspaces/access_test.py
+keyspace-backups full  second  Tests/Recovery/keyspaces_test.py
+scaling          full  second  Tests/Keyspaces/scaling_test.py
 maintenance      full  second  Tests/Operations/maintenance_test.py
 self-rebuild     full  second  Tests/Operations/rebuild_test.py
 failures         full  second  Tests/Durability/failures_test.py

@@ -10,7 +10,12 @@ import WireProtocol
 package struct KeyspacesService: StoreService {
     package let store: any Store
 
-    package init(store: any Store) { self.store = store }
+    private let backups: BackupScheduler
+
+    package init(store: any Store, backups: BackupScheduler) {
+        self.store = store
+        self.backups = backups
+    }
 
     package var methods: [String: RPCMethod] {
         [
@@ -52,9 +57,14 @@ package struct KeyspacesService: StoreService {
                         "created keyspaces need cluster level 2; see spinectl upgrade status")
                         as EtcdError)
             }
+            if case .delete = request, keyspace.isPlaced, store.location(of: keyspace) != .unknown {
+                await backups.awaitArchive()
+            }
             switch await store.change(request, context) {
             case .failure(let error): call.fail(error)
             case .success:
+                if case .create = request { await backups.holdHistory(of: keyspace) }
+
                 await respond(to: call, only: keyspace.name, linearizable: false, mustExist: false)
             }
         }

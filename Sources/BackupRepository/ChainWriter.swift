@@ -176,8 +176,9 @@ package struct ChainWriter: Sendable {
                     $0.revision > revisions[$0.identity] ?? Revision.initial.rawValue
                 }
                 let hasLaterPolicy = manifest.policy?.revision ?? 0 > point.policy?.revision ?? 0
-                guard isLater || hasLaterPolicy else { break }
-                start = manifest.sequence
+                if isLater || hasLaterPolicy { start = manifest.sequence }
+                // An earlier segment may still have a keyspace that this one lacks.
+                guard isLater || hasLaterPolicy || manifest.covered > point.covered else { break }
             }
             current = try await predecessor(of: manifest)
         }

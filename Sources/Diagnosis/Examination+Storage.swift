@@ -55,7 +55,11 @@ extension Examination {
             for (keyspace, index) in committed.sorted(by: { $0.key < $1.key }) {
                 let metric = "etcd_server_proposals_applied_total"
                 guard let applied = metrics.value(metric, ["keyspace": keyspace]) else {
-                    lacks(metric, member)
+                    // Only `system` is on every member.
+                    let isHeld =
+                        metrics.value(
+                            "etcd_server_proposals_committed_total", ["keyspace": keyspace]) != nil
+                    if isHeld || keyspace == "system" { lacks(metric, member) }
                     continue
                 }
                 if applied < index { behind.append("\(keyspace): \(Words.whole(index - applied))") }

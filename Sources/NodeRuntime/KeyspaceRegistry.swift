@@ -35,7 +35,7 @@ final class KeyspaceRegistry: Sendable, Sequence, ExpressibleByDictionaryLiteral
         precondition(previous == nil, "group \(store.group) has a store already")
     }
 
-    /// - Parameter group: whose store is distrusted.
+    /// The caller distrusts the store.
     func retire(_ group: GroupID) -> RecordStore? {
         state.withLock { state in
             if let store = state.stores.removeValue(forKey: group) { state.retired[group] = store }

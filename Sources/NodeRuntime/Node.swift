@@ -122,7 +122,7 @@ package final class Node: Sendable {
             answer: { later.node?.membership.clusterRoster() }, levels: level.levels,
             probe: { later.node?.prober.probe() },
             probed: { later.node?.prober.received($0, from: $1) },
-            forwarded: { later.node?.forwarding.accept($0) ?? false })
+            forwarded: { later.node?.forwarding.accept($0, from: $1) ?? false })
         forwarding = ForwardingLinks(
             own: context.origin.node, roster: roster, security: configuration.peerSecurity?.client,
             eventLoops: eventLoops, logger: context.logger

@@ -4,6 +4,7 @@ import RPC
 import RecordModel
 import StoreAPI
 import SwiftProtobuf
+import Synchronization
 import WireProtocol
 
 /// Sends each call for a keyspace to a member that has a replica of it (docs/operations/keyspaces.md).
@@ -11,13 +12,15 @@ import WireProtocol
 /// It stands before access control: the member that serves the call authenticates, throttles and audits it.
 package struct KeyspaceRouter: Sendable {
     /// A connection to another member's forwarding server; nil if the member is not known.
-    package typealias Connections = @Sendable (NodeID) -> RPCClient?
+    package typealias Connections = @Sendable (NodeID, _ isLasting: Bool) -> RPCClient?
 
     enum Scope {
         /// Any replica of the keyspace can serve it.
         case keyspace
         /// It is about this member's own replica.
         case replica
+        /// The same, but a storage member reports on `system` in place of a built-in keyspace.
+        case status
         /// The keyspace, if it names one, only has to exist.
         case cluster
         /// A step of a restore, whose message names the keyspace.
@@ -39,6 +42,7 @@ package struct KeyspaceRouter: Sendable {
     /// Without access control.
     private let store: any Store
     private let connections: Connections?
+    private let confirmations = Confirmations()
 
     /// - Parameter connections: nil for the server that takes forwarded calls, which are never forwarded again.
     package init(store: any Store, connections: Connections?) {
@@ -66,15 +70,22 @@ package struct KeyspaceRouter: Sendable {
         }
         if path.hasPrefix("/spine.v1.Recovery/") { return .restore }
         switch path {
-        case MethodPath.Maintenance.status, MethodPath.Maintenance.hash,
-            MethodPath.Maintenance.hashKV,
-            MethodPath.Maintenance.moveLeader, MethodPath.Maintenance.snapshot,
-            MethodPath.Cluster.memberList:
+        case MethodPath.Maintenance.snapshot, MethodPath.Cluster.memberList: return .keyspace
+        case MethodPath.Maintenance.hash, MethodPath.Maintenance.hashKV,
+            MethodPath.Maintenance.moveLeader:
             return .replica
+        case MethodPath.Maintenance.status: return .status
+        // It waits for the archive.
+        case MethodPath.Keyspaces.delete: return .backup
         // A permission outlives its keyspace, and must still be shown and revoked.
         case MethodPath.Auth.roleGet, MethodPath.Auth.roleRevokePermission: return nil
         default: return path.hasPrefix("/spine.v1.Keyspaces/") ? nil : .cluster
         }
+    }
+
+    private static func isLasting(_ path: String) -> Bool {
+        ["/Watch", "/LeaseKeepAlive", "/Feed", "/Pipeline", "/Lock", "/Campaign", "/Observe"]
+            .contains(where: path.hasSuffix)
     }
 
     private func wrap(_ method: RPCMethod, _ scope: Scope) -> RPCMethod {
@@ -133,8 +144,8 @@ package struct KeyspaceRouter: Sendable {
     {
         let keyspace: KeyspaceID? =
             switch scope {
-            case .keyspace: try? call.metadata.keyspace()
-            case .replica, .cluster:
+            case .keyspace, .replica: try? call.metadata.keyspace()
+            case .status, .cluster:
                 (try? call.metadata.keyspace()).flatMap { $0.isPlaced ? $0 : nil }
             case .restore: message.flatMap(Self.restoredKeyspace)
             case .backup: .default
@@ -158,20 +169,24 @@ package struct KeyspaceRouter: Sendable {
     ) {
         let known = store.location(of: keyspace)
         if case .elsewhere(let nodes) = known, connections != nil, !nodes.isEmpty {
-            let route = route(to: known, keyspace, scope)
+            let route = route(to: known, keyspace, scope, call.path)
             return call.eventLoop.execute { completion(route) }
         }
         // This member may not have applied the keyspace's creation, or the last move, yet.
+        guard store.takesReads, confirmations.begin() else {
+            return call.eventLoop.execute { completion(.refused(.tooManyRequests)) }
+        }
         Task {
-            let route = await confirmedRoute(
-                keyspace, scope, RequestContext(call, keyspace: .system))
+            let route = await confirmedRoute(keyspace, scope, call)
+            confirmations.end()
             call.eventLoop.execute { completion(route) }
         }
     }
 
-    private func confirmedRoute(_ keyspace: KeyspaceID, _ scope: Scope, _ context: RequestContext)
+    private func confirmedRoute(_ keyspace: KeyspaceID, _ scope: Scope, _ call: RPCCallContext)
         async -> Route
     {
+        let context = RequestContext(call, keyspace: .system)
         let report: KeyspaceReport
         switch await store.keyspaces(linearizable: true, context) {
         case .failure: return .refused(.noLeader)
@@ -183,53 +198,43 @@ package struct KeyspaceRouter: Sendable {
                 try? await Task.sleep(for: .milliseconds(10))
             }
         }
-        return route(to: store.location(of: keyspace), keyspace, scope)
+        return route(to: store.location(of: keyspace), keyspace, scope, call.path)
     }
 
-    private func route(to location: KeyspaceLocation, _ keyspace: KeyspaceID, _ scope: Scope)
+    private func route(
+        to location: KeyspaceLocation, _ keyspace: KeyspaceID, _ scope: Scope, _ path: String
+    )
         -> Route
     {
         switch (location, scope) {
         case (.unknown, _): .refused(.unknownKeyspace(keyspace.name))
         case (.here, _), (.elsewhere, .cluster): .local
-        case (.elsewhere, .replica):
+        case (.elsewhere, .replica), (.elsewhere, .status):
             .refused(
                 .precondition(
                     "this member has no replica of keyspace \(keyspace); `spinectl keyspace describe` lists those that do"
                 ))
         case (.elsewhere(let nodes), _):
-            connections.map { .remote(nodes.compactMap($0)) } ?? .refused(Self.notHere)
+            connections.map { connect in
+                .remote(nodes.compactMap { connect($0, Self.isLasting(path)) })
+            } ?? .refused(Self.notHere)
         }
     }
 }
 
-/// A stream whose messages wait until its handler is known. Event loop only.
-private final class DeferredStream: RPCStreamHandler, @unchecked Sendable {
-    private let writer: RPCStreamWriter
-    private var handler: (any RPCStreamHandler)?
-    private var (isCancelled, owesHalfClose) = (false, false)
+/// Bounds the reads of group 0 that callers can cause before they are authenticated.
+private final class Confirmations: Sendable {
+    private static let concurrentMax = 32
 
-    init(_ writer: RPCStreamWriter) {
-        self.writer = writer
-        writer.holdReading(true, by: .routing)
+    private let count = Mutex(0)
+
+    func begin() -> Bool {
+        count.withLock { count in
+            guard count < Self.concurrentMax else { return false }
+            count += 1
+            return true
+        }
     }
 
-    func begin(_ make: () -> any RPCStreamHandler) {
-        guard !isCancelled else { return }
-        handler = make()
-        writer.holdReading(false, by: .routing)
-        if owesHalfClose { handler?.receivedHalfClose() }
-    }
-
-    func received(message: ByteBuffer) { handler?.received(message: message) }
-    func becameWritable() { handler?.becameWritable() }
-
-    func receivedHalfClose() {
-        if let handler { handler.receivedHalfClose() } else { owesHalfClose = true }
-    }
-
-    func cancelled() {
-        isCancelled = true
-        handler.take()?.cancelled()
-    }
+    func end() { count.withLock { $0 -= 1 } }
 }

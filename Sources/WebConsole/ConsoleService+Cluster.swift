@@ -21,10 +21,14 @@ extension ConsoleService {
             "isOverridden": .bool(zones.rule.isOverridden), "isWaiting": .bool(zones.isWaiting),
             "preferred": .string(zones.preferred),
         ]
+        let created = try? await store.keyspaces(linearizable: false, context).get().placements.map(
+            \.keyspace)
+        let held = (KeyspaceID.all + (created ?? [])).filter { store.location(of: $0) == .here }
         // Spares the page requests that would be denied, and the audit log their entries.
         let permissions: JSONValue = [
             "backups": .bool(privileges?.duties.contains(.monitor) ?? true),
-            "fhir": .bool(privileges?.readable(in: .fhir).isEverything ?? true),
+            "fhir": .bool(
+                held.contains(.fhir) && privileges?.readable(in: .fhir).isEverything ?? true),
         ]
         return .json([
             "cluster": .string("\(store.cluster)"), "member": .string("\(store.member)"),
@@ -34,7 +38,7 @@ extension ConsoleService {
                 zones.members.map {
                     member($0, membership?.member($0.member.id), health.progress[$0.member.id])
                 }),
-            "keyspaces": .array(KeyspaceID.all.map(keyspace)), "zoneRule": rule,
+            "keyspaces": .array(held.map(keyspace)), "zoneRule": rule,
             "alarms": .array(alarms(health)),
             "stateBytes": .integer(health.stateBytes), "quotaBytes": .integer(health.quotaBytes),
         ])

@@ -81,6 +81,11 @@ package struct ConsoleService: Sendable {
         case "backups":
             return await admitted(request, like: MethodPath.Backup.status, "backups", backupStatus)
         case let path where path.hasPrefix("fhir/"):
+            guard store.location(of: .fhir) == .here else {
+                return .failure(
+                    404,
+                    "this storage member has no replica of keyspace fhir; open a voter's console")
+            }
             let target =
                 String(path.dropFirst("fhir/".count)) + (request.query.map { "?\($0)" } ?? "")
             return HTTP1Response(

@@ -97,6 +97,9 @@ struct RoleCommand: AsyncParsableCommand {
                 try await access.connection.run { client in
                     keyspaces =
                         try await client.keyspaces(serializable: true)?.map(\.name) ?? keyspaces
+                    // Permissions outlive their keyspaces. Only an auditor can find those.
+                    let granted = try? await client.policy().roles[name]?.map(\.keyspace.name)
+                    keyspaces += Set(granted ?? []).subtracting(keyspaces).sorted()
                 }
             }
             for keyspace in keyspaces where name != BuiltInRole.root.rawValue {

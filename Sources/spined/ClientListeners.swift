@@ -32,7 +32,9 @@ struct ClientListeners {
         eventLoops: MultiThreadedEventLoopGroup, logger: Logger
     ) async throws -> ClientListeners {
         let store = SecuredStore(access)
-        let archive = ArchiveClient(store: direct, connections: node.forwarding.client)
+        let archive = ArchiveClient(store: direct) {
+            node.forwarding.client(of: $0, isLasting: false)
+        }
         let recovery = RecoveryService(store: store, archive: archive, logger: logger)
         // Its callers are members, each of which has its own limit.
         let exports = RecoveryService(store: direct, streamsMax: .max, logger: logger)
@@ -48,7 +50,7 @@ struct ClientListeners {
             ElectionService(client: local).methods, UpgradeService(store: store).methods,
             ClockService(store: store).methods, MembersService(store: store).methods,
             BackupService(store: store, scheduler: scheduler).methods,
-            KeyspacesService(store: store).methods,
+            KeyspacesService(store: store, backups: scheduler).methods,
         ]
         let own = try access.guarded(
             services.reduce([:]) { $0.merging($1) { first, _ in first } })
@@ -71,6 +73,7 @@ struct ClientListeners {
         (forwardedSettings.memory, forwardedSettings.requestBytesMax) = (
             settings.memory, settings.requestBytesMax
         )
+        forwardedSettings.concurrentStreamsMax = ForwardingLinks.callsMax
         let forwarded = RPCServer(
             settings: forwardedSettings,
             methods: KeyspaceRouter(store: direct, connections: nil).routing(own).merging(

@@ -9,7 +9,7 @@ import StoreAPI
 /// cannot pin history for long, and every member can tell the archive's age from the expiry.
 enum ArchiveHold {
     static let name = Bytes((RetentionHold.backupPrefix + "archive").utf8)
-    private static let seconds: Int64 = 3_600
+    static let seconds: Int64 = 3_600
     /// For an archive that is far behind, but advancing.
     private static let secondsMin: Int64 = 300
 

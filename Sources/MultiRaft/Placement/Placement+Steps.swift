@@ -100,7 +100,7 @@ extension Membership {
     /// As `nextSteps`, but a member that is leaving stays in the built-in groups while its replicas of other keyspaces
     /// move away: it needs group 0 to take part in that.
     ///
-    /// - Parameter reachable: a member that is not only stays if some keyspace has no majority without it.
+    /// - Parameter reachable: a member that is not only stays if some keyspace has no running majority without it.
     package func nextSteps(
         seeing views: [GroupView], zones: [NodeID: ZoneID], isOverridden: Bool,
         placements: [Placement],
@@ -111,7 +111,8 @@ extension Membership {
                 && placements.contains { placement in
                     let voters = placement.nodes(.serving, .leaving)
                     return voters.contains(member.node)
-                        && (reachable.contains(member.node) || voters.count < 3)
+                        && (reachable.contains(member.node)
+                            || voters.count(where: reachable.contains) <= voters.count / 2)
                 }
         }.map(\.node)
         var held = self

@@ -131,9 +131,24 @@ final class PlacementManager: NodeComponent {
         else {
             return false
         }
+        await introduceReplicas(records)
         let isErasing = await acknowledgeErasures(records)
         let isChanging = await reconcileLedGroups(records)
         return await plan(records) || isErasing || isChanging
+    }
+
+    /// Tells a joining replica where the others are, so that it can fetch its snapshot from the nearest.
+    private func introduceReplicas(_ records: PlacementRecords) async {
+        let joined = records.placements.filter { $0.replica(on: id)?.state == .joining }
+        guard !joined.isEmpty else { return }
+        _ = await mailboxes.withGroups { multi in
+            for placement in joined {
+                for replica in placement.replicas {
+                    multi.setAddress(of: replica.id, in: placement.group, to: replica.node)
+                }
+            }
+            return true
+        }
     }
 
     private func acknowledgeErasures(_ records: PlacementRecords) async -> Bool {

@@ -95,14 +95,16 @@ final class ReplicaHost: NodeComponent {
         list.entries.append(entry)
         try list.write(in: storage.directory.path)
         try RecordStore.erase(entry.keyspace, in: storage.engine)
-        try append(.beginning(of: group))
+        var known = RecoveredGroup(group: group)
+        known.hardState.term = entry.firstTerm
+        try append(GroupAppend(group: group, isReset: true, hardState: known.hardState))
         list.entries[list.entries.count - 1].isLive = true
         try list.write(in: storage.directory.path)
 
         let store = try RecordStore(engine: storage.engine, group: group, keyspace: entry.keyspace)
         var generator = SystemRandomNumberGenerator()
         let raft = try GroupSetup.openGroup(
-            RecoveredGroup(group: group), replica: entry.replica, bootstrap: entry.bootstrap,
+            known, replica: entry.replica, bootstrap: entry.bootstrap,
             store: store,
             settings: GroupSetup.raftSettings(configuration), directory: storage.directory,
             seed: generator.next())
@@ -128,11 +130,13 @@ final class ReplicaHost: NodeComponent {
         // The effects of that turn have been posted once the next one runs.
         try waitForConsensus()
         try wait { mailboxes.snapshotFetcher.postRegardless(.forget(group, done: $0)) }
+        // Retired first, or the integrity monitor would take it for damaged.
+        let store = stores.retire(group)
         stateGuard.closed(group)
         try wait { mailboxes.apply.postRegardless(.hold(group, isHeld: $0)) }
         mailboxes.apply.postRegardless(.discard(group))
         mailboxes.leases.postRegardless(.closed(group))
-        stores.retire(group)?.waitForRemovalStep()
+        store?.waitForRemovalStep()
         try erase(entry, &list)
         try waitForConsensus()
         logger.notice(

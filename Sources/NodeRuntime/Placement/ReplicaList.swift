@@ -16,6 +16,9 @@ struct ReplicaList: Hashable, Sendable {
         /// False while it is being created or erased. It then takes no part, and a start erases it.
         var isLive = false
 
+        /// Above the terms of an earlier keyspace with this name, whose forwarded proposals may still be in flight.
+        var firstTerm: Term { Term((founders.first?.replica.rawValue ?? 0) / 16 * 65_536) }
+
         var bootstrap: Configuration {
             Configuration(
                 voters: JointConfiguration(incoming: founders.map(\.replica)), members: founders)

@@ -26,6 +26,8 @@ final class FreshnessBoard: Sendable {
         asked.withLock { $0[group] = max($0[group] ?? 0, moment) }
     }
 
+    func remove(_ group: GroupID) { asked.withLock { $0[group] = nil } }
+
     /// nil where no read index was asked for since the start.
     func staleness(of group: GroupID, now: UInt64) -> Duration? {
         guard let asked = asked.withLock({ $0[group] }) else { return nil }

@@ -379,6 +379,8 @@ extension ConsensusLoop {
         environment.metrics.stalls.report(effects, served: environment.served, to: logger)
         for change in effects.nodeChanges { report(change) }
         for fault in effects.faults {
+            // A replica that joins knows only the founders and its leader at first, and asks another source.
+            if case .noAddress(let group, _) = fault, group.isPlaced { continue }
             environment.metrics.contractBreaches.add(1)
             logger.error(
                 "a peer or the log broke Raft's contract: \(ErrorText.describe(value: fault))")

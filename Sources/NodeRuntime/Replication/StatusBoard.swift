@@ -20,7 +20,10 @@ final class StatusBoard: Sendable {
         groups.withLock { $0[group] = status }
     }
 
-    func remove(_ group: GroupID) { groups.withLock { $0[group] = nil } }
+    func remove(_ group: GroupID) {
+        groups.withLock { $0[group] = nil }
+        freshness.remove(group)
+    }
 
     func status(of group: GroupID) -> GroupStatus? {
         groups.withLock { $0[group] }

@@ -9,9 +9,17 @@ import TransportSecurity
 /// The connections over which members forward clients' calls to each other. They use the peer port, its TLS and its
 /// hello, so a forwarded call can be trusted to name its client truthfully.
 package final class ForwardingLinks: Sendable {
+    /// Of one connection. Further calls wait.
+    package static let callsMax = 65_536
+
+    private struct Link: Hashable {
+        var node: NodeID
+        var isLasting: Bool
+    }
+
     private struct State {
         var server: RPCServer?
-        var clients: [NodeID: (peer: PeerTransport.Peer, client: RPCClient)] = [:]
+        var clients: [Link: (peer: PeerTransport.Peer, client: RPCClient)] = [:]
         var own: RPCClient?
         var isClosed = false
     }
@@ -44,23 +52,35 @@ package final class ForwardingLinks: Sendable {
         }
     }
 
-    /// Call it on the channel's event loop.
+    /// Call it on the channel's event loop. The connection is closed within a second of the member's removal.
     ///
-    /// - Returns: false if the connection must be closed.
-    func accept(_ channel: any Channel) -> Bool {
-        (try? state.withLock { $0.server }?.adopt(channel)) != nil
+    /// - Returns: false if the connection must be closed now.
+    func accept(_ channel: any Channel, from member: NodeID) -> Bool {
+        guard (try? state.withLock { $0.server }?.adopt(channel)) != nil else { return false }
+        let check = channel.eventLoop.scheduleRepeatedTask(
+            initialDelay: .seconds(1), delay: .seconds(1)
+        ) { [roster] _ in
+            if roster.peer(member) == nil { channel.close(promise: nil) }
+        }
+        channel.closeFuture.whenComplete { _ in check.cancel() }
+        return true
     }
 
     /// It connects with its first call, to the member's first peer URL. nil if there is no such member.
-    package func client(of node: NodeID) -> RPCClient? {
+    ///
+    /// - Parameter isLasting: for streams and waits, which have a connection of their own so that they cannot use up
+    ///   the streams of short calls.
+    package func client(of node: NodeID, isLasting: Bool) -> RPCClient? {
         guard node != own else { return state.withLock { $0.own } }
         guard let peer = roster.peer(node), let address = peer.addresses.first else { return nil }
+        let link = Link(node: node, isLasting: isLasting)
         return state.withLock { state in
             guard !state.isClosed else { return nil }
-            if let known = state.clients[node], known.peer == peer { return known.client }
+            if let known = state.clients[link], known.peer == peer { return known.client }
             // A client that is dropped closes its connection.
-            state.clients = state.clients.filter { roster.peer($0.key) != nil }
+            state.clients = state.clients.filter { roster.peer($0.key.node) != nil }
             var settings = RPCClientSettings()
+            settings.concurrentCallsMax = Self.callsMax
             settings.preamble = { [hello] in PeerFrame.forwarding(hello(node)).encoded() }
             settings.expectation = MemberBinding.expectation(for: peer.addresses)
             // So that a call to a member that has vanished tries another within a client's patience.
@@ -69,7 +89,7 @@ package final class ForwardingLinks: Sendable {
                 host: address.host, port: address.port, settings: settings,
                 security: address.isSecure ? security : nil,
                 group: eventLoops, logger: logger)
-            state.clients[node] = (peer, client)
+            state.clients[link] = (peer, client)
             return client
         }
     }

@@ -87,8 +87,8 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
 
     /// Leaves the connection to the forwarding server, once the hello has been accepted.
     private func handOver(_ context: ChannelHandlerContext) {
-        guard peer != nil, !isRefused else { return }
-        guard own.forwarded(context.channel) else { return context.close(promise: nil) }
+        guard let peer, !isRefused else { return }
+        guard own.forwarded(context.channel, peer) else { return context.close(promise: nil) }
         let rest = buffer
         if rest.readableBytes > 0 { context.fireChannelRead(NIOAny(rest)) }
         context.pipeline.syncOperations.removeHandler(context: context, promise: nil)

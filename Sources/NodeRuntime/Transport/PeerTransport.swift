@@ -43,7 +43,7 @@ final class PeerTransport: Sendable {
         /// Called on an event loop for each probe; must not block.
         var probed: @Sendable (PeerProbe, NodeID) -> Void
         /// Takes over a connection with forwarded calls, on its event loop; false if it cannot.
-        var forwarded: @Sendable (any Channel) -> Bool = { _ in false }
+        var forwarded: @Sendable (any Channel, NodeID) -> Bool = { _, _ in false }
 
         func hello(to peer: NodeID, in cluster: ClusterID) -> PeerHello {
             PeerHello(

@@ -37,6 +37,7 @@ package struct Chain: Sendable {
         package var archiveFrom: UInt64?
         package var cluster: UInt64
         package var signer: Signer
+        package var created: UTCTime
         package var covered: UTCTime
         package var keepUntil: UTCTime
         package var firstWrite: UTCTime?
@@ -159,7 +160,7 @@ package struct Chain: Sendable {
             listed: listed, sha256: stored.sha256, kind: manifest.kind, origin: manifest.origin,
             archiveFrom: manifest.archiveFrom, cluster: UInt64(manifest.clusterId, radix: 16) ?? 0,
             signer: signers.first { $0 == stored.signer } ?? stored.signer,
-            covered: manifest.covered, keepUntil: manifest.keepUntil,
+            created: manifest.created, covered: manifest.covered, keepUntil: manifest.keepUntil,
             firstWrite: manifest.keyspaces.compactMap(\.firstWrite).min(),
             lastWrite: manifest.keyspaces.map(\.lastWrite).max() ?? manifest.covered,
             parts: manifest.keyspaces.map {

@@ -56,7 +56,7 @@ package final class ChainSource: RestoreSource {
         self.chain = chain
         self.identities = identities
         let parts = plan.keyspaces
-        (plan.warnings + plan.deletionWarnings(keeping: parts)).forEach(workspace.warn)
+        (plan.warnings + plan.keyspaceWarnings(keeping: parts, in: chain)).forEach(workspace.warn)
         let manifest = try await chain.manifest(of: plan.point)
         let details = try SealedDetails(opening: manifest, with: identities)
         policy = try await plan.policy(in: chain, identities: identities)

@@ -51,9 +51,17 @@ package final class OnlineRestore {
         var untouched: Set<KeyspaceID> = []
         var isServing = true
         if source.keyspaces.contains(where: \.id.isPlaced) {
-            let existing = try await client.keyspaces()?.filter { !$0.deleting }.map(\.name) ?? []
-            absent = Set(
-                source.keyspaces.map(\.id).filter { $0.isPlaced && !existing.contains($0.name) })
+            let existing = try await client.keyspaces()?.filter { !$0.deleting } ?? []
+            for keyspace in source.keyspaces {
+                guard let wanted = keyspace.replicas else { continue }
+                let found = existing.first { $0.name == keyspace.id.name }?.replicasWanted
+                if found == nil { absent.insert(keyspace.id) }
+                if let found, found != wanted {
+                    workspace.warn(
+                        "keyspace \(keyspace.id) exists, and keeps its \(found) replicas; the backup has \(wanted)"
+                    )
+                }
+            }
         }
         for keyspace in source.keyspaces {
             let state =

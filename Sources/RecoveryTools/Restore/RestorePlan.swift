@@ -69,6 +69,12 @@ package struct RestorePlan: Sendable {
                     "the latest state", after: last,
                     nearest: "the latest reachable time is \(span.end)")
             }
+            if base == nil, let lacking = unreached(in: chain).first {
+                throw BackupProblem(
+                    .refused,
+                    "point \(point.sequence) has the latest time, but lacks keyspace \(lacking); choose with --point"
+                )
+            }
             if let ahead = spans.last(where: { other in
                 other.revisions.contains { $1 > span.revisions[$0] ?? .max }
             }) {
