@@ -17,6 +17,8 @@ package struct KeyspaceRouter: Sendable {
     enum Scope {
         /// Any replica of the keyspace can serve it.
         case keyspace
+        /// The same if it names a keyspace. Otherwise it is about the cluster.
+        case named
         /// It is about this member's own replica.
         case replica
         /// The same, but a storage member reports on `system` in place of a built-in keyspace.
@@ -70,7 +72,8 @@ package struct KeyspaceRouter: Sendable {
         }
         if path.hasPrefix("/spine.v1.Recovery/") { return .restore }
         switch path {
-        case MethodPath.Maintenance.snapshot, MethodPath.Cluster.memberList: return .keyspace
+        case MethodPath.Maintenance.snapshot: return .keyspace
+        case MethodPath.Cluster.memberList: return .named
         case MethodPath.Maintenance.hash, MethodPath.Maintenance.hashKV,
             MethodPath.Maintenance.moveLeader:
             return .replica
@@ -147,6 +150,7 @@ package struct KeyspaceRouter: Sendable {
             case .keyspace, .replica: try? call.metadata.keyspace()
             case .status, .cluster:
                 (try? call.metadata.keyspace()).flatMap { $0.isPlaced ? $0 : nil }
+            case .named: call.metadata.value(for: "spine-keyspace").flatMap(KeyspaceID.init(name:))
             case .restore: message.flatMap(Self.restoredKeyspace)
             case .backup: .default
             }

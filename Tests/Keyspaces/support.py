@@ -154,12 +154,14 @@ class Site(LocalCluster):
     def placements(self):
         """Created keyspace -> member name -> replica. Cheaper to poll than spinectl."""
         def listed():
+            node = next(node for node in self.voters if node.running())
             try:
-                client = self.client(next(node for node in self.voters if node.running()))
-                return client.raw("/spine.v1.Keyspaces/List", b"", 15).result()
+                return self.client(node).raw("/spine.v1.Keyspaces/List", b"", 15).result()
             except grpc.RpcError as error:
                 if error.code() != grpc.StatusCode.UNAVAILABLE:
                     raise
+                # Calls that fail at once never poll the channel, so its attempts to reconnect would time out for ever.
+                self.clients.pop((node.name, None)).channel.close()
                 return None
 
         states = etcd.decode("KeyspacesResponse", eventually("the list of keyspaces", listed))["keyspaces"]
