@@ -328,7 +328,8 @@ let package = Package(
             name: "RecoveryTools",
             dependencies: [
                 "AccessModel", "AuditTrail",
-                "BackupRepository", "BoltFile", "Cryptography", "FHIRCore", "JSON", "MultiRaft", "NodeRuntime",
+                "BackupRepository", "BoltFile", "Cryptography", "FHIRCore", "JSON", "MultiRaft",
+                "NodeRuntime",
                 "ObjectStorage", "Primitives", "RecordModel", "RecordStore", "SnapshotArchive",
                 "SpineClient", "StorageEngine", "Threading", "WireProtocol", heap, httpClient,
                 nioCore,
@@ -472,7 +473,8 @@ let package = Package(
                 "FHIRXML", "FHIRServer", "FHIRCore", "FHIRSearch", "FHIRSchema", "FHIRValidation",
                 "JSON",
                 "RecordModel", "RecordStore", "StorageEngine",
-                "Primitives", "NHSRecords", hummingbirdTesting, "AccessModel", nioCore, nioPosix, log,
+                "Primitives", "NHSRecords", hummingbirdTesting, "AccessModel", nioCore, nioPosix,
+                log,
             ]),
         test("SnapshotArchiveTests", ["SnapshotArchive", "RecordModel", "Primitives"]),
         test(

@@ -62,8 +62,8 @@ SEEDS = {
     "scopes": ["patient/Observation.rs?category=urn:c|lab&status=final openid", "system/*.read spine/expunge",
                "spine/pds.worker spine/nrl.producer:Y05868?type=1,2"],
     "nhs": [f"[{body},{PATIENT}]" for body in (
-        '{"patches":[{"op":"add","path":"/name/-","value":{"use":"usual","family":"Ash","period":{"start":"2020-01-01"}}},'
-        '{"op":"test","path":"/name/0/id","value":"1"},{"op":"remove","path":"/name/0"}]}',
+        ('{"patches":[{"op":"add","path":"/name/-","value":{"use":"usual","family":"Ash","period":{"start":"2020-01-01"}}},'
+         '{"op":"test","path":"/name/0/id","value":"1"},{"op":"remove","path":"/name/0"}]}'),
         '{"family":"Sm*","given":"Ada","birthdate":"ge1984-01-01","_history":"true","address-postalcode":"LS1*"}',
         '{"name":[{"use":"usual","family":"Ash"}],"gender":"male","birthDate":"1990-05-06","address":[],"extension":[]}',
         '{"subject:identifier":"https://fhir.nhs.uk/Id/nhs-number|9990000018"}',

@@ -34,7 +34,9 @@ final class MemoryService: Sendable {
         ] {
             methods[path] = .unary { _, _, reply in reply.fail(RPCStatus(Self.fixedMembers)) }
         }
-        return methods
+        // It rejects calls for created keyspaces, of which this store has none.
+        return KeyspaceRouter(store: MemoryStore(node: node, faultsFor: nil), connections: nil)
+            .routing(methods)
     }
 
     private func services(faultsFor requests: SpineRequests?) -> [String: RPCMethod] {
@@ -56,11 +58,7 @@ final class MemoryService: Sendable {
                 [node] stream, event in
                 node.run { node in
                     do throws(EtcdError) {
-                        let keyspace = try metadata.keyspace()
-                        guard !keyspace.isPlaced else {
-                            throw EtcdError.unknownKeyspace(keyspace.name)
-                        }
-                        let shard = node.shard(keyspace)
+                        let shard = node.shard(try metadata.keyspace())
                         guard node.hasLeader || event.isEnd else { throw .noLeader }
                         shard.feed(stream, event)
                     } catch {

@@ -104,7 +104,8 @@ final class TestCluster {
             }
             .merging(RecordsService(store: NodeStore(node)).methods) { first, _ in first }
         let server = RPCServer(
-            methods: methods, gates: NodeStore(node).gates,
+            methods: KeyspaceRouter(store: NodeStore(node), connections: nil).routing(methods),
+            gates: NodeStore(node).gates,
             http1: HTTPStatusService(store: NodeStore(node)).handler,
             group: loops, logger: logger)
         guard let index = names.firstIndex(of: name) else { preconditionFailure("no \(name)") }
