@@ -380,7 +380,12 @@ extension ConsensusLoop {
         for change in effects.nodeChanges { report(change) }
         for fault in effects.faults {
             // A replica that joins knows only the founders and its leader at first, and asks another source.
-            if case .noAddress(let group, _) = fault, group.isPlaced { continue }
+            if case .noAddress(let group, let replica) = fault {
+                logger.info(
+                    "a message was dropped, because its replica's address is not known yet",
+                    metadata: ["group": "\(group)", "replica": "\(replica)"])
+                continue
+            }
             environment.metrics.contractBreaches.add(1)
             logger.error(
                 "a peer or the log broke Raft's contract: \(ErrorText.describe(value: fault))")
