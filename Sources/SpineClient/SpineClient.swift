@@ -148,7 +148,6 @@ public final class SpineClient: Sendable {
         for connection in connections { await connection.rpc.close() }
     }
 
-    /// Nothing that is tried again will be answered.
     /// Moves to an endpoint that has a replica, in the background. Until then the endpoint in use forwards the calls.
     func followPlacement() {
         let isDue = placementDue.withLock { due in
@@ -164,6 +163,7 @@ public final class SpineClient: Sendable {
         }
     }
 
+    /// Nothing that is tried again will be answered.
     var isClosed: Bool { hasClosed.load(ordering: .relaxed) }
 
     /// It is this side that has ended the task's request, which says nothing of the endpoint.

@@ -14,7 +14,7 @@ struct MemberTable {
         var groups: [String: String]
         var peers: [String]
         var clients: [String]
-        /// These three are absent unless they are set.
+        /// These four are absent unless they are set.
         var drained: Bool?
         var standby: Bool?
         var storage: Bool?

@@ -324,6 +324,8 @@ def lifetimes(checks, site, source, repository):
     with checks.check("--to-revision of a created keyspace cuts the others at its time"):
         assert_restores(site, between_writes[0], repository, "--to-revision", f"visits={revision}")
     delete()
+    # The archive dates a deletion by the next segment. A target before that still has the keyspace.
+    site.ctl.wait_archived(source)
     after_deletion = mark()
     site.ctl.wait_archived(source)
     with checks.check("--latest after a deletion leaves the keyspace out, and names a time that restores it"):
@@ -511,6 +513,47 @@ def within_one_interval(checks, site):
             assert_unbroken(site, repository, points=1)
 
 
+def incomplete_backups(checks, site):
+    """A restore must say what it lacks."""
+    def restore(repository, *words):
+        return ["snapshot", "restore", repository, *site.identity, "--data-dir", site.path("restored"), *words]
+
+    with empty_cluster(site) as source:
+        storage = StorageMember(site, source, "s1", "z2")
+        try:
+            for name in ("first", "second"):
+                site.ctl.ok("keyspace", "create", name, "--replicas", 1, *endpoints(source))
+            processes.wait_until("one keyspace on each member", lambda: sorted(
+                sorted(holders(site, source, name)) for name in ("first", "second")) == [["n1"], ["s1"]], PATIENCE)
+            near, far = sorted(("first", "second"), key=lambda name: holders(site, source, name) == {"s1"})
+            with checks.check("a restore warns of writes that were deleted before they were archived"):
+                repository = site.path("repository")
+                site.ctl.ok("backup", "enable", *endpoints(source), "--repository", repository, "--recipient", site.recipient,
+                            "--archive-interval", "15s")
+                site.ctl.wait_archived(source, PATIENCE)
+                site.ctl.ok("keyspace", "create", "brief", "--replicas", 1, *endpoints(source))
+                site.ctl.wait_archived(source, PATIENCE)
+                put(source, "brief", b"last", b"write")
+                written = moment()
+                site.ctl.ok("keyspace", "delete", "brief", "--confirm", "brief", "--timeout", 30, *endpoints(source))
+                site.ctl.wait_archived(source, PATIENCE)
+                warnings = site.ctl.ok(*restore(repository, "--to-time", written)).stderr
+                assert re.findall(r"keyspace (\S+) was deleted before it was archived again", warnings) == ["brief"], warnings
+            with checks.check("--latest refuses a newer point that lacks a keyspace, and --point warns of it"):
+                repository = site.path("points")
+                create = ["snapshot", "create", repository, "--recipient", site.recipient]
+                site.ctl.ok(*create, *endpoints(source))
+                put(source, near, b"after", b"the first point")
+                source.kill()
+                site.ctl.ok(*create, "--data-dir", source.nodes[0].data)
+                refusal = site.ctl.fails(*restore(repository, "--latest"))
+                assert f"lacks keyspace {far}" in refusal and "--point" in refusal, refusal
+                assert f"lacks keyspace {far}" in site.ctl.ok(*restore(repository, "--point", 2)).stderr
+                assert "lacks" not in site.ctl.ok(*restore(repository, "--point", 1)).stderr
+        finally:
+            storage.kill()
+
+
 def run(checks, site):
     source, storage = make_source(site)
     points(checks, site, source, storage)
@@ -526,6 +569,7 @@ def run(checks, site):
     source.kill()
     storage.kill()
     within_one_interval(checks, site)
+    incomplete_backups(checks, site)
 
 
 if __name__ == "__main__":
