@@ -12,7 +12,7 @@ extension Command.Body {
     package func resourceWriteRefusal(
         in keyspace: KeyspaceID, isResourceKey: (Bytes) -> Bool
     ) -> CommandRefusal? {
-        guard keyspace == .fhir, let key = firstKeyValuePut(where: isResourceKey) else {
+        guard keyspace.isFHIR, let key = firstKeyValuePut(where: isResourceKey) else {
             return nil
         }
         let name = String(decoding: key, as: UTF8.self)

@@ -1,6 +1,6 @@
 import Primitives
 
-/// A set of keys with a policy and one shard, which is a Raft group.
+/// A set of keys with a policy and one Raft group, or one shard of a keyspace that has several.
 ///
 /// The ID of a keyspace that an operator creates is a hash of its name. Permissions and backups therefore mean the same
 /// keyspace in every cluster, without a lookup.
@@ -23,7 +23,9 @@ import Primitives
     package static let all: [KeyspaceID] = [.system, .default, .fhir]
 
     package static let nameRule =
-        "1 to 32 lower-case letters, digits and hyphens, starting with a letter but not with fhir"
+        "1 to 32 lower-case letters, digits and hyphens, starting with a letter; only a FHIR base, fhir-NAME, starts with fhir"
+    /// Set in the ID of a created FHIR base, so that apply can tell one without its name.
+    private static let fhirBit: UInt32 = 1 << 30
 
     /// The name by which clients choose it (gRPC metadata `spine-keyspace`, `--keyspace`).
     package var name: String {
@@ -42,18 +44,47 @@ import Primitives
             return
         }
         func isLetter(_ byte: UInt8) -> Bool { 0x61 <= byte && byte <= 0x7A }
-        // Names that start with fhir are kept for further FHIR bases.
-        guard name.utf8.count <= 32, name.utf8.first.map(isLetter) == true, !name.hasPrefix("fhir"),
+        let isFHIR = name.hasPrefix("fhir-") && name.utf8.count > 5
+        guard name.utf8.count <= 32, name.utf8.first.map(isLetter) == true,
+            isFHIR || !name.hasPrefix("fhir"),
             name.utf8.allSatisfy({ isLetter($0) || 0x30 <= $0 && $0 <= 0x39 || $0 == 0x2D })
         else { return nil }
+        self.init(hashing: name)
+        if isFHIR { rawValue |= Self.fhirBit }
+    }
+
+    /// As `init(name:)`, but also for a shard, whose name is its keyspace's, a dot and a number.
+    package init?(nameOrShard name: String) {
+        let parts = name.split(separator: ".", omittingEmptySubsequences: false)
+        guard let whole = KeyspaceID(name: String(parts[0])) else { return nil }
+        self = whole
+        guard parts.count > 1 else { return }
+        guard whole.isPlaced, !whole.isFHIR, let number = UInt32(parts[1]) else { return nil }
+        self = whole.shard(number)
+        guard label == name else { return nil }
+    }
+
+    private init(hashing name: String) {
         rawValue = GroupID.firstPlaced | CRC32C.checksum(Bytes(name.utf8)) >> 2
         label = name
     }
 
+    package func shard(_ number: UInt32) -> KeyspaceID { KeyspaceID(hashing: "\(name).\(number)") }
+
+    /// The keyspace that clients name, and to which permissions apply: itself, unless it is a shard.
+    package var whole: KeyspaceID {
+        guard let label, let dot = label.utf8.firstIndex(of: 0x2E) else { return self }
+        return KeyspaceID(hashing: String(label[..<dot]))
+    }
+
+    package var isShard: Bool { label?.utf8.contains(0x2E) == true }
+
+    /// `fhir`, or a created FHIR base.
+    package var isFHIR: Bool { self == .fhir || isPlaced && rawValue & Self.fhirBit != 0 }
+
     /// Whether an operator creates it. Its group then has replicas on some members only.
     package var isPlaced: Bool { group.isPlaced }
 
-    /// The group that holds the keyspace's one shard.
     package var group: GroupID { GroupID(rawValue) }
     package init(group: GroupID) { self.init(group.rawValue) }
 
@@ -69,7 +100,7 @@ import Primitives
         self.init(rawValue)
         guard isPlaced else { return }
         let name = String(decoding: try reader.readLengthPrefixed("keyspace"), as: UTF8.self)
-        if let named = KeyspaceID(name: name), named == self { self = named }
+        if let named = KeyspaceID(nameOrShard: name), named == self { self = named }
     }
 }
 

@@ -41,7 +41,7 @@ package enum Retention: Hashable, Sendable {
 extension KeyspaceID {
     /// Retention *all* unless an operator has shortened it (docs/client/records.md): compactions of etcd's
     /// clients move the floor of their own reads, and never take anything from `history` and `version`.
-    package var retainsAllVersions: Bool { self == .fhir || self == .system }
+    package var retainsAllVersions: Bool { isFHIR || self == .system }
 }
 
 /// Keeps what reads at a revision and above see, until it is released or its time has come.

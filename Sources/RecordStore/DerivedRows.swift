@@ -78,7 +78,7 @@ enum DerivedValue {
 extension ShardView {
     /// nil if the keyspace has no derived index. Only `fhir` can have one, so writes elsewhere read nothing.
     func derivedState() throws(RecordStoreError) -> DerivedIndexState? {
-        guard layout.keyspace == .fhir else { return nil }
+        guard layout.keyspace.isFHIR else { return nil }
         let row = layout.derived(.state)
         guard let value = try tables.value(for: row) else { return nil }
         return try DerivedValue.decode(value, under: row) { reader throws(DecodingFailure) in

@@ -10,7 +10,7 @@ extension ShardWriter {
         _ command: DerivedCommand, at timestamp: HybridTimestamp
     ) throws(RecordReadFailure) -> CommandResult {
         if let refusal = state.refusal { throw .refused(refusal) }
-        guard layout.keyspace == .fhir else {
+        guard layout.keyspace.isFHIR else {
             throw .refused(.malformed("only keyspace fhir has a derived index"))
         }
         let index = try reading { () throws(RecordStoreError) in try shard.derivedState() }
@@ -67,7 +67,7 @@ extension ShardWriter {
         _ key: Bytes, new: VersionPosition?, at timestamp: HybridTimestamp,
         over previous: StoredRow?
     ) throws(RecordStoreError) {
-        guard layout.keyspace == .fhir, try tables.value(for: layout.derived(.state)) != nil else {
+        guard layout.keyspace.isFHIR, try tables.value(for: layout.derived(.state)) != nil else {
             return
         }
         if let previous { try removeDerived(key, at: previous.position) }

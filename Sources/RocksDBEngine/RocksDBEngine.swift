@@ -153,6 +153,11 @@ package final class RocksDBEngine: StorageEngine {
         }
     }
 
+    package func approximateBytes(from lower: Bytes, to upper: Bytes) -> UInt64 {
+        requireOpen()
+        return rocksdb_shim_approximate_bytes(handle, lower, lower.count, upper, upper.count)
+    }
+
     package func close() throws(StorageError) { try close(flushing: true) }
 
     /// Releases files and threads, and the snapshots and iterators that are left. Whatever it

@@ -577,6 +577,16 @@ uint64_t rocksdb_shim_int_property(rocksdb_shim_db *db, const char *name) {
     return db->db->GetIntProperty(name, &value) ? value : 0;
 }
 
+uint64_t rocksdb_shim_approximate_bytes(
+    rocksdb_shim_db *db, const void *lower, size_t lower_count, const void *upper,
+    size_t upper_count) {
+    rocksdb::Range range(
+        rocksdb::Slice(static_cast<const char *>(lower), lower_count),
+        rocksdb::Slice(static_cast<const char *>(upper), upper_count));
+    uint64_t bytes = 0;
+    return db->db->GetApproximateSizes(&range, 1, &bytes).ok() ? bytes : 0;
+}
+
 rocksdb_shim_view *rocksdb_shim_view_new(rocksdb_shim_db *db, bool fills_cache) {
     std::lock_guard<std::mutex> guard(db->mutex);
     auto *view = new rocksdb_shim_view{db, db->db->GetSnapshot(), fills_cache};

@@ -28,6 +28,9 @@ package protocol StorageEngine: AnyObject, Sendable {
     /// The value that would be found after a crash now: it reads only what is on stable storage.
     func persistedValue(for key: Bytes) throws(StorageError) -> Bytes?
 
+    /// The disk space of a range of keys. It may leave out rows that have not been flushed, and may block briefly.
+    func approximateBytes(from lower: Bytes, to upper: Bytes) -> UInt64
+
     /// Releases files and threads after a flush. Using the engine, a view or an iterator
     /// afterwards is a bug of the caller.
     func close() throws(StorageError)
@@ -35,6 +38,20 @@ package protocol StorageEngine: AnyObject, Sendable {
 
 extension StorageEngine {
     package func makeReadOnceView() throws(StorageError) -> any ReadView { try makeReadView() }
+
+    /// Reads the range, for an engine in memory.
+    package func approximateBytes(from lower: Bytes, to upper: Bytes) -> UInt64 {
+        guard let rows = try? makeReadView().makeIterator(lower: lower, upper: upper) else {
+            return 0
+        }
+        var bytes = 0
+        rows.seek(to: lower)
+        while rows.isValid {
+            bytes += rows.key.count + rows.value.count
+            rows.next()
+        }
+        return UInt64(bytes)
+    }
 }
 
 /// A consistent view of the store at one moment. Safe to use from several threads; its iterators

@@ -242,6 +242,11 @@ rocksdb_shim_status rocksdb_shim_reencrypt(
 /// name.
 uint64_t rocksdb_shim_int_property(rocksdb_shim_db *db, const char *name);
 
+/// The bytes that the keys from `lower` up to `upper` take in table files, estimated from their indexes.
+uint64_t rocksdb_shim_approximate_bytes(
+    rocksdb_shim_db *db, const void *lower, size_t lower_count, const void *upper,
+    size_t upper_count);
+
 /// A snapshot: what is committed now.
 /// - fills_cache: whether blocks that its iterators read stay in the cache. Those of single keys always do: without
 ///   a table's index and filter in memory each of them would read both anew.
