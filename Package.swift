@@ -253,7 +253,7 @@ let package = Package(
             "FHIRAPI",
             [
                 "AccessControl", "AccessModel", "BearerTokens", "Consensus", "FHIRServer",
-                "Primitives", "RecordModel", "RecordStore", "ResourceLimits", "WireProtocol",
+                "Primitives", "RecordModel", "RecordStore", "ResourceLimits", "RPC", "WireProtocol",
                 nioCore,
             ]),
         .target(
@@ -319,7 +319,8 @@ let package = Package(
                 "FHIRCore", "FHIRPatch", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
                 "FHIRTerminology", "FHIRValidation", "FHIRXML", "Gzip", "JSON", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "Threading", "TransportSecurity",
-                hummingbird, lifecycle, nioCore, nioHTTP1, nioPosix, log,
+                "RPC", "WireProtocol", hummingbird, lifecycle, nioCore, nioHTTP1, nioPosix, log,
+                protobuf,
             ],
             swiftSettings: strict),
 
@@ -365,7 +366,7 @@ let package = Package(
                 "RecordStore", "Primitives", "ResourceLimits", "CJemalloc", "StoreAPI",
                 "ServiceSupport", "EtcdAPI", "RecordsAPI", "AdminAPI", "FHIRAPI", "AccessControl",
                 "AccessModel", "AuditTrail", "BearerTokens", "WebConsole", nioCore, nioPosix,
-                arguments, log, unixSignals, "Threading", "JSON", "NHSAPI",
+                arguments, log, unixSignals, "Threading", "JSON", "NHSAPI", "WireProtocol",
             ],
             swiftSettings: strict),
         .executableTarget(

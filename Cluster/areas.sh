@@ -85,6 +85,7 @@ replacement      full  second  Tests/Durability/replacement_test.py
 keyspaces        test  second  Tests/Keyspaces/placement_test.py
 keyspace-access  full  first   Tests/Keyspaces/access_test.py
 keyspace-backups full  second  Tests/Recovery/keyspaces_test.py
+fhir-bases       full  first   Tests/Keyspaces/fhir_bases_test.py
 scaling          full  second  Tests/Keyspaces/scaling_test.py
 maintenance      full  second  Tests/Operations/maintenance_test.py
 self-rebuild     full  second  Tests/Operations/rebuild_test.py

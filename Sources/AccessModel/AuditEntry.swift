@@ -130,6 +130,6 @@ package struct AuditFilter: Sendable {
         // The key-value APIs can read the same resources, and know no compartments.
         let resource = Bytes("Patient/\(patient)".utf8)
         return entry.patients.contains(patient)
-            || entry.keyspace == .fhir && entry.keys.contains { $0.contains(resource) }
+            || entry.keyspace.isFHIR && entry.keys.contains { $0.contains(resource) }
     }
 }

@@ -54,12 +54,14 @@ package final class BearerVerifier: Sendable {
         }
     }
 
-    /// - Parameter now: seconds since 1970; nil for this machine's clock.
-    package func verify(_ token: String, now: Double? = nil) async
+    /// - Parameters:
+    ///   - base: the name of the keyspace of the FHIR base that the token must be for.
+    ///   - now: seconds since 1970; nil for this machine's clock.
+    package func verify(_ token: String, base: String = "fhir", now: Double? = nil) async
         -> Result<VerifiedToken, BearerError>
     {
         do throws(BearerError) {
-            let verified = try await verified(token)
+            let verified = try await verified(token, base: base)
             try verified.checkPeriod(at: now ?? Date().timeIntervalSince1970)
             return .success(verified)
         } catch {
@@ -67,7 +69,8 @@ package final class BearerVerifier: Sendable {
         }
     }
 
-    private func verified(_ token: String) async throws(BearerError) -> VerifiedToken {
+    private func verified(_ token: String, base: String) async throws(BearerError) -> VerifiedToken
+    {
         guard token.utf8.count <= Self.tokenBytesMax else {
             throw BearerError("The token is longer than \(Self.tokenBytesMax) bytes")
         }
@@ -76,7 +79,9 @@ package final class BearerVerifier: Sendable {
                 "The identity provider's keys could not be loaded; the server's log has the cause",
                 isUnavailable: true)
         }
-        if let known = cache.withLock({ $0.find(token, generation: keys.generation) }) {
+        // A keyspace's name has no space, so no token can pose as an entry for another base.
+        let entry = "\(base) \(token)"
+        if let known = cache.withLock({ $0.find(entry, generation: keys.generation) }) {
             return known
         }
         let parts = Array(token.utf8).split(
@@ -99,8 +104,8 @@ package final class BearerVerifier: Sendable {
         let candidates = keys.set.keys(id: id, algorithm: algorithm)
         for key in candidates where await KeySet.isSigned(token, by: key, with: algorithm) {
             let verified = try VerifiedToken(
-                claims: claims, issuer: settings.issuer, audience: settings.audience)
-            cache.withLock { $0.add(verified, text: token, generation: keys.generation) }
+                claims: claims, issuer: settings.issuer, audience: settings.audience, base: base)
+            cache.withLock { $0.add(verified, text: entry, generation: keys.generation) }
             return verified
         }
         throw BearerError(

@@ -15,12 +15,18 @@ package struct VerifiedToken: Equatable, Sendable {
     package let expiry: Double
     private let notBefore: Double
 
-    init(claims: JSONValue, issuer: String, audience: String) throws(BearerError) {
+    init(claims: JSONValue, issuer: String, audience: String, base: String = "fhir")
+        throws(BearerError)
+    {
         guard claims["iss"] == .string(issuer) else {
             throw BearerError("The token's issuer (iss) is not this server's --fhir-issuer")
         }
-        guard (claims["aud"]?.array ?? [claims["aud"] ?? .null]).contains(.string(audience)) else {
-            throw BearerError("The token's audience (aud) is not this server's --fhir-audience")
+        let expected = Audience.of(base: base, configured: audience)
+        guard (claims["aud"]?.array ?? [claims["aud"] ?? .null]).contains(.string(expected)) else {
+            throw BearerError(
+                expected == audience
+                    ? "The token's audience (aud) is not this server's --fhir-audience"
+                    : "The token's audience (aud) is not this base's, \(expected)")
         }
         guard let expiry = Self.seconds(claims["exp"]),
             let notBefore = Self.seconds(claims["nbf"] ?? 0)

@@ -8,7 +8,7 @@ import RecordModel
 import StoreAPI
 import WireProtocol
 
-/// Puts the FHIR port behind the cluster's access control. A caller has either a JWT from the identity provider, or a
+/// Puts one FHIR base behind the cluster's access control. A caller has either a JWT from the identity provider, or a
 /// login token of one of the cluster's users.
 package struct AccessGatekeeper: FHIRGatekeeper {
     /// What a body without a declared length counts for among a user's bytes in flight.
@@ -16,8 +16,11 @@ package struct AccessGatekeeper: FHIRGatekeeper {
 
     private let access: AccessController
     private let verifier: BearerVerifier?
+    private let keyspace: KeyspaceID
 
-    package init(access: AccessController, verifier: BearerVerifier?) {
+    package init(access: AccessController, verifier: BearerVerifier?, keyspace: KeyspaceID = .fhir)
+    {
+        self.keyspace = keyspace
         self.access = access
         self.verifier = verifier
     }
@@ -36,14 +39,14 @@ package struct AccessGatekeeper: FHIRGatekeeper {
                         .unauthenticated,
                         "This node accepts no JWTs, because it was started without --fhir-jwks"))
             }
-            verified = await verifier.verify(token)
+            verified = await verifier.verify(token, base: keyspace.name)
         }
         if case .failure(let error) = verified, error.isUnavailable {
             access.countDenial(AccessController.issuerUnavailable)
             return .failure(FHIRDenial(.unavailable, error.description))
         }
         let context = RequestContext(
-            HTTPRequestOrigin(peer: request.peer, requestID: request.requestID), keyspace: .fhir)
+            HTTPRequestOrigin(peer: request.peer, requestID: request.requestID), keyspace: keyspace)
         let bytes =
             request.declaredBodyBytes ?? (request.method == "GET" ? 0 : Self.chunkedBodyBytes)
         let admitted: Admission?
@@ -59,13 +62,15 @@ package struct AccessGatekeeper: FHIRGatekeeper {
             return .failure(FHIRDenial(error))
         }
         guard let admitted, let principal = admitted.principal else { return .success(open) }
-        let (reads, writes) = (admitted.auditsReads(of: .fhir), admitted.auditsWrites(of: .fhir))
+        let (reads, writes) = (
+            admitted.auditsReads(of: keyspace), admitted.auditsWrites(of: keyspace)
+        )
         // A write is recorded after it is applied, so this is the last moment to refuse it.
         if writes, request.method != "GET", access.isAuditFull {
             access.countDenial(AccessDenial.auditUnavailable.code)
             return .failure(FHIRDenial(.auditUnavailable))
         }
-        let grant = (try? verified?.get().grant) ?? SMARTGrant(principal.privileges)
+        let grant = (try? verified?.get().grant) ?? SMARTGrant(principal.privileges, in: keyspace)
         return .success(
             FHIRAdmission(
                 actor: principal.name, grant: grant, auditsReads: reads, auditsWrites: writes,
@@ -100,17 +105,19 @@ package struct AccessGatekeeper: FHIRGatekeeper {
     private var context: RequestContext {
         let caller = FHIRCaller.current
         return RequestContext(
-            HTTPRequestOrigin(peer: caller?.peer, requestID: caller?.requestID), keyspace: .fhir)
+            HTTPRequestOrigin(peer: caller?.peer, requestID: caller?.requestID), keyspace: keyspace)
     }
 }
 
 extension SMARTGrant {
     /// Searches and references cross key ranges, so only a permission for the whole keyspace counts.
-    fileprivate init(_ privileges: Privileges) {
+    fileprivate init(_ privileges: Privileges, in keyspace: KeyspaceID) {
+        let writes = privileges.writable(in: keyspace).isEverything
+        // The role `expunge` names no keyspace, so it must not reach into a service's base by itself.
         self.init(
-            reads: privileges.readable(in: .fhir).isEverything,
-            writes: privileges.writable(in: .fhir).isEverything,
-            mayExpunge: privileges.duties.contains(.expunge))
+            reads: privileges.readable(in: keyspace).isEverything,
+            writes: writes,
+            mayExpunge: privileges.duties.contains(.expunge) && (writes || !keyspace.isPlaced))
         services = privileges.services
     }
 }

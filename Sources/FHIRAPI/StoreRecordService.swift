@@ -11,9 +11,21 @@ package struct StoreRecordService: RecordService {
     private let store: any Store
 
     private let publicStore: any Store
+    private let keyspace: KeyspaceID
+    private let isServed: @Sendable () -> Bool
 
-    /// - Parameter publicStore: for the reads of `metadata`, which needs no credentials.
-    package init(store: any Store, publicStore: (any Store)? = nil) {
+    private static let moved = RecordServiceError.unavailable(
+        reason: "this member's replica of the base has been moved or deleted")
+
+    /// - Parameters:
+    ///   - publicStore: for the reads of `metadata`, which needs no credentials.
+    ///   - isServed: false once the replica is gone, so that a long request cannot continue in a new keyspace of that name.
+    package init(
+        store: any Store, publicStore: (any Store)? = nil, keyspace: KeyspaceID = .fhir,
+        isServed: @escaping @Sendable () -> Bool = { true }
+    ) {
+        self.keyspace = keyspace
+        self.isServed = isServed
         self.store = store
         self.publicStore = publicStore ?? store
     }
@@ -25,14 +37,14 @@ package struct StoreRecordService: RecordService {
     }
 
     package var status: RecordServiceStatus {
-        let group = store.status(of: .fhir)
+        let group = store.status(of: keyspace)
         return RecordServiceStatus(
             isLeader: group?.role == .leader, appliedIndex: group?.appliedIndex ?? .zero,
             supportsDerivedIndex: store.clusterLevel >= .two)
     }
 
     package func mayNotify() async -> Bool {
-        await store.isReleased(RequestContext(origin, keyspace: .fhir))
+        await store.isReleased(keyspace, RequestContext(origin, keyspace: keyspace))
     }
 
     package func execute(_ txn: TxnRequest) async throws(RecordServiceError) -> AppliedTxn {
@@ -62,9 +74,10 @@ package struct StoreRecordService: RecordService {
     private func apply(_ body: Command.Body) async throws(RecordServiceError) -> (
         outcome: CommandOutcome, result: CommandResult
     ) {
+        guard isServed() else { throw Self.moved }
         guard store.takesWrites else { throw RecordServiceError(.overloaded) }
-        let outcome = try await store.submit(body, RequestContext(origin, keyspace: .fhir)).mapError
-        { RecordServiceError($0) }.get()
+        let outcome = try await store.submit(body, RequestContext(origin, keyspace: keyspace))
+            .mapError { RecordServiceError($0) }.get()
         return (outcome, try outcome.result.mapError(RecordServiceError.refused).get())
     }
 
@@ -115,12 +128,13 @@ package struct StoreRecordService: RecordService {
         linearizable: Bool,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> (Value, bytes: Int)
     ) async throws(RecordServiceError) -> Value {
+        guard isServed() else { throw Self.moved }
         guard store.takesReads else { throw RecordServiceError(.overloaded) }
         let memory = store.limits.memory
         let reservation = MemoryReservation(.processing, in: memory)
         let isPublic = FHIRCaller.current.map { $0.admission == nil } ?? false
         let result = await (isPublic ? publicStore : store).scan(
-            .fhir, mode: ReadMode(linearizable: linearizable), for: origin
+            keyspace, mode: ReadMode(linearizable: linearizable), for: origin
         ) {
             reader throws(RecordReadFailure) -> Value? in
             let (value, bytes) = try body(reader)

@@ -16,7 +16,8 @@ package enum BaseURL {
 
     /// From `Forwarded` (RFC 7239), else `X-Forwarded-*`, else `Host`. Of several values the first
     /// counts: the proxy nearest to the client wrote it.
-    static func of(_ head: HTTPRequest, isSecure: Bool) throws(FHIRFailure) -> String {
+    static func of(_ head: HTTPRequest, isSecure: Bool, mount: String) throws(FHIRFailure) -> String
+    {
         func first(_ name: HTTPField.Name) -> String? {
             head.headerFields[name].flatMap { HeaderElement.split($0, at: ",").first }
                 .flatMap { $0.isEmpty ? nil : $0 }
@@ -44,13 +45,13 @@ package enum BaseURL {
             throw invalid("X-Forwarded-Prefix", "a path such as /records")
         }
         let port = authority.port.map { ":\($0)" } ?? ""
-        return "\(scheme)://\(authority.host)\(port)\(prefix)/\(FHIRResponder.mount)"
+        return "\(scheme)://\(authority.host)\(port)\(prefix)/\(mount)"
     }
 
-    /// The URL below which `/fhir` and the facades are mounted: the base without `/fhir`, or else its origin.
+    /// The URL below which `/fhir`, the other bases and the facades are mounted: the base without `/fhir`, or else its origin.
     static func root(of base: String) -> String {
         let parts = base.split(separator: "/", omittingEmptySubsequences: false)
-        let isMounted = parts.count > 3 && parts[parts.count - 1] == FHIRResponder.mount
+        let isMounted = parts.count > 3 && parts[parts.count - 1] == FHIRBase.builtInName
         return parts.prefix(isMounted ? parts.count - 1 : 3).joined(separator: "/")
     }
 

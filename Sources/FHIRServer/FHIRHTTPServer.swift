@@ -6,7 +6,7 @@ import ResourceLimits
 import ServiceLifecycle
 import TransportSecurity
 
-/// The HTTP application that serves FHIR at `/fhir`.
+/// The HTTP application that serves FHIR at `/fhir`, and at the paths of `settings.bases`.
 ///
 /// - Parameter newID: ids of resources that the server names; each a valid FHIR id, never the same
 ///   twice.
@@ -16,13 +16,7 @@ package func makeFHIRApplication(
     onServerRunning: @escaping @Sendable (any Channel) async -> Void = { _ in }
 ) throws -> some ApplicationProtocol {
     let limits = settings.limits
-    let responder = FHIRResponder(
-        service: FHIRService(records: service, settings: settings, newID: newID),
-        gate: AdmissionGate(
-            // Parsed JSON takes several times the bytes of its text.
-            capacity: min(limits.admittedBytesMax, settings.memory.limitBytes / 4),
-            waitersMax: limits.waitingRequestsMax),
-        memory: settings.memory)
+    let responder = FHIRResponder(service, settings: settings, newID: newID)
     let limiter =
         settings.limiter
         ?? ConnectionLimiter(name: "fhir", connectionsMax: limits.connectionsMax, logger: logger)

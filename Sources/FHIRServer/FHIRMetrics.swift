@@ -90,7 +90,9 @@ package final class FHIRMetrics: Sendable {
     }
 
     /// In Prometheus's text format.
-    package func text(index caches: FHIRCaches) -> String {
+    ///
+    /// - Parameter caches: of each base that the member has a replica of.
+    package func text(indexes caches: [FHIRCaches]) -> String {
         var text = ""
         func add(_ name: String, _ type: String, _ help: String, _ samples: [String]) {
             let name = "spine_fhir_\(name)"
@@ -113,10 +115,10 @@ package final class FHIRMetrics: Sendable {
             ])
         add(
             "index_ready", "gauge", "1 if searches can use the index.",
-            [caches.isIndexReady ? " 1" : " 0"])
+            [caches.allSatisfy(\.isIndexReady) ? " 1" : " 0"])
         add(
             "index_rebuilding", "gauge", "1 during an indexing pass over all records.",
-            [caches.isIndexRebuilding ? " 1" : " 0"])
+            [caches.contains(where: \.isIndexRebuilding) ? " 1" : " 0"])
         add(
             "notifications_total", "counter", "Attempts to deliver a Subscription's notification.",
             [

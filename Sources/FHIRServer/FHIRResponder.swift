@@ -7,17 +7,27 @@ import NIOCore
 import ResourceLimits
 
 /// HTTP's side of the FHIR service: content negotiation, bodies, headers and status codes (FHIR R4
-/// "RESTful API"). Paths outside `/fhir` and the facades are 404.
+/// "RESTful API"). Paths outside the bases and the facades are 404.
 struct FHIRResponder: HTTPResponder {
     typealias Context = FHIRRequestContext
-
-    static let mount = "fhir"
 
     var service: FHIRService
     let gate: AdmissionGate
     let memory: MemoryBudget
 
-    private var limits: FHIRLimits { service.limits }
+    init(
+        _ records: any RecordService, settings: FHIRServerSettings,
+        newID: @escaping @Sendable () -> String
+    ) {
+        service = FHIRService(records: records, settings: settings, newID: newID)
+        gate = AdmissionGate(
+            // Parsed JSON takes several times the bytes of its text.
+            capacity: min(settings.limits.admittedBytesMax, settings.memory.limitBytes / 4),
+            waitersMax: settings.limits.waitingRequestsMax)
+        memory = settings.memory
+    }
+
+    var limits: FHIRLimits { service.limits }
 
     private var cors: CORSPolicy { service.settings.cors }
 
@@ -29,20 +39,39 @@ struct FHIRResponder: HTTPResponder {
     }
 
     func respond(to request: Request, context: Context) async throws -> Response {
+        let client = SocketConnection(
+            channel: context.channel, isSecure: service.settings.security != nil)
+        guard let bases = service.settings.bases else {
+            return await respond(to: request, from: client, logger: context.logger)
+        }
+        return await route(request, among: bases, from: client, logger: context.logger)
+    }
+
+    /// Serves a request for this responder's base.
+    func respond(to request: Request, from client: any FHIRConnection, logger: Logger) async
+        -> Response
+    {
         let head = RequestHead(request.head)
         let requestID = head.requestID ?? randomResourceID()
-        var response = await serve(request, head, requestID: requestID, context: context)
-        response.headers[.requestID] = requestID
-        response.headers[.vary] = "Accept, Accept-Encoding"
-        cors.addHeaders(to: &response.headers, for: head.fields)
+        var response = await serve(request, head, requestID: requestID, client, logger)
+        addCommonHeaders(to: &response, head, requestID: requestID)
         return response
     }
 
-    private func serve(_ request: Request, _ head: RequestHead, requestID: String, context: Context)
+    func addCommonHeaders(to response: inout Response, _ head: RequestHead, requestID: String) {
+        response.headers[.requestID] = requestID
+        response.headers[.vary] = "Accept, Accept-Encoding"
+        cors.addHeaders(to: &response.headers, for: head.fields)
+    }
+
+    private func serve(
+        _ request: Request, _ head: RequestHead, requestID: String, _ client: any FHIRConnection,
+        _ logger: Logger
+    )
         async -> Response
     {
         var encoder = ResponseEncoder(head)
-        var upload = Upload(request, channel: context.channel)
+        var upload = Upload(request, from: client)
         var response: Response
         var interaction: FHIRInteraction?
         let (metrics, start) = (service.settings.metrics, ContinuousClock.now)
@@ -63,11 +92,11 @@ struct FHIRResponder: HTTPResponder {
                     }
                     let target = try head.target()
                     encoder.apply(target.query)
-                    return try parse(head, target, base: try baseURL(request.head))
+                    return try parse(head, target, base: try baseURL(request.head, client))
                 }
                 interaction = try? parsed.get().interaction
                 // A malformed request needs credentials too, so that it is throttled and logged.
-                let peer = context.channel.remoteAddress
+                let peer = client.peer
                 let admitted = try await admit(try? parsed.get(), head, peer, requestID)
                 let valid = try parsed.get()
                 let caller = FHIRCaller(
@@ -79,16 +108,14 @@ struct FHIRResponder: HTTPResponder {
         } catch {
             response = encoder.response(error)
         }
-        // The client may or may not send the body now (RFC 9110 §10.1.1).
-        if upload.isIncomplete { response.headers[.connection] = "close" }
-        if head.hasBody, head.fields[.connection] == "close" { upload.discardRest() }
+        upload.conclude(&response, to: head)
         let (status, duration) = (response.status.code, ContinuousClock.now - start)
         if let facadeOperation {
             metrics.record(facadeOperation: facadeOperation, status: status, duration: duration)
         } else {
             metrics.record(interaction, status: status, duration: duration)
         }
-        context.logger.debug(
+        logger.debug(
             "fhir request",
             metadata: [
                 "method": "\(request.method.rawValue)", "type": "\(head.typeName)",
@@ -137,20 +164,20 @@ struct FHIRResponder: HTTPResponder {
         return withheld.map { encoder.response($0) } ?? response
     }
 
-    func baseURL(_ head: HTTPRequest) throws(FHIRFailure) -> String {
+    func baseURL(_ head: HTTPRequest, _ client: any FHIRConnection) throws(FHIRFailure) -> String {
         if let configured = service.settings.baseURL { return configured }
-        return try BaseURL.of(head, isSecure: service.settings.security != nil)
+        return try BaseURL.of(head, isSecure: client.isSecure, mount: service.settings.mount)
     }
 
     /// The request without its body.
     private func parse(
         _ head: RequestHead, _ target: RequestHead.Target, base: String
     ) throws(FHIRFailure) -> FHIRRequest {
-        guard target.path.first == Self.mount else {
+        guard target.path.first == service.settings.mount else {
             let others = service.settings.facades.map(\.mount).joined(separator: ", ")
             throw FHIRFailure(
                 404, .notFound,
-                "The FHIR service is at /\(Self.mount)"
+                "The FHIR service is at /\(service.settings.mount)"
                     + (others.isEmpty ? "" : "; other APIs are at \(others)"))
         }
         let route = try FHIRRoute(Array(target.path.dropFirst()))
@@ -195,7 +222,7 @@ struct FHIRResponder: HTTPResponder {
         processing.forceResize(to: body?.bytes.readableBytes ?? 0)
         let weight = body.map { BodyDecoder.weight(of: $0.bytes) } ?? 0
 
-        let channel = upload.channel
+        let client = upload.client
         var response: Response?
         _ = await gate.withAdmission(weight: max(limits.requestBytesMin, weight)) {
             do throws(FHIRFailure) {
@@ -205,9 +232,9 @@ struct FHIRResponder: HTTPResponder {
                     encoder.apply(request.parameters)
                     try encoder.checkAcceptable(request)
                 }
-                let answer = try await service.perform(request, from: channel)
+                let answer = try await service.perform(request, from: client)
                 response = try encoder.response(
-                    answer, to: request, memory: memory, channel: channel)
+                    answer, to: request, memory: memory, client: client)
             } catch {
                 service.audit?.noteFailure(error, of: request)
                 response = encoder.response(error)
@@ -216,7 +243,7 @@ struct FHIRResponder: HTTPResponder {
         guard let response else { throw tooManyWaiting }
         // The response to a write is the only record of its outcome, so it is never dropped.
         return try response.reserved(
-            in: memory, channel: upload.channel, mayDrop: method == .get || route.isSearchByPost)
+            in: memory, client: client, mayDrop: method == .get || route.isSearchByPost)
     }
 }
 

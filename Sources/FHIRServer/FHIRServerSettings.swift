@@ -19,6 +19,10 @@ package struct FHIRServerSettings: Sendable {
     package var gatekeeper: (any FHIRGatekeeper)?
     /// nil if the server accepts no SMART tokens.
     package var smart: SMARTConfiguration?
+    /// The first segment of the base's paths.
+    var mount = FHIRBase.builtInName
+    /// Supplies the records, gatekeeper and caches of each request's base. nil serves the built-in base only.
+    package var bases: (any FHIRBaseDirectory)?
     /// The APIs beside `/fhir`.
     package var facades: [any FHIRFacade] = []
     package var limits: FHIRLimits
@@ -34,9 +38,9 @@ package struct FHIRServerSettings: Sendable {
     package var checksReferences = false
     /// Reject unknown parameters unless the client asks for `handling=lenient`.
     package var isStrictByDefault = false
-    /// Shared by the listeners and the background work of a process.
+    /// Shared by the listeners and the background work of a base.
     package var caches = FHIRCaches()
-    /// Shared in the same way.
+    /// Shared by all bases of a process.
     package let metrics = FHIRMetrics()
 
     package init(

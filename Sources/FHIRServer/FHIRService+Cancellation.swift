@@ -1,15 +1,14 @@
 import FHIRCore
 import JSON
-import NIOCore
 
 extension FHIRService {
     /// Performs the request. One that only reads and may take long is cancelled when its client disconnects; one
     /// that writes always runs to its end.
     func perform(
-        _ request: FHIRRequest, from channel: any Channel
+        _ request: FHIRRequest, from client: any FHIRConnection
     ) async throws(FHIRFailure) -> FHIRAnswer {
         guard request.isLongRead else { return try await perform(request) }
-        let result = await DisconnectMonitor.run(on: channel) {
+        let result = await client.whileConnected {
             () -> Result<FHIRAnswer, FHIRFailure> in
             do throws(FHIRFailure) {
                 return .success(try await perform(request))

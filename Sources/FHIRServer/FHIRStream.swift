@@ -12,11 +12,11 @@ struct FHIRStream: Sendable {
 
     /// Each chunk is reserved in `memory` until the client has read it. If the budget evicts it,
     /// the connection is closed.
-    func body(isGzip: Bool, memory: MemoryBudget, channel: any Channel) -> ResponseBody {
+    func body(isGzip: Bool, memory: MemoryBudget, client: any FHIRConnection) -> ResponseBody {
         // The body is written after the responder has returned, outside its task-local values.
         let caller = FHIRCaller.current
         return ResponseBody { writer in
-            let reservation = MemoryReservation(.sending, in: memory) { channel.abort() }
+            let reservation = MemoryReservation(.sending, in: memory) { client.abort() }
             defer { reservation.forceResize(to: 0) }
             var slicing = SlicingWriter(base: writer, reservation: reservation)
             let compressor = isGzip ? GzipCompressor() : nil
@@ -33,7 +33,7 @@ struct FHIRStream: Sendable {
                         ByteBuffer(bytes: compressor.compress([], isLast: true)))
                 }
             } catch {
-                channel.abort()
+                client.abort()
                 throw error
             }
             try await slicing.finish(nil)

@@ -2,7 +2,7 @@ import Primitives
 import RecordModel
 import RecordStore
 
-/// What the FHIR layer needs of a record store: the keyspace `fhir` as an in-process node or a
+/// What the FHIR layer needs of a record store: one base's keyspace as an in-process node or a
 /// remote client serves it. Every read is linearizable. Calls may run concurrently; none may block
 /// the cooperative pool.
 package protocol RecordService: Sendable {

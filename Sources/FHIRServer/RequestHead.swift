@@ -45,6 +45,17 @@ struct RequestHead: Sendable {
                 path.utf8.dropFirst(mount.utf8.count).first)
     }
 
+    /// The base that the path names. The built-in base also takes the facades' paths, and those that name nothing.
+    var baseName: String {
+        let segments = path.prefix { $0 != "?" }.split(
+            separator: "/", maxSplits: 2, omittingEmptySubsequences: false)
+        guard segments.count > 1,
+            let first = try? PercentCoding.decode(segments[1], plusIsSpace: false),
+            first.hasPrefix(FHIRBase.builtInName + "-")
+        else { return FHIRBase.builtInName }
+        return first
+    }
+
     /// For logs: nothing of the path but a resource type.
     var typeName: String {
         let segments = path.prefix { $0 != "?" }.split(separator: "/")

@@ -9,10 +9,10 @@ extension Response {
     ///
     /// - Parameter mayDrop: throw 503 if the body does not fit, instead of exceeding the budget.
     func reserved(
-        in memory: MemoryBudget, channel: any Channel, mayDrop: Bool
+        in memory: MemoryBudget, client: any FHIRConnection, mayDrop: Bool
     ) throws(FHIRFailure) -> Response {
         guard let count = body.contentLength, count > SlicingWriter.sliceBytes else { return self }
-        let reservation = MemoryReservation(.sending, in: memory) { channel.abort() }
+        let reservation = MemoryReservation(.sending, in: memory) { client.abort() }
         if !mayDrop {
             reservation.forceResize(to: count)
         } else if !reservation.resize(to: count) {

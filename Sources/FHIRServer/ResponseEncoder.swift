@@ -56,7 +56,8 @@ struct ResponseEncoder {
 
     /// Throws only for a request that changed nothing.
     func response(
-        _ answer: FHIRAnswer, to request: FHIRRequest, memory: MemoryBudget, channel: any Channel
+        _ answer: FHIRAnswer, to request: FHIRRequest, memory: MemoryBudget,
+        client: any FHIRConnection
     ) throws(FHIRFailure) -> Response {
         var headers = Self.headers(of: answer, base: request.base)
         if let stream = answer.stream {
@@ -67,7 +68,7 @@ struct ResponseEncoder {
                 // NIO writes the last chunk even after HEAD, where it would precede the next response.
                 response.headers[.connection] = "close"
             } else {
-                response.body = stream.body(isGzip: acceptsGzip, memory: memory, channel: channel)
+                response.body = stream.body(isGzip: acceptsGzip, memory: memory, client: client)
             }
             response.headers[.contentLength] = nil
             return response

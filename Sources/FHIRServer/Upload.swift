@@ -5,15 +5,15 @@ import ResourceLimits
 
 /// The body of a request, which the client may not have sent yet.
 struct Upload {
-    let channel: any Channel
+    let client: any FHIRConnection
     let expectation: HTTPExpectation
     /// The client waits for `100 Continue`, or its body was refused.
     private(set) var isIncomplete: Bool
     private let body: RequestBody
     private let declaredBytes: Int
 
-    init(_ request: Request, channel: any Channel) {
-        self.channel = channel
+    init(_ request: Request, from client: any FHIRConnection) {
+        self.client = client
         body = request.body
         expectation = HTTPExpectation(request.headers[values: .expect])
         isIncomplete = expectation != .absent
@@ -21,9 +21,12 @@ struct Upload {
         declaredBytes = request.headers[.contentLength].map { Int($0) ?? .max } ?? 0
     }
 
-    /// Reads and drops the unread part of the last request of a connection. Hummingbird would leave
-    /// it unread, and a client that sends everything before it reads would never see the response.
-    func discardRest() { channel.triggerUserOutboundEvent(DiscardBodyEvent(), promise: nil) }
+    /// Deals with a body that has not been read when the response is ready.
+    func conclude(_ response: inout Response, to head: RequestHead) {
+        // The client may or may not send the body now (RFC 9110 §10.1.1).
+        if isIncomplete { response.headers[.connection] = "close" }
+        if head.hasBody, head.fields[.connection] == "close" { client.discardBody() }
+    }
 
     /// Asks the client for the body if it waits for that, and reads all of it.
     mutating func receive(
@@ -33,9 +36,7 @@ struct Upload {
         let tooLarge = FHIRFailure(
             413, .tooLong, "The body is larger than \(limits.bodyBytesMax) bytes")
         guard declaredBytes <= limits.bodyBytesMax else { throw tooLarge }
-        if expectation == .continueFirst {
-            channel.triggerUserOutboundEvent(ContinueEvent(), promise: nil)
-        }
+        client.requestBody(bytesMax: limits.bodyBytesMax, isAwaited: expectation == .continueFirst)
         do {
             let bytes = try await BodyCollection.collect(
                 body, upTo: limits.bodyBytesMax, within: .seconds(limits.bodySecondsMax),

@@ -64,11 +64,13 @@ package struct Servers: Sendable {
             logger: Logger(label: "spinectl") { _ in SwiftLogNoOpLogHandler() })
     }
 
-    /// The same servers with another API's base. It is mounted beside `/fhir`, or else at the origin.
-    func beside(_ mount: String) throws -> Servers {
+    /// The same servers with another API's base. It is mounted beside `/fhir` or `/fhir-NAME`, or else at the origin.
+    package func beside(_ mount: String) throws -> Servers {
         var other = self
         other.bases = try bases.map {
-            try Base($0.url.dropLast($0.path.hasSuffix("/fhir") ? 5 : $0.path.count) + mount)
+            let last = $0.path.split(separator: "/").last ?? ""
+            let isMounted = last == "fhir" || last.hasPrefix("fhir-")
+            return try Base($0.url.dropLast(isMounted ? last.count + 1 : $0.path.count) + mount)
         }
         return other
     }

@@ -119,6 +119,11 @@ package enum MethodPath {
     }
 
     /// On the peer port only.
+    package enum FHIRForwarding {
+        package static let exchange = "/spine.v1.FHIRForwarding/Exchange"
+    }
+
+    /// On the peer port only.
     package enum Archive {
         package static let position = "/spine.v1.Archive/Position"
         package static let hold = "/spine.v1.Archive/Hold"

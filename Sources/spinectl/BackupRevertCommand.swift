@@ -134,7 +134,7 @@ struct BackupRevertCommand: AsyncParsableCommand {
         var hasSubscriptions = false
         func note(_ step: RevertPlan.Step) {
             let changes = step.action == .restore || step.action == .delete
-            if changes, step.keyspace == .fhir, step.key.starts(with: "Subscription/".utf8) {
+            if changes, step.keyspace.isFHIR, step.key.starts(with: "Subscription/".utf8) {
                 hasSubscriptions = true
             }
             guard step.action != .none, dryRun || !changes, listed[step.action]?.count ?? 0 < limit

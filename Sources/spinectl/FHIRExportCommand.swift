@@ -7,6 +7,7 @@ struct FHIRExportCommand: AsyncParsableCommand {
         commandName: "export", abstract: "Downloads a Bulk Data export as NDJSON files.")
 
     @OptionGroup var connection: FHIRConnectionOptions
+    @OptionGroup var base: FHIRBaseOptions
     @OptionGroup var output: OutputOptions
     @Option(help: "Resource types, comma-separated or repeated. The default is all types.")
     var type: [String] = []
@@ -35,7 +36,7 @@ struct FHIRExportCommand: AsyncParsableCommand {
         try await FHIRCommand.run {
             let report = FHIRReport()
             let exporter = Exporter(
-                servers: try connection.servers(), directory: directory,
+                servers: try base.servers(connection), directory: directory,
                 progress: { report.progress($0) }, warn: { complain(printable($0)) })
             let scope = group.map(Exporter.Scope.group) ?? (patients ? .patients : .system)
             let summary = try exporter.run(scope, types: types, since: since)

@@ -8,6 +8,7 @@ struct FHIRImportCommand: AsyncParsableCommand {
         abstract: "Stores NDJSON, resources and bundles. Repeating it creates no duplicates.")
 
     @OptionGroup var connection: FHIRConnectionOptions
+    @OptionGroup var base: FHIRBaseOptions
     @OptionGroup var output: OutputOptions
     @Option(help: "Requests in flight, 1 to 64.")
     var concurrency = 4
@@ -33,7 +34,8 @@ struct FHIRImportCommand: AsyncParsableCommand {
         try await FHIRCommand.run {
             let report = FHIRReport()
             let importer = Importer(
-                servers: try connection.servers(), concurrency: concurrency, groupSize: batchSize,
+                servers: try base.servers(connection), concurrency: concurrency,
+                groupSize: batchSize,
                 notify: { report.add($0) }, progress: { report.progress("\($0) imported") })
             var failure: (any Error)?
             do { try importer.run(paths) } catch { failure = error }

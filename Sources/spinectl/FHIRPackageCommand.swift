@@ -14,6 +14,7 @@ struct FHIRPackageInstallCommand: AsyncParsableCommand {
         abstract: "Stores a package's profiles, terminology and search parameters.")
 
     @OptionGroup var connection: FHIRConnectionOptions
+    @OptionGroup var base: FHIRBaseOptions
     @OptionGroup var output: OutputOptions
     @Argument(help: "A FHIR package (.tgz), or a directory of definitions.")
     var path: String
@@ -31,7 +32,9 @@ struct FHIRPackageInstallCommand: AsyncParsableCommand {
     func run() async throws {
         try await FHIRCommand.run {
             let report = FHIRReport()
-            let installer = PackageInstaller(servers: try connection.servers()) { report.add($0) }
+            let installer = PackageInstaller(servers: try base.servers(connection)) {
+                report.add($0)
+            }
             let done = try installer.install(path) { report.progress($0) }
             let totals = report.totals
             let counts = [

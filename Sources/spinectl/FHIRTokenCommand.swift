@@ -23,6 +23,7 @@ struct FHIRTokenCommand: AsyncParsableCommand {
     var issuer = FHIRKeygenCommand.issuer
     @Option(help: "The cluster's --fhir-audience.")
     var audience = FHIRKeygenCommand.audience
+    @OptionGroup var target: FHIRBaseOptions
 
     private var scopes: [String] {
         scope.flatMap { $0.split(whereSeparator: \.isWhitespace) }.map(String.init)
@@ -60,7 +61,9 @@ struct FHIRTokenCommand: AsyncParsableCommand {
 
     func run() async throws {
         let claims = LocalIssuer.Claims(
-            issuer: issuer, audience: audience, subject: subject,
+            issuer: issuer,
+            audience: Audience.of(base: target.base ?? "fhir", configured: audience),
+            subject: subject,
             scope: scopes.joined(separator: " "), patient: patient,
             expiry: Int(wallClockMicroseconds() / 1_000_000) + lifetime)
         do {

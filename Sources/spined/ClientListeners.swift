@@ -1,6 +1,7 @@
 import AccessControl
 import AdminAPI
 import EtcdAPI
+import FHIRServer
 import Logging
 import NIOPosix
 import NodeRuntime
@@ -54,8 +55,9 @@ struct ClientListeners {
         ]
         let own = try access.guarded(
             services.reduce([:]) { $0.merging($1) { first, _ in first } })
-        let methods = KeyspaceRouter(store: direct, connections: node.forwarding.client).routing(
-            own)
+        let methods = KeyspaceRouter(store: direct, connections: node.forwarding.client)
+            .routingWithBases(
+                own)
         var settings = node.configuration.serverSettings
         // A row of a recovery point holds one version of one record, whatever its size.
         settings.requestBytesMax = RequestLimits.requestBytes
@@ -76,9 +78,9 @@ struct ClientListeners {
         forwardedSettings.concurrentStreamsMax = ForwardingLinks.callsMax
         let forwarded = RPCServer(
             settings: forwardedSettings,
-            methods: KeyspaceRouter(store: direct, connections: nil).routing(own).merging(
+            methods: KeyspaceRouter(store: direct, connections: nil).routingWithBases(own).merging(
                 exports.archiveMethods
-            ) { $1 },
+            ) { $1 }.merging(FHIRListeners.forwarded.methods) { $1 },
             gates: store.gates, group: eventLoops, logger: logger)
         node.forwarding.serve(with: forwarded)
         let status = HTTPStatusService(store: direct, gateway: JSONGateway(client: local))

@@ -4,53 +4,44 @@ import FHIRAPI
 import FHIRServer
 import Logging
 import NodeRuntime
-import RecordModel
 import ResourceLimits
 import StoreAPI
 import TransportSecurity
 
 /// The FHIR port, on the node in this process.
 struct FHIRListeners {
+    /// The peer port has this service from the start, and refuses its calls while the FHIR layer is not running.
+    static let forwarded = ForwardedRequests()
+
     private let servers: [FHIRHTTPServer]
-    /// Runs even without a listener, because any member may lead the keyspace.
-    private let indexer: Task<Void, Never>
-    private let subscriptions: Task<Void, Never>
+    /// Runs even without a listener, because any member may lead a keyspace.
+    private let background: Task<Void, Never>
 
     /// - Parameter store: without access control, for the background work.
     static func start(
         node: Node, store: any Store, access: AccessController, verifier: BearerVerifier?,
-        urls: [HostPort], settings common: FHIRServerSettings,
+        urls: [HostPort], settings given: FHIRServerSettings,
         security: ServerSecurity?, logger: Logger
     ) async throws -> FHIRListeners {
-        let dispatcher: SubscriptionDispatcher
-        do {
-            dispatcher = SubscriptionDispatcher(
-                records: StoreRecordService(store: store), settings: common,
-                client: try HTTPHookClient(settings: common.subscriptions, logger: logger),
-                logger: logger)
-        } catch {
-            throw ConfigurationError("--fhir-subscription-trusted-ca-file: \(error)")
-        }
-        node.addMetrics { common.metrics.text(index: common.caches) }
-        let gatekeeper = AccessGatekeeper(access: access, verifier: verifier)
+        let bases = FHIRBases(
+            store: store, access: access, verifier: verifier,
+            member: FHIRBases.Member(
+                keyspaces: { node.createdKeyspaces }, replica: { node.servingReplica(of: $0) },
+                connection: { node.forwarding.client(of: $0, isLasting: false) }),
+            work: try work(given, logger: logger))
+        node.addMetrics { given.metrics.text(indexes: bases.caches) }
+        let records = StoreRecordService(store: SecuredStore(access), publicStore: store)
+        var common = given
+        (common.bases, common.memory) = (bases, node.configuration.processLimits.memory)
         var servers: [FHIRHTTPServer] = []
-        let hasReplica = store.location(of: .fhir) == .here
-        if !hasReplica {
-            logger.notice(
-                "a storage member does not serve FHIR, because it has no replica of keyspace fhir")
-        }
-        for url in urls where hasReplica {
+        for url in urls {
             var settings = common
             (settings.host, settings.port, settings.security) = (
                 url.host, url.port, url.isSecure ? security : nil
             )
             settings.socketPath = url.socketPath
-            settings.gatekeeper = gatekeeper
-            settings.memory = node.configuration.processLimits.memory
             settings.limiter = node.configuration.processLimits.makeLimiter(.fhir, logger: logger)
-            let server = FHIRHTTPServer(
-                service: StoreRecordService(store: SecuredStore(access), publicStore: store),
-                settings: settings, logger: logger)
+            let server = FHIRHTTPServer(service: records, settings: settings, logger: logger)
             do {
                 _ = try await server.start()
             } catch {
@@ -61,16 +52,35 @@ struct FHIRListeners {
             try SocketFile.allowGroup(url, flag: "--listen-fhir-urls")
             servers.append(server)
         }
-        let indexer = FHIRIndexer(
-            records: StoreRecordService(store: store), settings: common, logger: logger)
-        return FHIRListeners(
-            servers: servers, indexer: Task { await indexer.run() },
-            subscriptions: Task { await dispatcher.run() })
+        forwarded.open(records: records, settings: common, bases: bases, logger: logger)
+        return FHIRListeners(servers: servers, background: Task { await bases.run() })
+    }
+
+    /// The indexer and the Subscription dispatcher of a base.
+    private static func work(_ common: FHIRServerSettings, logger: Logger) throws -> FHIRBases.Work
+    {
+        let client: HTTPHookClient
+        do { client = try HTTPHookClient(settings: common.subscriptions, logger: logger) } catch {
+            throw ConfigurationError("--fhir-subscription-trusted-ca-file: \(error)")
+        }
+        return { base, records in
+            var logger = logger
+            if base.name != FHIRBase.builtInName {
+                logger[metadataKey: "keyspace"] = "\(base.name)"
+            }
+            let settings = common.of(base)
+            let indexer = FHIRIndexer(records: records, settings: settings, logger: logger)
+            async let indexing: Void = indexer.run()
+            await SubscriptionDispatcher(
+                records: records, settings: settings, client: client, logger: logger
+            ).run()
+            await indexing
+        }
     }
 
     func stop() async {
-        indexer.cancel()
-        subscriptions.cancel()
+        Self.forwarded.close()
         for server in servers { await server.stop() }
+        background.cancel()
     }
 }

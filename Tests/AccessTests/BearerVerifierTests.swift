@@ -47,6 +47,28 @@ import Testing
         }
     }
 
+    @Test(arguments: [
+        ("https://spine.example/fhir", "https://spine.example/fhir-eps"),
+        ("https://spine.example/a/fhir/", "https://spine.example/a/fhir-eps"),
+        ("https://fhir", "https://fhir/fhir-eps"), ("urn:spine:fhir", "urn:spine:fhir/fhir-eps"),
+    ])
+    func aBaseHasItsOwnAudience(configured: String, expected: String) {
+        #expect(Audience.of(base: "fhir-eps", configured: configured) == expected)
+        #expect(Audience.of(base: "fhir", configured: configured) == configured)
+    }
+
+    @Test func aCachedTokenIsValidForItsOwnBaseOnly() async throws {
+        let (provider, key) = (Provider(), LocalIssuer())
+        try provider.publish(key.keySet)
+        let (verifier, good) = (
+            try provider.verifier(), try await token(key, audience: "a/fhir-eps")
+        )
+        _ = try await verifier.verify(good, base: "fhir-eps", now: 0).get()
+        for (text, base) in [(good, "fhir"), (good, "fhir-ers"), ("fhir-eps " + good, "fhir")] {
+            #expect((try? await verifier.verify(text, base: base, now: 0).get()) == nil)
+        }
+    }
+
     @Test func signatureIssuerAudienceAndExpiryAreChecked() async throws {
         let (provider, key) = (Provider(), LocalIssuer())
         try provider.publish([0xEF, 0xBB, 0xBF] + key.keySet + [0x0D, 0x0A])

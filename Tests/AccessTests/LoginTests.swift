@@ -103,8 +103,8 @@ import Testing
                 let words = line.split { " ;({".contains($0) }.map(String.init)
                 if words.first == "package" { package = words[1] }
                 if words.first == "service" { service = words[1] }
-                // Archive is served to members only, on the peer port.
-                if words.first == "rpc", service != "Archive" {
+                // These two are served to members only, on the peer port.
+                if words.first == "rpc", !["Archive", "FHIRForwarding"].contains(service) {
                     paths.insert("/\(package).\(service)/\(words[1])")
                 }
             }

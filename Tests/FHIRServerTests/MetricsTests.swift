@@ -11,7 +11,7 @@ extension FHIRClient {
 extension FHIRServerSettings {
     fileprivate func sample(_ name: String) -> Double? {
         let prefix = "spine_fhir_\(name) "
-        return metrics.text(index: caches).split(separator: "\n").first { $0.hasPrefix(prefix) }
+        return metrics.text(indexes: [caches]).split(separator: "\n").first { $0.hasPrefix(prefix) }
             .flatMap { Double($0.dropFirst(prefix.count)) }
     }
 }
@@ -29,7 +29,7 @@ extension FHIRServerSettings {
             #expect(fhir.metric(#"requests_total{interaction="other",code="404"}"#) == 2)
             #expect(fhir.metric(#"request_duration_seconds_count{interaction="read"}"#) == 3)
             #expect(fhir.metric("requests_in_flight") == 0)
-            #expect(!fhir.settings.metrics.text(index: fhir.settings.caches).contains("ecret"))
+            #expect(!fhir.settings.metrics.text(indexes: [fhir.settings.caches]).contains("ecret"))
         }
     }
 

@@ -51,7 +51,9 @@ import Testing
             if chunk == nil, fails { throw Broken() }
             return chunk
         }
-        try await stream.body(isGzip: isGzip, memory: client.memory, channel: channel).write(client)
+        try await stream.body(
+            isGzip: isGzip, memory: client.memory, client: SocketConnection(channel: channel)
+        ).write(client)
     }
 
     @Test func aChunkIsReservedUntilItIsWritten() async throws {

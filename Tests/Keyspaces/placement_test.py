@@ -14,7 +14,6 @@ from support import PATIENCE, Watch, eventually, failure
 
 # isort: split
 from lib import etcd, records
-from lib.cluster import port_in_use
 
 RX, SOLO = "prescriptions", "solo"
 etcd.MESSAGES.update({"LockRequest": {1: ("name", "bytes"), 2: ("lease", "int")},
@@ -170,8 +169,8 @@ def tools(checks, site):
             if result.returncode or expected not in result.stdout + result.stderr:
                 problems.append(result)
         assert not problems, problems
-    with checks.check("a storage member has no FHIR port, and no hash of `default`"):
-        assert not port_in_use(storage.fhir_port)
+    with checks.check("a storage member serves FHIR, but has no hash of `default`"):
+        assert json.loads(site.get(f"{storage.fhir}/metadata", 30))["implementation"]["url"] == storage.fhir
         code, message = failure(site.client(storage).call, "HashKV", {})
         assert code == "FAILED_PRECONDITION" and "no replica" in message, (code, message)
     for node in (site.nodes[0], storage):

@@ -11,9 +11,14 @@ import Testing
     }
 
     @Test(arguments: [
-        "", "1a", "-a", "A", "a b", "a/b", "é", "fhir-x", String(repeating: "a", count: 33),
+        "", "1a", "-a", "A", "a b", "a/b", "é", "fhir-", "fhirx", String(repeating: "a", count: 33),
     ])
     func invalidNamesAreRejected(name: String) { #expect(KeyspaceID(name: name) == nil) }
+
+    @Test func onlyANameWithThePrefixIsAFHIRBase() {
+        let names = ["fhir", "fhir-x", "default", "x-fhir"]
+        #expect(names.map { KeyspaceID(name: $0)?.isFHIR } == [true, true, false, false])
+    }
 
     @Test func onlyACreatedKeyspaceStoresItsName() throws {
         let keyspace = try #require(KeyspaceID(name: "rx-2"))

@@ -76,8 +76,8 @@ def grpc_paths():
         package = service = None
         for word, name in re.findall(r"^\s*(package|service|rpc) ([\w.]+)", proto.read_text(), re.MULTILINE):
             package, service = name if word == "package" else package, name if word == "service" else service
-            # Archive is not served on the client port.
-            if word == "rpc" and service != "Archive":
+            # These two are not served on the client port.
+            if word == "rpc" and service not in ("Archive", "FHIRForwarding"):
                 paths[f"{service}/{name}"] = f"/{package}.{service}/{name}"
     return paths
 

@@ -62,19 +62,21 @@ package struct BackupService: StoreService {
             ) {
                 try await sign(Bytes($0.manifest), $1)
             },
-            MethodPath.Backup.reinstate: method(Spine_V1_ReinstateRequest.self) {
+            MethodPath.Backup.reinstate: method(Spine_V1_ReinstateRequest.self, namesKeyspace: true)
+            {
                 try await reinstate($0, $1)
             },
         ]
     }
 
     private func method<Request: SwiftProtobuf.Message, Response: SwiftProtobuf.Message>(
-        _ type: Request.Type, audited operation: String? = nil,
+        _ type: Request.Type, audited operation: String? = nil, namesKeyspace: Bool = false,
         _ handle: @escaping @Sendable (Request, RequestContext) async throws -> Response
     ) -> RPCMethod {
         let isSmall = type == Spine_V1_BackupRequest.self || type == Spine_V1_BackupSettings.self
         return unary(type, limits: isSmall ? nil : .command()) { request, call in
-            let context = call.context(.system)
+            let named = namesKeyspace ? try? call.keyspace() : nil
+            let context = call.context(named ?? .system)
             if let operation { store.auditRequest(operation, context) }
             Task {
                 do {
@@ -94,7 +96,7 @@ package struct BackupService: StoreService {
 
     private func status(_ context: RequestContext) async throws -> Spine_V1_BackupStatus {
         var (_, status) = try await scheduler.status(.linearizable, context)
-        status.awaitsRelease = await !store.isReleased(context)
+        status.awaitsRelease = await !store.isReleased(.fhir, context)
         return status
     }
 
@@ -185,10 +187,14 @@ package struct BackupService: StoreService {
         let mark = try await restoreMark(context)
         let restore = try await store.reading(
             .linearizable, context.with(.fhir), RestoreRelease.value(for:))
+        let bases = try await restoredBases()
         try await change(context) { settings in
             var operations =
                 restore.map { [Operation.put(PutRequest(key: RestoreRelease.key, value: $0))] }
                 ?? []
+            if !bases.isEmpty {
+                operations.append(.put(PutRequest(key: RestoreRelease.basesKey, value: bases)))
+            }
             if var settings, settings.restoreMark != mark {
                 (settings.restoreMark, settings.requested) = (mark, store.now)
                 operations.append(try BackupRecords.put(settings, under: BackupSettings.key))
@@ -200,6 +206,19 @@ package struct BackupService: StoreService {
         return try await status(context)
     }
 
+    /// The record that releases the created FHIR bases as they are now.
+    private func restoredBases() async throws -> Bytes {
+        var lines = Bytes()
+        for base in try await scheduler.archive.created() where base.id.isFHIR {
+            let position = try await scheduler.archive.position(of: base)
+            guard position.hasRestore_p else { continue }
+            lines += RestoreRelease.line(
+                base: base.id, incarnation: base.created?.incarnation ?? 0,
+                revision: Revision(position.revision))
+        }
+        return lines
+    }
+
     private func reinstate(_ request: Spine_V1_ReinstateRequest, _ context: RequestContext)
         async throws -> Spine_V1_ReinstateResponse
     {
@@ -207,6 +226,8 @@ package struct BackupService: StoreService {
         guard versions.count == 1, case .put(let record) = versions[0].kind,
             record.contentType.isEmpty, !record.terms.isEmpty, request.expectedModRevision >= 0
         else { throw EtcdError.malformed("the request must hold one version of a FHIR resource") }
+        let base = context.keyspace == .default ? .fhir : context.keyspace
+        guard base.isFHIR else { throw EtcdError.malformed("the keyspace is not a FHIR base") }
         let put = PutRequest(
             key: record.key, value: record.value, terms: record.terms,
             checksum: RecordChecksum.of(
@@ -216,7 +237,7 @@ package struct BackupService: StoreService {
             target: .modRevision(Revision(request.expectedModRevision)))
         var response = Spine_V1_ReinstateResponse()
         response.written = try await store.write(
-            TxnRequest(compares: [unchanged], success: [.put(put)]), to: .fhir, context)
+            TxnRequest(compares: [unchanged], success: [.put(put)]), to: base, context)
         return response
     }
 

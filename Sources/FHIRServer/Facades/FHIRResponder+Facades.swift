@@ -21,10 +21,10 @@ extension FHIRResponder {
         var isAdmitted = false
         do {
             if let preflight = try service.settings.cors.preflight(head) { return (preflight, nil) }
-            let peer = upload.channel.remoteAddress
+            let peer = upload.client.peer
             let admitted = try await admit(nil, head, peer, requestID).service
             (audit, isAdmitted) = (admitted.audit, true)
-            let base = try baseURL(http)
+            let base = try baseURL(http, upload.client)
             let request = try Self.request(to: facade, head, base: base, access: admitted.access)
             let routed = try facade.operation(for: request)
             operation = routed
@@ -53,7 +53,7 @@ extension FHIRResponder {
         if let withheld = await audit?.flush(name, isWrite: isWrite, status: result.status) {
             result = Self.response(of: facade, for: withheld)
         }
-        return (encode(result, facade, head, channel: upload.channel), operation?.name)
+        return (encode(result, facade, head, client: upload.client), operation?.name)
     }
 
     private static func request(
@@ -116,7 +116,7 @@ extension FHIRResponder {
 
     private func encode(
         _ result: FacadeResponse, _ facade: any FHIRFacade, _ head: RequestHead,
-        channel: any Channel
+        client: any FHIRConnection
     ) -> Response {
         func plain(_ result: FacadeResponse) -> Response {
             var headers = HTTPFields()
@@ -129,7 +129,7 @@ extension FHIRResponder {
         }
         do {
             return try plain(result).reserved(
-                in: memory, channel: channel, mayDrop: head.method == .get)
+                in: memory, client: client, mayDrop: head.method == .get)
         } catch {
             return plain(Self.response(of: facade, for: error))
         }

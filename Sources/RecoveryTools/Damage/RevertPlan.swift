@@ -180,7 +180,7 @@ package final class RevertPlan {
         async throws -> Step
     {
         guard step.action == .restore || step.action == .delete else { return step }
-        if step.keyspace == .fhir, ResourceKey(step.key) != nil, let earlier = step.earlier {
+        if step.keyspace.isFHIR, ResourceKey(step.key) != nil, let earlier = step.earlier {
             if try await client.reinstate(row: row(earlier), over: step.expected) { return step }
             // The call may have been repeated after it took effect.
             var step = step

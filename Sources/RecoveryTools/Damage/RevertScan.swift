@@ -40,7 +40,7 @@ struct RevertScan {
             guard let newest else { return nil }
             // Keys that start with `$` are the FHIR layer's own: delivery positions and export jobs.
             guard let last, last.key.starts(with: selection.prefix),
-                keyspace != .fhir || last.key.first != UInt8(ascii: "$")
+                !keyspace.isFHIR || last.key.first != UInt8(ascii: "$")
             else { continue }
             if let step = try step(from: last, to: before, newest: newest) { return step }
         }
@@ -53,7 +53,7 @@ struct RevertScan {
         .Step?
     {
         let earlier = try before?.record().map {
-            keyspace == .fhir ? Self.asNewFHIRVersion($0) : $0
+            keyspace.isFHIR ? Self.asNewFHIRVersion($0) : $0
         }
         var action: RevertPlan.Action = earlier == nil ? .delete : .restore
         if newest.modRevision != last.modRevision { action = .keepChangedLater }

@@ -8,7 +8,7 @@ final class DisposableNode {
     private let log: String
     private var hasEnded = false
     let endpoint: String
-    let fhirBase: String
+    let fhirOrigin: String
     let credentials: SpineClient.Credentials
 
     init(program: String, dataDirectory: String, log: String, credentials: SpineClient.Credentials)
@@ -18,7 +18,7 @@ final class DisposableNode {
         let ports = try Self.freePorts(3)
         let urls = ports.map { "http://127.0.0.1:\($0)" }
         endpoint = "127.0.0.1:\(ports[0])"
-        fhirBase = "\(urls[2])/fhir"
+        fhirOrigin = urls[2]
         self.log = log
         let words = [
             program, "--name", "drill", "--data-dir", dataDirectory, "--listen-client-urls",

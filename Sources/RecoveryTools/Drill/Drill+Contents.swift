@@ -8,13 +8,15 @@ extension Drill {
     func inspect(_ node: DisposableNode, restoredFrom source: any RestoreSource) async throws {
         let fhir = FHIRInspection(scratch: workspace.scratch)
         var miscounted: [String] = []
+        var hasOtherResources = false
         for keyspace in source.keyspaces {
             let cursor = try RowCursor(source, keyspace.id)
+            let base = keyspace.id.isPlaced ? FHIRInspection(scratch: workspace.scratch) : fhir
             var records = 0
             while let newest = try await cursor.nextKey() {
                 guard !newest.isDeletion else { continue }
                 records += 1
-                if keyspace.id == .fhir, let record = try newest.record() { try fhir.add(record) }
+                if keyspace.id.isFHIR, let record = try newest.record() { try base.add(record) }
                 if records % 1_024 == 0 {
                     workspace.progress("inspecting the records of \(keyspace.id)", records, of: 0)
                 }
@@ -32,6 +34,11 @@ extension Drill {
                     name: keyspace.id.name, revision: keyspace.point.revision.rawValue,
                     versions: keyspace.rowCount,
                     records: records, digest: "\(keyspace.digest)"))
+            // At once, because each inspection holds a sorter's memory.
+            if keyspace.id.isPlaced, base.resources > 0 {
+                hasOtherResources = true
+                try await check(base, of: keyspace.id, at: node)
+            }
         }
         try await compareDigests(node, source)
         let total = report.keyspaces.reduce(0) { $0 + $1.records }
@@ -41,7 +48,11 @@ extension Drill {
                 ? "The node serves all \(total) records of the backup."
                 : miscounted.joined(separator: "; "))
         try await using(node, .default) { try await checkUsers(of: source.policy, at: $0) }
-        try await check(fhir, at: node)
+        if fhir.resources > 0 {
+            try await check(fhir, of: .fhir, at: node)
+        } else if !hasOtherResources {
+            record("FHIR", .pass, principle: 3, "The backup holds no FHIR resources.")
+        }
     }
 
     private func using<Value>(
@@ -85,12 +96,12 @@ extension Drill {
         )
     }
 
-    private func check(_ fhir: FHIRInspection, at node: DisposableNode) async throws {
-        guard fhir.resources > 0 else {
-            return record("FHIR", .pass, principle: 3, "The backup holds no FHIR resources.")
-        }
+    private func check(_ fhir: FHIRInspection, of base: KeyspaceID, at node: DisposableNode)
+        async throws
+    {
+        let suffix = base.isPlaced ? " of \(base)" : ""
         record(
-            "FHIR resources", fhir.unreadable == 0 ? .pass : .fail, principle: 3,
+            "FHIR resources" + suffix, fhir.unreadable == 0 ? .pass : .fail, principle: 3,
             fhir.unreadable == 0
                 ? "All \(fhir.resources) resources are JSON of their type."
                 : "\(fhir.unreadable) of \(fhir.resources) resources are not JSON of their type; restore an earlier moment."
@@ -98,15 +109,17 @@ extension Drill {
         let (total, dangling) = try fhir.references()
         // The server accepts dangling references unless it is told otherwise, so they need not be damage.
         record(
-            "FHIR references", dangling == 0 ? .pass : .warn, principle: 3,
+            "FHIR references" + suffix, dangling == 0 ? .pass : .warn, principle: 3,
             dangling == 0
                 ? "All \(total) local references resolve."
                 : "\(dangling) of \(total) local references do not resolve.")
         let (requests, failures) = try await fhir.search(
-            at: node.fhirBase, token: try await using(node, .default) { try await $0.token() },
+            at: "\(node.fhirOrigin)/\(base.name)",
+            token: try await using(node, .default) { try await $0.token() },
             deadline: .now + .seconds(max(settings.rtoSeconds, 600)))
         record(
-            "FHIR searches", failures.isEmpty && requests > 0 ? .pass : .fail, principle: 3,
+            "FHIR searches" + suffix, failures.isEmpty && requests > 0 ? .pass : .fail,
+            principle: 3,
             "\(requests - failures.count) of \(requests) sample reads, counts and searches gave the expected result."
                 + (failures.isEmpty
                     ? "" : " Failed: \(failures.prefix(10).joined(separator: ", "))."))

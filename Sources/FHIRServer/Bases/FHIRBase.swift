@@ -1,0 +1,53 @@
+import RPC
+
+/// One FHIR base on a member that has a replica of its keyspace (docs/reference/fhir-bases.md).
+package struct FHIRBase: Sendable {
+    package static let builtInName = "fhir"
+
+    /// The keyspace's name, which is also the first segment of the base's paths.
+    package let name: String
+    let records: any RecordService
+    let gatekeeper: (any FHIRGatekeeper)?
+    package let caches: FHIRCaches
+
+    package init(
+        name: String, records: any RecordService, gatekeeper: (any FHIRGatekeeper)?,
+        caches: FHIRCaches
+    ) {
+        self.name = name
+        self.records = records
+        self.gatekeeper = gatekeeper
+        self.caches = caches
+    }
+}
+
+/// Finds the members that serve a base.
+package protocol FHIRBaseDirectory: Sendable {
+    /// - Parameters:
+    ///   - name: from the request's path, unchecked.
+    ///   - confirming: a location other than `here` must be up to date, because an earlier one may have been stale.
+    func locate(_ name: String, confirming: Bool) async -> FHIRBaseLocation
+}
+
+package enum FHIRBaseLocation: Sendable {
+    case here(FHIRBase)
+    /// Connections to the members that have a replica, in the order in which to try them.
+    case elsewhere([RPCClient])
+    case unknown
+    case unavailable(reason: String)
+}
+
+extension FHIRServerSettings {
+    /// The settings of one base, from those of the built-in base.
+    package func of(_ base: FHIRBase) -> FHIRServerSettings {
+        var settings = self
+        (settings.mount, settings.gatekeeper, settings.caches) = (
+            base.name, base.gatekeeper, base.caches
+        )
+        if base.name != FHIRBase.builtInName {
+            settings.baseURL = baseURL.map { "\(BaseURL.root(of: $0))/\(base.name)" }
+            settings.facades = []
+        }
+        return settings
+    }
+}

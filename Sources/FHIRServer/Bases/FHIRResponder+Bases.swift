@@ -1,0 +1,57 @@
+import HTTPTypes
+import Hummingbird
+import Logging
+
+extension FHIRResponder {
+    /// A responder for the same listener and another base.
+    func serving(_ base: FHIRBase) -> FHIRResponder {
+        var responder = self
+        responder.service = FHIRService(
+            records: base.records, settings: service.settings.of(base), newID: service.newID)
+        return responder
+    }
+
+    /// Serves the request from this member's replica of its base, or forwards it.
+    func route(
+        _ request: Request, among bases: any FHIRBaseDirectory, from client: any FHIRConnection,
+        logger: Logger
+    ) async -> Response {
+        let (head, start) = (RequestHead(request.head), ContinuousClock.now)
+        var upload = Upload(request, from: client)
+        let name = head.baseName
+        var failure = FHIRFailure(.unavailable(reason: "no member serves the base /\(name)"))
+        do throws(FHIRFailure) {
+            // If no member takes the request, the replicas may have moved, or the keyspace may be gone.
+            for confirming in [false, true] {
+                switch await bases.locate(name, confirming: confirming) {
+                case .here(let base):
+                    return await serving(base).respond(to: request, from: client, logger: logger)
+                case .elsewhere(let members):
+                    let forwarder = RequestForwarder(request.head, limits: limits, memory: memory)
+                    for member in members {
+                        guard var response = try await forwarder.send(&upload, to: member) else {
+                            continue
+                        }
+                        upload.conclude(&response, to: head)
+                        return response
+                    }
+                case .unknown:
+                    throw FHIRFailure(
+                        404, .notFound,
+                        "There is no FHIR base at this path. `spinectl keyspace list` shows the keyspaces named fhir-NAME"
+                    )
+                case .unavailable(let reason): throw FHIRFailure(.unavailable(reason: reason))
+                }
+            }
+        } catch {
+            failure = error
+        }
+        var encoder = ResponseEncoder(head)
+        if let target = try? head.target() { encoder.apply(target.query) }
+        var response = encoder.response(failure)
+        upload.conclude(&response, to: head)
+        addCommonHeaders(to: &response, head, requestID: head.requestID ?? randomResourceID())
+        service.settings.metrics.record(nil, status: failure.status, duration: .now - start)
+        return response
+    }
+}

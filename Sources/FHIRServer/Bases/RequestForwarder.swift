@@ -1,0 +1,144 @@
+import struct Foundation.Data
+import HTTPTypes
+import Hummingbird
+import NIOCore
+import RPC
+import ResourceLimits
+import SwiftProtobuf
+import WireProtocol
+
+/// Passes one HTTP request to another member, which authenticates, throttles and audits it.
+///
+/// The body is read only after that member has admitted the request. The response is held back by flow control while
+/// the client does not read.
+struct RequestForwarder {
+    /// What the connection to the other member buffers of one response.
+    private static let bufferedBytesMax = 2 * RPCClientSettings().streamWindowBytes
+
+    private let request: HTTPRequest
+    private let head: RequestHead
+    private let limits: FHIRLimits
+    private let memory: MemoryBudget
+
+    init(_ request: HTTPRequest, limits: FHIRLimits, memory: MemoryBudget) {
+        self.request = request
+        head = RequestHead(request)
+        self.limits = limits
+        self.memory = memory
+    }
+
+    /// - Returns: nil if the member did not serve the request, and another may be tried.
+    func send(_ upload: inout Upload, to member: RPCClient) async throws(FHIRFailure) -> Response? {
+        let client = upload.client
+        let (requests, responses) = member.bidirectional(MethodPath.FHIRForwarding.exchange)
+        requests.write(RequestPart.with { $0.head = .init(request, from: client) }.encodedPart) {}
+        var isSending = head.hasBody
+        if !isSending { requests.finish() }
+        let sent = MemoryReservation(.processing, in: memory)
+        defer { sent.forceResize(to: 0) }
+        var (hasReadBody, isCancellable) = (false, false)
+        while true {
+            let next =
+                isCancellable
+                ? await client.whileConnected { await Self.next(of: responses) }
+                : await Self.next(of: responses)
+            let error: RPCClientError
+            switch next {
+            case .success(.bodyBytesMax(let bytesMax)):
+                guard isSending else { continue }
+                var limits = limits
+                limits.bodyBytesMax = Int(clamping: bytesMax)
+                var body = try await upload.receive(limits: limits, memory: memory)
+                sent.forceResize(to: body.readableBytes)
+                while let bytes = body.readBodyPart() {
+                    requests.write(RequestPart.with { $0.body = bytes }.encodedPart) {}
+                }
+                requests.finish()
+                (isSending, hasReadBody) = (false, true)
+                continue
+            case .success(.isCancellable):
+                isCancellable = true
+                continue
+            case .success(.head(let start)):
+                if isSending { requests.finish() }
+                do throws(RPCClientError) {
+                    return try await response(start, responses, to: client)
+                } catch let failure {
+                    error = failure
+                }
+            case .success(.body), .success(nil): error = Self.malformed
+            case .failure(let failure): error = failure
+            }
+            let reason = "the member that served the request was lost"
+            let isRefused =
+                !error.wasSent || [.notFound, .unimplemented].contains(error.status.code)
+            // These methods have no effect before their body has been read.
+            let lacksBody =
+                head.hasBody && [.post, .put, .patch].contains(head.method) && !hasReadBody
+            if isCancellable, hasReadBody || error.status.code == .cancelled {
+                throw FHIRFailure(.unavailable(reason: reason))
+            }
+            if !hasReadBody, isRefused || lacksBody || head.method == .get { return nil }
+            throw FHIRFailure(.outcomeUnknown(reason: reason))
+        }
+    }
+
+    private func response(
+        _ start: ResponsePart.Head, _ responses: RPCMessageStream, to client: any FHIRConnection
+    ) async throws(RPCClientError) -> Response {
+        guard 200...599 ~= start.status else { throw Self.malformed }
+        var response = Response(status: .init(code: Int(start.status)))
+        let length = start.isStreamed ? nil : Int(clamping: start.bodyBytes)
+        if let length, length <= SlicingWriter.sliceBytes {
+            var body = ByteBuffer()
+            while let bytes = try await Self.nextBody(of: responses) { body.writeBytes(bytes) }
+            if length > 0 { response.body = ResponseBody(byteBuffer: body) }
+        } else {
+            let reservation = MemoryReservation(.sending, in: memory) { client.abort() }
+            reservation.forceResize(to: min(length ?? .max, Self.bufferedBytesMax))
+            response.body = ResponseBody(contentLength: length) { writer in
+                defer { reservation.forceResize(to: 0) }
+                do {
+                    while let bytes = try await Self.nextBody(of: responses) {
+                        try await writer.write(ByteBuffer(bytes: bytes))
+                        reservation.recordProgress()
+                    }
+                } catch {
+                    client.abort()
+                    throw error
+                }
+                try await writer.finish(nil)
+            }
+        }
+        // After the body, which would replace the Content-Length of a response to HEAD.
+        response.headers = HTTPFields(start.headers)
+        return response
+    }
+
+    private static let malformed = RPCClientError(
+        status: RPCStatus(.internalError, "a malformed response"), wasSent: true)
+
+    /// nil at the end.
+    private static func next(of responses: RPCMessageStream) async -> Result<
+        ResponsePart.OneOf_Part?, RPCClientError
+    > {
+        var messages = responses.makeAsyncIterator()
+        do throws(RPCClientError) {
+            guard let message = try await messages.next() else { return .success(nil) }
+            guard let part = ResponsePart(part: message)?.part else { throw malformed }
+            return .success(part)
+        } catch {
+            return .failure(error)
+        }
+    }
+
+    private static func nextBody(of responses: RPCMessageStream) async throws(RPCClientError)
+        -> Data?
+    {
+        switch try await next(of: responses).get() {
+        case .body(let bytes): return bytes
+        case nil: return nil
+        default: throw malformed
+        }
+    }
+}
