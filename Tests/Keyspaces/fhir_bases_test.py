@@ -201,9 +201,13 @@ def forwarding(checks, site, storage):
         eventually("the gauge", lambda: b"\nspine_fhir_index_ready 1\n" in site.get(f"{storage.client}/metrics", 10))
     with checks.check("the forwarding service is not on the client port"):
         assert failure(site.client(storage).raw("/spine.v1.FHIRForwarding/Exchange", b"", 30).result)[0] == "UNIMPLEMENTED"
-    with checks.check("a base without a running replica is 503, and the others serve"):
+    with checks.check("losing the serving member is 504 for a write in flight, and 503 for the next; other bases serve"):
         node = holder(site, EPS)
-        site.kill([node])
+        with raw(outsider(site, EPS), put + f"Content-Length: {len(body)}") as connection, connection.makefile("rb") as lines:
+            assert lines.readline().startswith(b"HTTP/1.1 100") and lines.readline() == b"\r\n"
+            site.kill([node])
+            connection.sendall(body)
+            assert lines.readline().startswith(b"HTTP/1.1 504")
         assert "retry-after" in (response := far.put("Patient/lost", patient("lost", "Idris"))).headers and response.status == 503, response
         assert family(at(storage, "fhir"), "ada") == "fhir"
         site.start([node])
@@ -276,15 +280,16 @@ def recovery(checks, site, storage, receiver):
         site.spinectl.ok("drill", "run", "--repository", repository, *identity, "--report-dir", site.folder / "report")
         report = json.loads((site.folder / "report" / "report.json").read_text())["content"]
         assert report["passed"] and f"FHIR searches of {EPS}" in str(report), report
-    with checks.check("a restored base serves, and notifies only after the release"):
-        target = LocalCluster(site.folder / "restored", site.server, nodes=1, flags=site.flags)
+    with checks.check("a restored base serves under --fhir-base-url, and notifies only after the release"):
+        target = LocalCluster(site.folder / "restored", site.server, nodes=1,
+                              flags=[*site.flags, "--fhir-base-url", "https://spine.example/a/fhir"])
         try:
             target.start()
             target.wait_serving()
             site.spinectl.ok("snapshot", "restore", repository, *identity, "--latest", *backups.endpoints(target))
             restored = at(target.nodes[0], EPS)
-            assert len(search(restored, "Patient?family=okafor")) == 25
-            write(restored, "restored", "Abara")
+            assert expect(200, served(lambda: restored.get("Patient?family=okafor&_summary=count")))["total"] == 25
+            assert write(restored, "restored", "Abara").headers["location"].startswith(f"https://spine.example/a/{EPS}/Patient/")
             time.sleep(2)
             assert "restored" not in receiver.accepted()
             site.spinectl.ok("snapshot", "release", *backups.endpoints(target))
@@ -305,10 +310,11 @@ def access(checks, site, storage):
         for role in roles:
             site.ok("user", "grant-role", user, role)
     site.ok("audit", "set", "all", "--keyspace", EPS)
+    far = outsider(site, EPS)
     site.ok("auth", "enable")
 
     def login(user):
-        return ["--credentials-file", site.folder / f"{user}.credentials"]
+        return ["--credentials", site.folder / f"{user}.credentials"]
 
     def statuses(token):
         """Of a search in each base, which must be the same at every member."""
@@ -322,10 +328,10 @@ def access(checks, site, storage):
     with checks.check("a user with rights on one base has none on another"):
         eventually("authentication at every member", lambda: all(at(node, "fhir").get("Patient").status == 401 for node in site.nodes))
         assert statuses(None) == (401, 401, 401) and statuses(pharmacy) == (403, 200, 403)
-        expect(200, at(outsider(site, EPS), EPS).get("metadata"))
+        expect(200, at(far, EPS).get("metadata"))
         expect(403, at(storage, ERS, pharmacy).put("Patient/ada", patient("ada", "Idris")))
         expect(403, at(storage, ERS, pharmacy).post("Patient/ada/$expunge", None))
-        expect(200, at(outsider(site, EPS), EPS, pharmacy).post("Patient/p01/$expunge", None))
+        expect(200, at(far, EPS, pharmacy).post("Patient/p01/$expunge", None))
     with checks.check("a SMART token is valid for the base in its audience only"):
         issue = ["fhir", "token", "--signing-key", site.folder / "keys" / "signing-key.pem", "--scope", "system/*.rs"]
         for words, expected in (([], (200, 401, 401)), (["--base", EPS], (401, 200, 401)),
@@ -333,7 +339,7 @@ def access(checks, site, storage):
             token = site.spinectl.ok(*issue, *words).stdout.strip()
             assert statuses(token) == statuses(token) == expected, words
     with checks.check("a forwarded request is audited once, with its base, patient and client"):
-        server = at(outsider(site, EPS), EPS, pharmacy)
+        server = at(far, EPS, pharmacy)
         write(server, "audited", "Idris")
         found = eventually("the entry", lambda: site.json("audit", "search", "--patient", "audited", *login("root")))
         assert [(e["kind"], e["keyspace"], e["actor"], e["keys"], e["address"]) for e in found] == [

@@ -1,7 +1,6 @@
 """What the tests of created keyspaces share: three voters that storage members join, and clients of single members."""
 
 import argparse
-import json
 import queue
 import shlex
 import sys
@@ -98,14 +97,6 @@ class Site(LocalCluster):
         return [self.server, "--data-dir", node.data, "--listen-client-urls", node.client, "--listen-peer-urls", node.peer,
                 "--listen-fhir-urls", node.fhir.removesuffix("/fhir"), *self.printed[node.name],
                 *(self.security(node) if self.secure else []), *self.flags]
-
-    def serves(self, node):
-        if node in self.voters:
-            return super().serves(node)
-        try:
-            return json.loads(self.get(f"{node.client}/health", 3))["health"] == "true"
-        except OSError:
-            return False
 
     def add_storage(self, zone):
         """Adds and starts a member, without waiting for it."""
