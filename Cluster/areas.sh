@@ -69,6 +69,7 @@ messages         full  first   Tests/Clients/messages_test.py
 scripts          full  first   Tests/Clients/scripts_test.py
 benchmarks       full  first   Tests/Clients/bench_test.py
 bench-spine      full  first   Tests/Clients/bench_spine_test.py
+bench-scale      full  first   Tests/Clients/bench_scale_test.py
 watches          full  first   Tests/Clients/watch_test.py
 fhir-export      full  first   Tests/FHIR/export_test.py
 fhir-reindex     full  first   Tests/FHIR/reindex_test.py

@@ -30,6 +30,12 @@ def words(tools, endpoints, operation, clients, **options):
     return command
 
 
+def begin(process):
+    """Starts a `ready` generator without waiting for it, so that several can run together."""
+    process.stdin.write("go\n")
+    process.stdin.flush()
+
+
 def finish(process, what):
     """The generator's figures, once it has ended."""
     output, complaint = process.communicate("go\n")
