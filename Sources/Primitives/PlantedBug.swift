@@ -70,6 +70,9 @@
         case lostProposalSentAgainTooEarly
         case forwardTakenTwice
         case wokenGroupNotTicked
+        // Placement
+        case moveRemovesFirst
+        case balancingIgnoresZones
 
         /// The one that is switched on in this process. Set once, before anything runs.
         nonisolated(unsafe) package static var active: PlantedBug?
@@ -152,6 +155,8 @@
             case .lostProposalSentAgainTooEarly: "a command is executed twice"
             case .forwardTakenTwice: "a repeated message executes a command twice"
             case .wokenGroupNotTicked: "a group that has slept elects nobody any more"
+            case .moveRemovesFirst: "a keyspace has too few voters during a move"
+            case .balancingIgnoresZones: "a move for balance takes a keyspace out of a zone"
             }
         }
     }

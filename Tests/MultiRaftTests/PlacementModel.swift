@@ -16,6 +16,8 @@ struct PlacementModel {
     var placements: [Placement] = []
     /// Replicas that have begun to join.
     private(set) var moves = 0
+    /// The moves that the last round began, with the offsets of their placements.
+    private(set) var begun: [(index: Int, from: NodeID, to: NodeID)] = []
     private var groups: [GroupID: Group] = [:]
     private var revision: UInt64 = 1
     private var generator: SeededGenerator
@@ -59,26 +61,39 @@ struct PlacementModel {
     ///
     /// - Parameter votersMin: what every group must keep on the way.
     mutating func settle(votersMin: Int = 1) {
-        for _ in 0..<20_000 {
-            var planner = PlacementPlanner(nodes: nodes, placements: placements)
-            revision += 1
-            let planned = planner.plan(revision: revision)
-            for placement in planned {
-                let index = Int(placement.group.rawValue - GroupID.firstPlaced)
-                moves += max(0, placement.replicas.count - placements[index].replicas.count)
-                placements[index] = placement
-            }
-            let joining = placements.flatMap { $0.nodes(.joining) }
-            #expect(
-                joining.count <= PlacementPlanner.joiningMax && Set(joining).count == joining.count)
-            var isBusy = !planned.isEmpty
-            for index in placements.indices
-            where !placements[index].isSettled || !placements[index].nodes(.retired).isEmpty {
-                isBusy = advance(index, votersMin: votersMin) || isBusy
-            }
-            if !isBusy { return }
-        }
+        for _ in 0..<20_000 where !round(votersMin: votersMin) { return }
         Issue.record("the placements do not settle")
+    }
+
+    /// Plans once, and gives each group that has something to do `turns` chances to do it.
+    ///
+    /// - Returns: whether there was something to do.
+    mutating func round(votersMin: Int, usage: ClusterUsage? = nil, turns: Int = 1) -> Bool {
+        var planner = PlacementPlanner(nodes: nodes, placements: placements, usage: usage)
+        revision += 1
+        let planned = planner.plan(revision: revision)
+        begun = []
+        for placement in planned {
+            let index = Int(placement.group.rawValue - GroupID.firstPlaced)
+            moves += max(0, placement.replicas.count - placements[index].replicas.count)
+            placements[index] = placement
+            if let new = placement.replicas.last,
+                let old = placement.replicas.first(where: { $0.id == new.replaces })
+            {
+                begun.append((index, old.node, new.node))
+            }
+        }
+        let changing = placements.indices.filter { index in
+            placements[index].replicas.count != placements[index].replicasWanted
+                || placements[index].replicas.contains { $0.state != .serving }
+        }
+        let joining = changing.flatMap { placements[$0].nodes(.joining) }
+        #expect(joining.count <= PlacementPlanner.joiningMax && Set(joining).count == joining.count)
+        var isBusy = !planned.isEmpty
+        for index in changing {
+            for _ in 0..<turns { isBusy = advance(index, votersMin: votersMin) || isBusy }
+        }
+        return isBusy
     }
 
     /// - Returns: whether there was something to do.

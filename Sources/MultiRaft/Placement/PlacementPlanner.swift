@@ -1,11 +1,11 @@
 import Consensus
 import Primitives
 
-/// Decides which nodes hold the replicas of created keyspaces (docs/operations/keyspaces.md). It keeps no state: every
-/// move is in the placements, so any leader of group 0 can continue.
+/// Decides which nodes hold the replicas of created keyspaces, and which lead them (docs/operations/capacity.md). It
+/// keeps no state: every move is in the placements, so any leader of group 0 can continue.
 ///
-/// A voluntary move either adds a zone to its keyspace, or keeps the zones and goes to a node with at least two
-/// replicas fewer, or empties a drained node. Each of these makes progress that no other undoes, so the planner ends.
+/// A voluntary move adds a zone to its keyspace, or empties a drained node, or keeps the zones and lowers the sum of
+/// the squares of the nodes' weights. Each of these makes progress that no later one undoes, so the planner ends.
 package struct PlacementPlanner: Sendable {
     package struct Node: Hashable, Sendable {
         package enum Condition: Sendable {
@@ -32,175 +32,195 @@ package struct PlacementPlanner: Sendable {
         }
     }
 
+    /// A node as it will be once the moves in flight have ended.
+    struct Host: Sendable {
+        var node: Node
+        /// The sum of its replicas' weights, in bytes.
+        var weight: Int64 = 0
+        /// The part of `weight` that comes from measurements, and is therefore noisy.
+        var measuredWeight: Int64 = 0
+        /// Requests per second of the groups that it has replicas of, whoever leads them.
+        var traffic = 0.0
+        var joining = 0
+        /// False if it has not reported lately. Its weight is then a guess.
+        var isMeasured = true
+        /// The size of the largest replica that it can take.
+        var roomBytes = Int64.max
+    }
+
     /// Replicas that may be joining at once. Each takes a snapshot's worth of disk and network.
     package static let joiningMax = 4
     /// The same for one node.
     static let joiningPerNodeMax = 1
+    /// The weight of a smaller replica, so that empty keyspaces are spread by their number.
+    package static let weightMin: Int64 = 32 << 20
+    /// The share of a disk that no new replica may use.
+    static let diskSparePercent: UInt64 = 10
 
-    private let nodes: [NodeID: Node]
-    private let available: [Node]
-    private var placements: [Placement]
-    /// The replicas that each node has once the moves in flight have ended.
-    private var counts: [NodeID: Int] = [:]
-    private var joining: [NodeID: Int] = [:]
+    let usage: ClusterUsage?
+    /// In ascending order of their IDs.
+    private(set) var hosts: [Host]
+    private(set) var placements: [Placement]
+    /// Of one replica of each placement.
+    private(set) var weights: [Int64] = []
+    /// The requests per second of each placement.
+    private(set) var rates: [Double] = []
+    /// The offsets in `hosts` of the available nodes, lightest first.
+    private(set) var available: [Int] = []
+    /// The offsets of the placements that `plan` has changed.
+    private(set) var changed: [Int] = []
+    private let offsets: [NodeID: Int]
+    private var joining = 0
 
-    /// - Parameter nodes: the members. A replica on any other node is lost.
-    package init(nodes: [Node], placements: [Placement]) {
-        self.nodes = Dictionary(uniqueKeysWithValues: nodes.map { ($0.id, $0) })
-        available = nodes.filter { $0.condition == .available }.sorted { $0.id < $1.id }
+    /// - Parameters:
+    ///   - nodes: the members. A replica on any other node is lost.
+    ///   - usage: nil takes all replicas for empty.
+    package init(nodes: [Node], placements: [Placement], usage: ClusterUsage? = nil) {
+        self.usage = usage
         self.placements = placements
-        for placement in placements { count(placement, by: 1) }
+        hosts = nodes.sorted { $0.id < $1.id }.map { Self.host($0, usage) }
+        offsets = Dictionary(uniqueKeysWithValues: hosts.enumerated().map { ($1.node.id, $0) })
+        for index in placements.indices {
+            let group = usage?.groups[placements[index].group]
+            weights.append(max(Self.weightMin, Int64(group?.bytes ?? 0)))
+            rates.append(group?.requestsPerSecond ?? 0)
+            count(index, by: 1)
+        }
+        available = hosts.indices.filter { hosts[$0].node.condition == .available }
+        sortAvailable()
     }
 
-    /// The nodes for a new keyspace: in as many zones as possible, and otherwise those with the fewest replicas.
+    private static func host(_ node: Node, _ usage: ClusterUsage?) -> Host {
+        var host = Host(node: node)
+        guard let usage else { return host }
+        guard let member = usage.member(node.id) else {
+            host.isMeasured = false
+            return host
+        }
+        // The built-in keyspaces cannot move. While they are small, voters and storage members count alike.
+        let builtIn = member.replicas.filter { !$0.group.isPlaced }.reduce(0) {
+            $0 + Int64(usage.groups[$1.group]?.bytes ?? 0)
+        }
+        host.weight = max(0, builtIn - weightMin)
+        host.measuredWeight = host.weight
+        if member.diskTotalBytes > 0 {
+            let usable = member.dataBytes + member.diskFreeBytes
+            host.roomBytes = Int64(member.diskFreeBytes) - Int64(usable / 100 * diskSparePercent)
+        }
+        return host
+    }
+
+    /// The nodes for a new keyspace: in as many zones as possible, and otherwise the lightest.
     ///
     /// - Returns: fewer than `count` if fewer nodes are available.
     package func nodes(forNew count: Int) -> [NodeID] {
-        var chosen: [NodeID] = []
-        while chosen.count < count, let next = best(beside: chosen, excluding: chosen) {
-            chosen.append(next.id)
+        var chosen: [Node] = []
+        while chosen.count < count,
+            let next = best(
+                beside: chosen.map(\.zone), where: { !chosen.contains($0.node) })
+        {
+            chosen.append(hosts[next].node)
         }
-        return chosen
+        return chosen.map(\.id)
     }
 
-    /// The placements to write, with at most one change each. Repairs come before voluntary moves.
+    /// The placements to write, with at most one change each. Repairs come first, and balance last.
     ///
     /// - Parameter revision: of group 0, at which the placements were read.
     package mutating func plan(revision: UInt64) -> [Placement] {
-        var changed: [Int] = []
-        var isChanged = [Bool](repeating: false, count: placements.count)
-        for isRepair in [true, false] {
-            for index in placements.indices where !isChanged[index] {
-                let old = placements[index]
-                guard let new = isRepair ? repaired(old, revision) : improved(old, revision) else {
-                    continue
-                }
-                count(old, by: -1)
-                count(new, by: 1)
-                (placements[index], isChanged[index]) = (new, true)
-                changed.append(index)
-            }
+        changed = []
+        for index in placements.indices {
+            if let next = repaired(index, revision) { change(index, to: next) }
         }
+        let zones = Set(available.map { hosts[$0].node.zone }).count
+        for index in placements.indices where hasCapacity {
+            if let next = relocated(index, zones: zones, revision) { change(index, to: next) }
+        }
+        balance(revision)
         return changed.map { placements[$0] }
     }
 
-    private func repaired(_ placement: Placement, _ revision: UInt64) -> Placement? {
-        var next = placement
-        // No node is left to erase these.
-        next.replicas.removeAll { $0.state == .retired && nodes[$0.node] == nil }
-        for replica in placement.replicas where replica.state == .joining {
-            if [.down, .leaving, nil].contains(nodes[replica.node]?.condition) {
-                next.set(.leaving, of: replica.id)
-            }
-        }
-        guard next == placement else { return next }
-        guard !placement.isDeleted, placement.nodes(.joining).isEmpty else { return nil }
-
-        let serving = placement.replicas.filter { $0.state == .serving }
-        guard
-            let old = serving.first(where: { [.leaving, nil].contains(nodes[$0.node]?.condition) })
-        else {
-            if serving.count > placement.replicasWanted { return shrunk(placement) }
-            guard serving.count < placement.replicasWanted, let node = target(for: placement) else {
-                return nil
-            }
-            return adding(node, to: placement, revision)
-        }
-        if nodes[old.node] != nil, let node = target(for: placement, replacing: old) {
-            return adding(node, to: placement, replacing: old, revision)
-        }
-        // As in the built-in groups, a member can be removed without a successor. The last replica stays.
-        guard serving.count > 1 else { return nil }
-        next.set(.leaving, of: old.id)
-        return next
+    mutating func change(_ index: Int, to next: Placement) {
+        count(index, by: -1)
+        placements[index] = next
+        count(index, by: 1)
+        changed.append(index)
+        sortAvailable()
     }
 
-    /// An offline restore starts a keyspace on every founding member.
-    private func shrunk(_ placement: Placement) -> Placement? {
-        let holders = placement.nodes(.serving)
-        func worth(_ replica: Placement.Replica) -> (Int, Int, Int) {
-            (
-                nodes[replica.node]?.condition == .available ? 1 : 0,
-                -zoneCount(holders.filter { $0 != replica.node }), -(counts[replica.node] ?? 0)
-            )
-        }
-        guard placement.nodes(.leaving).isEmpty,
-            let spare = placement.replicas.filter({ $0.state == .serving }).min(by: {
-                worth($0) < worth($1)
-            })
-        else { return nil }
-        var next = placement
-        next.set(.leaving, of: spare.id)
-        return next
-    }
+    // MARK: - Targets
 
-    private func improved(_ placement: Placement, _ revision: UInt64) -> Placement? {
-        guard hasCapacity, !placement.isDeleted, placement.isSettled else { return nil }
-        let holders = placement.nodes(.serving)
-        // A move needs the group's quorum at every step, so it waits while a replica is silent.
-        guard holders.allSatisfy({ [.available, .drained].contains(nodes[$0]?.condition) }) else {
-            return nil
-        }
-        let serving = placement.replicas.filter { $0.state == .serving }
-        for old in serving.sorted(by: {
-            (counts[$1.node] ?? 0, $0.node) < (counts[$0.node] ?? 0, $1.node)
-        }) {
-            guard let node = target(for: placement, replacing: old) else { continue }
-            let gain = zoneCount(holders.filter { $0 != old.node } + [node.id]) - zoneCount(holders)
-            let isWanted =
-                nodes[old.node]?.condition == .drained
-                || (counts[old.node] ?? 0) - (counts[node.id] ?? 0) >= 2
-            if gain > 0 || gain == 0 && isWanted,
-                let next = adding(node, to: placement, replacing: old, revision)
-            {
-                return next
-            }
-        }
-        return nil
-    }
+    var hasCapacity: Bool { joining < Self.joiningMax }
 
-    private var hasCapacity: Bool { joining.values.reduce(0, +) < Self.joiningMax }
+    func offset(of node: NodeID) -> Int? { offsets[node] }
+
+    func condition(of node: NodeID) -> Node.Condition? {
+        offsets[node].map { hosts[$0].node.condition }
+    }
 
     /// nil if the throttle makes the move wait.
-    private func adding(
-        _ node: Node, to placement: Placement, replacing old: Placement.Replica? = nil,
+    func adding(
+        _ target: Int, to placement: Placement, replacing old: Placement.Replica? = nil,
         _ revision: UInt64
-    )
-        -> Placement?
-    {
-        guard hasCapacity, joining[node.id] ?? 0 < Self.joiningPerNodeMax else { return nil }
+    ) -> Placement? {
+        guard hasCapacity, hosts[target].joining < Self.joiningPerNodeMax else { return nil }
         var next = placement
         next.replicas.append(
-            .init(Placement.replicaID(revision), on: node.id, .joining, replaces: old?.id))
+            .init(
+                Placement.replicaID(revision), on: hosts[target].node.id, .joining,
+                replaces: old?.id))
+        #if PlantedBugs
+            if PlantedBug.active == .moveRemovesFirst, let old { next.set(.leaving, of: old.id) }
+        #endif
         return next
     }
 
-    private func target(for placement: Placement, replacing old: Placement.Replica? = nil) -> Node?
-    {
-        best(
-            beside: placement.nodes(.serving).filter { $0 != old?.node },
-            excluding: placement.replicas.map(\.node))
-    }
-
-    private func best(beside holders: [NodeID], excluding taken: [NodeID]) -> Node? {
-        let zones = holders.compactMap { nodes[$0]?.zone }
-        func cost(_ node: Node) -> (Int, Int) {
-            (zones.count { $0 == node.zone }, counts[node.id] ?? 0)
+    /// The offset of the best node for another replica of a placement.
+    func target(for index: Int, replacing old: Placement.Replica? = nil) -> Int? {
+        let (placement, weight) = (placements[index], weights[index])
+        return best(beside: zones(of: placement, without: old)) {
+            (weight == Self.weightMin || weight <= $0.roomBytes)
+                && placement.replica(on: $0.node.id) == nil
         }
-        return available.lazy.filter { !taken.contains($0.id) }.min { cost($0) < cost($1) }
     }
 
-    private func zoneCount(_ holders: [NodeID]) -> Int {
-        Set(holders.compactMap { nodes[$0]?.zone }).count
+    /// One for each serving replica.
+    func zones(of placement: Placement, without old: Placement.Replica? = nil) -> [ZoneID] {
+        placement.replicas.compactMap { replica in
+            guard replica.state == .serving, replica.id != old?.id else { return nil }
+            return offsets[replica.node].map { hosts[$0].node.zone }
+        }
     }
 
-    private mutating func count(_ placement: Placement, by amount: Int) {
-        for replica in placement.replicas {
-            if replica.state == .joining { joining[replica.node, default: 0] += amount }
-            let isReplaced = placement.replicas.contains { $0.replaces == replica.id }
-            if replica.state == .joining || replica.state == .serving && !isReplaced {
-                counts[replica.node, default: 0] += amount
+    /// The lightest node of the zones that are least often among `zones`.
+    private func best(beside zones: [ZoneID], where isAllowed: (Host) -> Bool) -> Int? {
+        var best: (offset: Int, sharing: Int)?
+        for offset in available {
+            let sharing = zones.count { $0 == hosts[offset].node.zone }
+            guard sharing < best?.sharing ?? .max, isAllowed(hosts[offset]) else { continue }
+            if sharing == 0 { return offset }
+            best = (offset, sharing)
+        }
+        return best?.offset
+    }
+
+    private mutating func sortAvailable() {
+        available.sort { [hosts] in (hosts[$0].weight, $0) < (hosts[$1].weight, $1) }
+    }
+
+    private mutating func count(_ index: Int, by sign: Int) {
+        let (replicas, weight) = (placements[index].replicas, weights[index])
+        for replica in replicas {
+            if replica.state == .joining { joining += sign }
+            guard let offset = offsets[replica.node] else { continue }
+            if replica.state == .joining { hosts[offset].joining += sign }
+            let isReplaced = replicas.contains { $0.replaces == replica.id }
+            guard replica.state == .joining || replica.state == .serving && !isReplaced else {
+                continue
             }
+            hosts[offset].weight += Int64(sign) * weight
+            hosts[offset].traffic += Double(sign) * rates[index]
+            if weight > Self.weightMin { hosts[offset].measuredWeight += Int64(sign) * weight }
         }
     }
 }

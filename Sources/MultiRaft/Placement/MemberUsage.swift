@@ -1,0 +1,45 @@
+import Primitives
+
+/// What one member measures of itself. Rates are averages over about a minute.
+package struct MemberUsage: Hashable, Sendable {
+    package struct Replica: Hashable, Sendable {
+        package var group: GroupID
+        /// On disk, without the memtables.
+        package var bytes: UInt64
+        /// Writes and linearizable reads that this member served. The leader takes part in each.
+        package var requestsPerSecond: Double
+        /// Log entries that it committed.
+        package var entriesPerSecond: Double
+        /// nil unless this replica leads.
+        package var leaderTerm: Term?
+
+        package init(
+            _ group: GroupID, bytes: UInt64, requestsPerSecond: Double = 0,
+            entriesPerSecond: Double = 0, leaderTerm: Term? = nil
+        ) {
+            self.group = group
+            self.bytes = bytes
+            self.requestsPerSecond = requestsPerSecond
+            self.entriesPerSecond = entriesPerSecond
+            self.leaderTerm = leaderTerm
+        }
+    }
+
+    package var node: NodeID
+    /// That the process may use.
+    package var cores = 0.0
+    package var coresUsed = 0.0
+    /// The share of time for which the apply thread was busy, from 0 to 1.
+    package var applyBusy = 0.0
+    /// 0 if the file system reports no size.
+    package var diskTotalBytes: UInt64 = 0
+    /// By how much the data can grow, within the disk and the quota.
+    package var diskFreeBytes: UInt64 = 0
+    /// Its log or state machine has stalled lately (docs/operations/stalls.md).
+    package var hasStalled = false
+    package var replicas: [Replica] = []
+
+    package init(_ node: NodeID) { self.node = node }
+
+    package var dataBytes: UInt64 { replicas.reduce(0) { $0 + $1.bytes } }
+}
