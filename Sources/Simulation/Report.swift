@@ -151,6 +151,10 @@ package enum RarePath: String, CaseIterable, Hashable, Sendable {
     case seatReplaced
     /// The reconciler has brought a member out of all groups.
     case memberLeft
+    /// A replica that the planner moved away has been erased.
+    case replicaMoved
+    /// A leader hands over because the planner asked it to.
+    case leaderBalanced
     case damageFound
     case entryRepaired
     case voteUnknown

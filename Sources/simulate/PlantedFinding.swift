@@ -28,6 +28,7 @@
         private static let checkers: [([String], String)] = [
             (["does not end"], "progress"),
             (["the process ended"], "a precondition of the code itself"),
+            ([": a move "], "placement"),
             (["has leaders"], "election safety"),
             (["leader ", ", committed in"], "leader completeness"),
             (["writes another entry"], "log matching"),

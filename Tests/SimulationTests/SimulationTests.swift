@@ -12,6 +12,12 @@ import Testing
         #expect(report.paths[.election] ?? 0 > 0, "seed \(seed)")
     }
 
+    @Test func thePlannerMovesReplicasUnderFaults() {
+        let report = Simulation.run(SimulationOptions(seed: 9, cycles: 1))
+        #expect(report.failures == [])
+        #expect(report.paths[.replicaMoved] ?? 0 > 0)
+    }
+
     @Test func theSameSeedGivesTheSameTrace() {
         let options = SimulationOptions(seed: 6, cycles: 1)
         let first = Simulation.run(options)

@@ -162,6 +162,7 @@ extension World {
             }
             noteWitnesses(index, term, seat.group, raft.configuration)
             noteZoneRule(index, term, seat.group)
+            checkPlaced(Checks.EntryName(index: index, term: term), of: seat.group)
             if index == raft.commitIndex {
                 checkZones(index, term, seat.group, candidates)
                 checkCounted(index, term, raft)

@@ -84,7 +84,7 @@ extension World {
     /// Whether all these replicas may be lost now.
     func mayLose(_ seats: [Seat]) -> Bool {
         // A reconciler has no other seat for a node.
-        guard !reconciles, areFoundOut(without: seats) else { return false }
+        guard !reconciles, placing == nil, areFoundOut(without: seats) else { return false }
         return seats.allSatisfy { seat in
             // What others have lost may be here alone.
             let others = nodes.flatMap(\.seats).filter {

@@ -45,6 +45,8 @@ enum Event {
     case operatorActs
     /// Whoever leads group 0 looks whether the groups have the members that they should have.
     case reconcile
+    /// Each node looks at the placements.
+    case placement
     /// A reconciler's order arrives.
     case order(GroupOrder, node: Int)
     case mend(Mending)

@@ -122,7 +122,11 @@ extension World {
     func place(of replica: ReplicaID, in group: GroupID) -> Int? {
         let raw = replica.rawValue
         if raw <= UInt64(founders) { return Int(raw) - 1 }
-        return operatorState.places[replica]
+        guard group.isPlaced else { return operatorState.places[replica] }
+        // The IDs of a placement's replicas are unique only within its group.
+        return nodes.firstIndex { node in
+            node.seats.contains { $0.replica == replica && spec($0).id == group }
+        }
     }
 
     func post(_ notice: Notice, to node: Node) {

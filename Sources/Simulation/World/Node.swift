@@ -25,6 +25,8 @@ enum Notice {
     /// The reconciler's read of group 0 is served: how the groups stood before.
     case looked(seat: Int, [GroupView])
     case order(GroupOrder)
+    case placementRead(PlacementProcess.Read)
+    case leaderMove(LeaderMove)
     /// A promise has been made, or has run out: the group's deadline is another.
     case promised(seat: Int)
 }
@@ -67,6 +69,8 @@ final class Node {
     /// A log has been begun on this disk: an empty device has forgotten it.
     var hasLog = false
     var seats: [Seat] = []
+    /// The revision of group 0 up to which its seats follow the placements.
+    var hostedRevision: UInt64 = 0
 
     // The process.
     var core: MultiRaft?
@@ -97,6 +101,7 @@ final class Node {
     private(set) var alarms: [InGroup<Alarm>] = []
     var leases = LeaseKeeping()
     var watching = Watching()
+    var placement = PlacementProcess()
 
     init(number: Int, zone: ZoneID) {
         self.number = number
@@ -145,6 +150,7 @@ final class Node {
         alarms = []
         leases = LeaseKeeping()
         watching = Watching()
+        placement = PlacementProcess()
         for seat in seats {
             seat.isRunning = false
             seat.last = nil

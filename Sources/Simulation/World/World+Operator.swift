@@ -21,7 +21,9 @@ extension World {
 
     private func actAsOperator() {
         if profile.enables(.transfer), deedChance.below(3) == 0 { askForTransfer() }
-        if profile.enables(.membership), deedChance.below(2) == 0 {
+        if placing != nil {
+            if deedChance.below(3) == 0 { disturbPlacements() }
+        } else if profile.enables(.membership), deedChance.below(2) == 0 {
             if reconciles {
                 askForMembers()
             } else {
@@ -133,15 +135,20 @@ extension World {
     private func addSeat(
         _ node: Node, _ group: Int, _ configuration: Configuration, isWitness: Bool
     ) -> Seat? {
-        let hadSeat = node.seats.contains { $0.group == group }
         operatorState.nextReplica += 1
         let replica = ReplicaID(operatorState.nextReplica)
         operatorState.places[replica] = node.number
         let seat = newSeat(group, replica: replica, configuration)
         seat.isWitness = isWitness
+        return open(seat, at: node)
+    }
+
+    /// - Returns: nil when the node must start anew first.
+    func open(_ seat: Seat, at node: Node) -> Seat? {
+        let hadSeat = node.seats.contains { $0.group == seat.group }
         seat.givenAt = now
         node.seats.append(seat)
-        trace.note(now, "node \(node.id) gets seat \(replica) in group \(specs[group].id)")
+        trace.note(now, "node \(node.id) gets seat \(seat.replica) in group \(spec(seat).id)")
         guard !hadSeat else {
             stop(node, keeping: .everything)
             restartLater(node)
@@ -268,7 +275,7 @@ extension World {
         return false
     }
 
-    private func giveUp(_ seat: Seat, at node: Node) {
+    func giveUp(_ seat: Seat, at node: Node) {
         trace.note(now, "node \(node.id) gives up seat \(seat.replica)")
         // What is on its way to the log or to the state machine goes with the process.
         stop(node, keeping: .everything)

@@ -39,7 +39,7 @@ extension World {
         }
     }
 
-    private func deadline(of node: Node) -> MonotonicTime {
+    func deadline(of node: Node) -> MonotonicTime {
         MonotonicTime(nanoseconds: monotonic(node).nanoseconds + 1_000_000_000)
     }
 
@@ -100,12 +100,18 @@ extension World {
     private func write(
         _ next: Membership, over revision: Revision, at node: Node, _ place: Int
     ) {
+        write(next.encoded(), to: Self.recordKey, over: revision, at: node, place)
+    }
+
+    /// A compare-and-swap in group 0.
+    func write(_ value: Bytes, to key: Bytes, over revision: Revision, at node: Node, _ place: Int)
+    {
         let sequence = node.nextSequence
         node.nextSequence += 1
         node.proposals[sequence] = ProposalUnderWay(seat: place, asker: .steward, serial: 0)
         let command = RegisterCommand(
             id: ProposalID(node: node.id, incarnation: node.incarnation, sequence: sequence),
-            key: Self.recordKey, action: .compareAndPut(.modRevision(revision), next.encoded()))
+            key: key, action: .compareAndPut(.modRevision(revision), value))
         post(
             .propose(
                 NodeProposal(
@@ -164,7 +170,7 @@ extension World {
     ///
     /// - Parameter entry: by which the group loses one.
     private func noteRemoval(_ entry: Checks.EntryName, of group: Int) {
-        guard isOpen(entry, of: group) else { return }
+        guard reconciles, isOpen(entry, of: group) else { return }
         for other in specs.indices where other != group {
             guard let removal = removals[other], isOpen(removal, of: other) else { continue }
             fail(
@@ -252,7 +258,7 @@ extension World {
     /// Whether a seat that its group does not know is nobody's. With a reconciler, once its node has left all
     /// groups: until then that may lead group 0, and must see the others.
     func isAbandoned(_ seat: Seat, at node: Node) -> Bool {
-        guard reconciles else { return !seat.isWanted }
+        guard reconciles else { return !seat.isWanted && placing == nil }
         guard let leading = leader(of: system)?.seat else { return false }
         return membership(leading).record.removed.contains(node.id)
     }

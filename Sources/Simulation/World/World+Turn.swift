@@ -94,6 +94,8 @@ extension World {
             }
         case .looked(let seat, let views): takeSteps(node, seat, seeing: views)
         case .order(let order): carryOut(order, at: node)
+        case .placementRead(let next): continueLook(next, at: node)
+        case .leaderMove(let move): transferLeadership(for: move, at: node)
         case .promised(let seat): setDeadline(node, node.seats[seat])
         }
     }
@@ -163,6 +165,7 @@ extension World {
                 if confirmed(token, node, node.seats[place]) || looked(token, node, place) {
                     continue
                 }
+                if placementReadEnded(token, node, isServed: true) { continue }
                 if probeReadServed(token, node) { continue }
                 guard let read = node.reads.removeValue(forKey: token) else { continue }
                 noteLeaseRead(token, node.seats[place], node)
@@ -172,6 +175,7 @@ extension World {
         }
         for failed in effects.readsFailed {
             if confirmed(failed.id, node, nil) || looked(failed.id, node, nil) { continue }
+            if placementReadEnded(failed.id, node, isServed: false) { continue }
             reach(.readRefused)
             if failed.failure == .overloaded { probeReadRefused(failed.id, node) }
             guard let read = node.reads.removeValue(forKey: failed.id) else { continue }

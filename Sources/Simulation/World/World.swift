@@ -109,6 +109,8 @@ final class World {
     let reconciles: Bool
     /// By group, the entry by which the reconciler last took a voter out of it.
     var removals: [Int: Checks.EntryName] = [:]
+    /// nil unless the planner moves groups between the nodes.
+    var placing: Placing?
     /// Clients of an earlier part of the same history.
     var clientsBefore = 0
 
@@ -135,15 +137,18 @@ final class World {
         profile = .quiet
         cyclesLeft = options.cycles
         let drawnFounders = shape.pick([3, 3, 3, 5])
-        founders = stage?.founders ?? drawnFounders
+        let placing = stage == nil ? Placing(options) : nil
+        self.placing = placing
+        let givenFounders = placing == nil ? stage?.founders : Placing.founders
+        founders = givenFounders ?? drawnFounders
         var foundingChance = Chance(seed: options.seed, stream: 6)
         var founding =
-            stage == nil && !options.isTraced
+            givenFounders == nil && !options.isTraced
             ? Founding(founders: drawnFounders, chance: &foundingChance)
-            : Founding(alike: stage?.founders ?? drawnFounders)
+            : Founding(alike: givenFounders ?? drawnFounders)
         let changesMembers = stage == nil && !options.isTraced && hurtProfile.enables(.membership)
         var ownChance = Chance(seed: options.seed, stream: 15)
-        reconciles = ownChance.below(8) == 0 && changesMembers
+        reconciles = ownChance.below(8) == 0 && changesMembers && placing == nil
         reconcilerChance = ownChance
         if reconciles { founding.suitReconciler() }
         self.founding = founding
@@ -156,7 +161,7 @@ final class World {
                 GroupSpec(id: GroupID(3), machine: .registers, share: 2),
             ]
         if reconciles { groups.append(GroupSpec(id: .system, machine: .registers, share: 0)) }
-        specs = groups
+        specs = placing == nil ? groups : Placing.specs
         var shellChance = Chance(seed: options.seed, stream: 14)
         hasDaemonsShell = shellChance.below(6) == 0 && stage == nil && !options.isTraced
         var drawn = Self.settings(&shape)
@@ -173,12 +178,14 @@ final class World {
             maxForwardBytes: [300, 1 << 20][shape.below(2)],
             startsAtFirst: settings.hibernationTicks == nil ? 256 : 1)
         checks = Checks(groups: specs.count)
-        let count = stage?.founders ?? founders + (reconciles ? 4 : 2)
+        let count =
+            placing == nil ? stage?.founders ?? founders + (reconciles ? 4 : 2) : Placing.nodes
         network = Network(nodes: count)
         for number in 0..<count {
             nodes.append(Node(number: number, zone: founding.zone(of: number)))
         }
         found()
+        if placing != nil { foundStorageMembers() }
         let clientCount = isStaged ? 0 : 3 + shape.below(6)
         for number in 0..<clientCount { clients.append(Client(number: number)) }
     }
@@ -220,6 +227,7 @@ final class World {
         beginSessions()
         beginRecords()
         beginReconciling()
+        if placing != nil { schedule(.placement, in: 0) }
         beginHurting()
     }
 
@@ -314,6 +322,7 @@ final class World {
         case .deed: doDeed()
         case .operatorActs: operatorActs()
         case .reconcile: reconcile()
+        case .placement: followPlacements()
         case .order(let order, let number): deliver(order, to: nodes[number])
         case .mend(let mending): mend(mending)
         case .heal: heal()
