@@ -88,6 +88,7 @@ keyspace-access  full  first   Tests/Keyspaces/access_test.py
 keyspace-backups full  second  Tests/Recovery/keyspaces_test.py
 fhir-bases       full  first   Tests/Keyspaces/fhir_bases_test.py
 scaling          full  second  Tests/Keyspaces/scaling_test.py
+capacity         full  second  Tests/Keyspaces/capacity_test.py
 maintenance      full  second  Tests/Operations/maintenance_test.py
 self-rebuild     full  second  Tests/Operations/rebuild_test.py
 failures         full  second  Tests/Durability/failures_test.py

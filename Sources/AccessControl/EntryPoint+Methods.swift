@@ -142,6 +142,7 @@ extension EntryPoint {
             MethodPath.Keyspaces.delete,
             EntryPoint(administer, Spine_V1_DeleteKeyspaceRequest.self, approved: true)
         ),
+        (MethodPath.Capacity.get, EntryPoint(.duty(.monitor)).withoutQuorum),
         (MethodPath.Members.get, EntryPoint(.user).withoutQuorum),
         (
             MethodPath.Members.change,

@@ -4,6 +4,7 @@ import MultiRaft
 import NIOCore
 import Primitives
 import RPC
+import StoreAPI
 import Synchronization
 import Threading
 
@@ -22,6 +23,7 @@ package final class Node: Sendable {
     let membership: MembershipManager
     let placements: PlacementManager
     package let forwarding: ForwardingLinks
+    package let usage: any UsageAccounting
     let alarms: AlarmManager
     let level: LevelManager
     let prober: PeerProber
@@ -145,6 +147,8 @@ package final class Node: Sendable {
             changed: { [placementKeeper] in placementKeeper.wake() })
         placements = PlacementManager(
             context, membership: membership, host: host, keeper: placementKeeper)
+        let monitor = UsageMonitor(context, storage: storage, placements: placements)
+        usage = monitor
         prober = PeerProber(
             context: context, clock: clock, level: level, transport: transport, roster: roster,
             offerChanged: { [keeper = membership.keeper] in keeper.wake() })
@@ -156,6 +160,7 @@ package final class Node: Sendable {
             context, storage: storage, proposer: proposer, reads: reads, replicator: replicator,
             watching: watching, alarms: alarms, zones: zones, prober: prober)
         later.node = self
+        addMetrics { monitor.metricsText }
         addMetrics { [healing] in healing.metricsText }
         addMetrics { [rotation] in KeyRotation.metricsText(of: rotation) }
     }

@@ -137,6 +137,16 @@ package enum MethodPath {
         package static let delete = "/spine.v1.Keyspaces/Delete"
     }
 
+    package enum Capacity {
+        package static let get = "/spine.v1.Capacity/Get"
+    }
+
+    /// On the peer port only.
+    package enum Balancing {
+        package static let measure = "/spine.v1.Balancing/Measure"
+        package static let transferLeader = "/spine.v1.Balancing/TransferLeader"
+    }
+
     package enum Clocks {
         package static let get = "/spine.v1.Clocks/Get"
     }

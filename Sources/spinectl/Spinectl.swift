@@ -17,7 +17,7 @@ struct Spinectl: AsyncParsableCommand {
             ApprovalCommand.self,
             QueryCommand.self, HistoryCommand.self, StatusCommand.self, MembersCommand.self,
             MemberCommand.self, KeyspaceCommand.self, ZonesCommand.self, AutopilotCommand.self,
-            AlarmCommand.self,
+            AlarmCommand.self, CapacityCommand.self,
             RetentionCommand.self,
             HoldCommand.self, SnapshotCommand.self, BackupCommand.self, DrillCommand.self,
             UpgradeCommand.self, FHIRCommand.self, PDSCommand.self, CertCommand.self,

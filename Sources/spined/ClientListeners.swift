@@ -42,6 +42,9 @@ struct ClientListeners {
         let scheduler = BackupScheduler(store: direct, archive: archive, logger: logger)
         let auditArchiver = AuditArchiver(store: direct, access: access, logger: logger)
         node.addMetrics { scheduler.metrics() + auditArchiver.metrics() }
+        let balancing = BalancingService(store: direct, usage: node.usage) {
+            node.forwarding.client(of: $0, isLasting: false)
+        }
         let local = LocalClient(limits: node.configuration.storeLimits)
         let services = [
             AuthService(access).methods, AccessService(access).methods,
@@ -50,6 +53,7 @@ struct ClientListeners {
             ZoneService(store: store).methods, LockService(client: local).methods,
             ElectionService(client: local).methods, UpgradeService(store: store).methods,
             ClockService(store: store).methods, MembersService(store: store).methods,
+            CapacityService(store: store, balancing: balancing).methods,
             BackupService(store: store, scheduler: scheduler).methods,
             KeyspacesService(store: store, backups: scheduler).methods,
         ]
@@ -80,7 +84,8 @@ struct ClientListeners {
             settings: forwardedSettings,
             methods: KeyspaceRouter(store: direct, connections: nil).routingWithBases(own).merging(
                 exports.archiveMethods
-            ) { $1 }.merging(FHIRListeners.forwarded.methods) { $1 },
+            ) { $1 }.merging(FHIRListeners.forwarded.methods) { $1 }
+                .merging(balancing.methods) { $1 },
             gates: store.gates, group: eventLoops, logger: logger)
         node.forwarding.serve(with: forwarded)
         let status = HTTPStatusService(store: direct, gateway: JSONGateway(client: local))
@@ -102,8 +107,9 @@ struct ClientListeners {
             exports: exports,
             backups: Task {
                 async let audit: Void = auditArchiver.run()
+                async let polls: Void = balancing.run()
                 await scheduler.run()
-                await audit
+                _ = await (audit, polls)
             }, node: node)
     }
 

@@ -30,7 +30,7 @@ GROUPS = [
     ({"operator"}, ("Cluster/MemberAdd Cluster/MemberRemove Cluster/MemberUpdate Cluster/MemberPromote Maintenance/Defragment "
                    "Maintenance/Hash Maintenance/HashKV Maintenance/MoveLeader Zones/Require Zones/Prefer Zones/Override "
                    "Upgrade/Hold Upgrade/Finalize Members/Change Keyspaces/Create")),
-    (MONITORS, "Backup/Status Recovery/Status"),
+    (MONITORS, "Backup/Status Recovery/Status Capacity/Get"),
     ({"backup", "recovery"}, "Backup/TakePoint"),
     ({"recovery"}, ("Backup/Enable Backup/Disable Backup/Sign Backup/Release Backup/Reinstate Maintenance/Snapshot "
                    "Recovery/CreateSnapshot Recovery/BeginRestore Recovery/ApplyRestoreRows Recovery/FinishRestore "
@@ -76,8 +76,8 @@ def grpc_paths():
         package = service = None
         for word, name in re.findall(r"^\s*(package|service|rpc) ([\w.]+)", proto.read_text(), re.MULTILINE):
             package, service = name if word == "package" else package, name if word == "service" else service
-            # These two are not served on the client port.
-            if word == "rpc" and service not in ("Archive", "FHIRForwarding"):
+            # These are not served on the client port.
+            if word == "rpc" and service not in ("Archive", "Balancing", "FHIRForwarding"):
                 paths[f"{service}/{name}"] = f"/{package}.{service}/{name}"
     return paths
 

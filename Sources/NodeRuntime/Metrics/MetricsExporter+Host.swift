@@ -1,12 +1,18 @@
 import Glibc
 import TransportSecurity
 
+extension DataDirectory {
+    /// The log and the state may be on volumes of their own.
+    var fullestFileSystem: FileSystemUsage? {
+        reserves.compactMap { FileSystemUsage(of: $0.directory) }.min {
+            $0.freeShare < $1.freeShare
+        }
+    }
+}
+
 extension MetricsExporter {
-    /// The log and the state may be on volumes of their own. The fullest one is reported.
     var diskLines: [MetricLine] {
-        let fullest = storage.directory.reserves.compactMap { FileSystemUsage(of: $0.directory) }
-            .min { $0.freeShare < $1.freeShare }
-        guard let fullest else { return [] }
+        guard let fullest = storage.directory.fullestFileSystem else { return [] }
         return [
             MetricLine(
                 name: "spine_disk_free_bytes",
@@ -20,7 +26,7 @@ extension MetricsExporter {
     }
 }
 
-private struct FileSystemUsage {
+struct FileSystemUsage {
     /// Available to users without privileges.
     let freeBytes: UInt64
     let totalBytes: UInt64

@@ -38,6 +38,9 @@ final class Histogram: Sendable {
         }
     }
 
+    /// The sum of all observations.
+    var seconds: Double { state.withLock { $0.sum } }
+
     /// Prometheus text exposition format 0.0.4.
     func write(name: String, help: String, into text: inout String) {
         let state = state.withLock { $0 }
@@ -124,17 +127,19 @@ struct MetricLine {
 
 /// What the kernel says of this process: the standard process metrics of Prometheus clients.
 enum ProcessStatistics {
-    static func lines() -> [MetricLine] {
-        var lines: [MetricLine] = []
+    static var cpuSeconds: Double {
         var usage = rusage()
         getrusage(__rusage_who_t(RUSAGE_SELF.rawValue), &usage)
-        let cpu =
-            Double(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec)
+        return Double(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec)
             + Double(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1e6
+    }
+
+    static func lines() -> [MetricLine] {
+        var lines: [MetricLine] = []
         lines.append(
             MetricLine(
                 name: "process_cpu_seconds_total", help: "User and system CPU time in seconds.",
-                type: "counter", samples: [("", "\(cpu)")]))
+                type: "counter", samples: [("", "\(cpuSeconds)")]))
         if let pages = kernelNumber(in: "/proc/self/statm", at: 1) {
             lines.append(
                 MetricLine(

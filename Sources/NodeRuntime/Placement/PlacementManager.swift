@@ -18,6 +18,7 @@ final class PlacementManager: NodeComponent {
     let context: NodeContext
     let membership: MembershipManager
     let host: ReplicaHost
+    let usage: UsageBoard
     private let keeper: MembershipKeeper
     private let silentSince = Mutex<[NodeID: ContinuousClock.Instant]>([:])
 
@@ -30,6 +31,7 @@ final class PlacementManager: NodeComponent {
         self.membership = membership
         self.host = host
         self.keeper = keeper
+        usage = UsageBoard(roster: membership.roster)
     }
 
     /// Until the task is cancelled.
@@ -121,7 +123,7 @@ final class PlacementManager: NodeComponent {
             return PlacementPlanner.Node(
                 member.node, zone: zones[member.node] ?? .unknown, condition)
         }
-        return PlacementPlanner(nodes: nodes, placements: records.placements)
+        return PlacementPlanner(nodes: nodes, placements: records.placements, usage: usage.current)
     }
 
     /// - Returns: whether there is more to do soon.

@@ -9,6 +9,12 @@ final class StallMonitor: Sendable {
     private let logStalled = Counter()
     private let applyStalled = Counter()
     private let handovers = Counter()
+    private let begun = Counter()
+
+    /// A leader that hands over because it is slow counts as a stall, too.
+    var summary: (begun: Int, isLasting: Bool) {
+        (begun.value + handovers.value, logStalled.value + applyStalled.value > 0)
+    }
 
     /// - Parameter served: groups that clients know. Thousands of others may stall at once, and are logged
     ///   at debug level.
@@ -17,6 +23,7 @@ final class StallMonitor: Sendable {
             switch alarm.value {
             case .raised(.stalled(let part)):
                 (part == .log ? logStalled : applyStalled).add(1)
+                begun.add()
                 logger.log(
                     level: served.contains(alarm.group) ? .warning : .debug,
                     "storage has stalled: check this node's disk",
