@@ -13,7 +13,7 @@ ETCD = "/usr/bin/etcd"
 ETCD_SERVING_SECONDS_MAX = 600
 REST_SECONDS = 0.5
 SYNCS = "etcd_disk_wal_fsync_duration_seconds"
-# Of a core, over all nodes of a cluster: heartbeats and timers use less.
+# Of a core, for each three nodes of a cluster: heartbeats and timers use less.
 REST_SHARE = 0.10
 REST_SECONDS_MAX = 300
 
@@ -31,7 +31,7 @@ def cpu_at_rest(nodes, name):
     while True:
         time.sleep(REST_SECONDS)
         before, used = used, cpu(nodes)
-        if used - before < REST_SHARE * REST_SECONDS:
+        if used - before < REST_SHARE * REST_SECONDS * max(1, len(nodes) / 3):
             return used
         if time.monotonic() > deadline:
             raise ClusterError(f"{name} is still busy {REST_SECONDS_MAX} s after the load")
