@@ -101,11 +101,12 @@ let package = Package(
         pure("StorageEngine", ["Primitives"]),
         pure("BoltFile", ["Primitives"]),
         pure("RecordStore", ["Primitives", "RecordModel", "StorageEngine", heap]),
+        pure("Transfers", ["Primitives", "RecordModel"]),
         pure(
             "Simulation",
             [
                 "Primitives", "Consensus", "ReplicatedLog", "MultiRaft", "RecordModel",
-                "StorageEngine", "RecordStore", heap,
+                "StorageEngine", "RecordStore", "Transfers", heap,
             ]),
         pure("JSON"),
         pure("Diagnosis"),
@@ -238,7 +239,7 @@ let package = Package(
                 "AccessControl", "AccessModel", "AuditTrail",
                 "BackupRepository", "BoltFile", "Consensus", "Cryptography", "MultiRaft",
                 "ObjectStorage", "Primitives", "RPC", "RecordModel",
-                "RecordStore", "ServiceSupport", "Threading",
+                "RecordStore", "ServiceSupport", "Threading", "Transfers",
                 "TransportSecurity", "WireProtocol", log, nioCore, protobuf,
             ]),
         api(
@@ -343,6 +344,7 @@ let package = Package(
             name: "OperatorTools",
             dependencies: [
                 "Diagnosis", "Gzip", "RPC", "SpineClient", "TransportSecurity", "WireProtocol",
+                "Primitives", "RecordModel", "Threading", "Transfers",
                 "YAMLReading", log, nioCore, nioHTTP1, nioPosix, protobuf,
             ],
             swiftSettings: strict),
@@ -376,6 +378,7 @@ let package = Package(
                 "FHIRTools", "Threading", "BackupRepository", "Cryptography", "ObjectStorage",
                 "RecoveryTools", "AccessModel", "AuditTrail", "BearerTokens", "CertificateTools",
                 arguments, unixSignals, "FHIRCore", "NodeRuntime", "Diagnosis", "OperatorTools",
+                "Transfers",
             ],
             swiftSettings: strict),
 
@@ -524,7 +527,7 @@ let computing: Set = [
 ]
 let needed: Set = [
     "CChecksum", "Primitives", "Consensus", "MultiRaft", "ReplicatedLog", "RecordModel",
-    "StorageEngine", "RecordStore",
+    "StorageEngine", "RecordStore", "Transfers",
 ]
 if Context.environment["SPINE_PART"] == "computing" {
     package.targets.removeAll { !computing.contains($0.name) && !needed.contains($0.name) }

@@ -26,6 +26,14 @@
         case heartbeatTellsTooMuch
         case handsOutBeforeItIsDurable
         case truncatesAheadOfPersisted
+        // Transfers
+        case fenceLetsWritesThrough
+        case lateFenceApplied
+        case transferDropsResponses
+        case lastChangesNotCopied
+        case mergeKeepsSubRevisions
+        case mergeTakesOneRevision
+        case shardReleasedTooEarly
         // Reads
         case readsWithoutAsking
         case readsBeforeTheTermCommits
@@ -116,6 +124,13 @@
             case .handsOutBeforeItIsDurable: "the state machine gets ahead of its own log"
             case .truncatesAheadOfPersisted:
                 "the log forgets what the state machine has not on disk"
+            case .fenceLetsWritesThrough: "a write to a replaced shard is lost"
+            case .lateFenceApplied: "an aborted cutover leaves both sides closed"
+            case .transferDropsResponses: "a token is applied again after a split"
+            case .lastChangesNotCopied: "a split loses the writes just before its fence"
+            case .mergeKeepsSubRevisions: "a merge loses changes that share a revision"
+            case .mergeTakesOneRevision: "a key's revision falls after a merge"
+            case .shardReleasedTooEarly: "an old and a new shard both take writes"
             case .readsWithoutAsking: "a deposed leader answers reads"
             case .readsBeforeTheTermCommits: "a new leader answers reads below what is committed"
             case .readsBeforeTheyAreApplied: "a read is answered before its index is applied"

@@ -65,6 +65,9 @@ extension Command {
         case .expunge(let key):
             writer.write(BodyTag.expunge)
             writer.writeLengthPrefixed(key)
+        case .transfer(let command):
+            writer.write(BodyTag.transfer)
+            command.encode(into: &writer)
         }
         return writer.bytes
     }
@@ -80,7 +83,7 @@ extension Command {
         }
         guard at < bytes.count else { return .first }
         switch bytes[at] {
-        case BodyTag.restore, BodyTag.derived, BodyTag.expunge, BodyTag.actor:
+        case BodyTag.restore, BodyTag.derived, BodyTag.expunge, BodyTag.actor, BodyTag.transfer:
             return ClusterLevel.two.semantics
         default: return .first
         }
@@ -153,6 +156,7 @@ extension Command {
         case BodyTag.restore: body = .restore(try RestoreCommand(decoding: &reader))
         case BodyTag.derived: body = .derived(try DerivedCommand(decoding: &reader))
         case BodyTag.expunge: body = .expunge(key: Bytes(try reader.readLengthPrefixed("key")))
+        case BodyTag.transfer: body = .transfer(try TransferCommand(decoding: &reader))
         default:
             throw .invalid(field: "body", offset: at)
         }
@@ -177,6 +181,7 @@ extension Command {
         static let expunge: UInt8 = 16
         /// Not a body: the actor's name follows, and then the body's tag.
         static let actor: UInt8 = 17
+        static let transfer: UInt8 = 18
     }
 }
 

@@ -49,6 +49,8 @@ package struct Command: Hashable, Sendable {
         /// Erases every version of a key, whatever the retention and the holds, and leaves an expunge marker
         /// (docs/formats/record-tables.md, "Expunge"). Only at cluster level 2 and above.
         case expunge(key: Bytes)
+        /// Only at cluster level 2 and above.
+        case transfer(TransferCommand)
     }
 
     package var id: ProposalID

@@ -10,6 +10,21 @@ package struct KeyspaceMetadata: Hashable, Sendable {
     package var holds: [RetentionHold]
     /// In ascending order of ID. Only ID and granted time are kept: a restored lease starts again.
     package var leases: [Lease]
+    package var merge: Merge?
+    /// Only in a recovery point's copy of a shard.
+    package var shardMap: ShardMap?
+
+    /// The last merge of two shards. Up to its revision, a higher revision may have an earlier timestamp.
+    package struct Merge: Hashable, Sendable {
+        package var revision: Revision
+        /// No version up to the revision is newer.
+        package var microseconds: UInt64
+
+        package init(revision: Revision, microseconds: UInt64) {
+            self.revision = revision
+            self.microseconds = microseconds
+        }
+    }
 
     package init(retention: Retention? = nil, holds: [RetentionHold] = [], leases: [Lease] = []) {
         self.retention = retention
@@ -18,7 +33,9 @@ package struct KeyspaceMetadata: Hashable, Sendable {
             .sorted { $0.id < $1.id }
     }
 
-    package var isEmpty: Bool { retention == nil && holds.isEmpty && leases.isEmpty }
+    package var isEmpty: Bool {
+        retention == nil && holds.isEmpty && leases.isEmpty && merge == nil && shardMap == nil
+    }
 
     package var encoded: Bytes {
         var writer = ByteWriter()
@@ -35,6 +52,10 @@ package struct KeyspaceMetadata: Hashable, Sendable {
             writer.write(lease.id.rawValue)
             writer.writeVarint(UInt64(lease.seconds))
         }
+        guard merge != nil || shardMap != nil else { return writer.bytes }
+        writer.writeRevision(merge?.revision ?? .none)
+        writer.writeVarint(merge?.microseconds ?? 0)
+        writer.writeOptional(shardMap?.encoded)
         return writer.bytes
     }
 
@@ -63,6 +84,19 @@ package struct KeyspaceMetadata: Hashable, Sendable {
             else { throw .invalid(field: "lease", offset: at) }
             leases.append(
                 Lease(id: id, seconds: seconds, generation: .zero))
+        }
+        if reader.remaining > 0 {
+            let at = reader.offset
+            let found = Merge(
+                revision: try reader.readBoundedRevision("merge"),
+                microseconds: try reader.readVarint("merge"))
+            merge = found.revision > .none ? found : nil
+            if let map = try reader.readOptional("shardMap") {
+                shardMap = try ShardMap(decoding: map)
+            }
+            guard merge != nil || shardMap != nil else {
+                throw .invalid(field: "merge", offset: at)
+            }
         }
         try reader.expectEnd()
     }

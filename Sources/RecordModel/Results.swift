@@ -89,6 +89,10 @@ package enum CommandRefusal: Error, Hashable, Sendable {
     case noSpace
     /// Members hold different data (`AlarmSet.corrupt`): clients change nothing.
     case corrupt
+    /// The keyspace is the target of a transfer, or a source that one has fenced.
+    case closed
+    /// A step that does not fit the keyspace's `TransferState`; the text says why.
+    case transferMismatch(String)
     /// The entry's bytes could not be decoded: refused by every replica alike, changes nothing.
     case malformed(String)
 }
@@ -126,6 +130,8 @@ package enum CommandResult: Hashable, Sendable {
     case indexed
     /// The number of versions erased, deletions included. With 0 the revision has not changed.
     case expunged(versions: Int)
+    /// The state after the command, whether or not its sequence matched.
+    case transfer(TransferState)
 }
 
 /// Where a restore into a keyspace stands.

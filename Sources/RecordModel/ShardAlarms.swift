@@ -41,6 +41,7 @@ extension Command.Body {
         case .write(let batch, _): batch.puts
         case .derived(.txn(let txn, _, _, _)): Operation.txn(txn).puts
         case .derived: true
+        case .transfer(let command): command.addsRecords
         case .lease(.grant), .restoreBegin, .restoreRows, .restore(.begin): true
         case .restore(.activate), .restore(.abort), .expunge: false
         // Whoever wants to delete through one needs one, and their number is bounded.
@@ -53,6 +54,7 @@ extension Command.Body {
         case .operation(let operation): operation.changesState
         case .write, .compact, .restoreBegin, .restoreRows, .restoreFinish, .restoreActivate: true
         case .restore(.begin), .restore(.activate), .derived, .expunge: true
+        case .transfer(let command): command.addsRecords
         // A restore that an alarm has stopped must be able to roll back.
         case .restore(.abort): false
         case .lease(.grant), .lease(.revoke), .lease(.openSession), .lease(.closeSession): true
@@ -62,6 +64,16 @@ extension Command.Body {
         case .lease(.expire), .lease(.checkpoint), .lease(.renew), .alarms: false
         // Not by them. But what it lets go may be all that is left of what was damaged.
         case .retention(.advance): true
+        }
+    }
+}
+
+extension TransferCommand {
+    /// No alarm stops the other steps, so that a fenced keyspace can always serve again.
+    fileprivate var addsRecords: Bool {
+        switch step {
+        case .begin, .copy: true
+        case .open, .abandon, .fence, .release: false
         }
     }
 }

@@ -26,6 +26,7 @@ struct AppliedState: Hashable, Sendable {
     var restore: RestoreState?
     /// During a restore, those of the recovery point; its own gap is added by the activation.
     var skippedRevisions = SkippedRevisions.none
+    var transfer = TransferState()
 
     struct Floors: Hashable, Sendable {
         var compact = Revision.none
@@ -40,8 +41,9 @@ struct AppliedState: Hashable, Sendable {
     /// Where the history floor stands when nobody has set a retention, or a hold.
     var impliedHistoryFloor: Revision { keyspace.retainsAllVersions ? .none : compactRevision }
 
-    /// Reads and writes are refused with it while a restore has begun and not been activated.
+    /// Reads and writes are refused with it while a restore has begun and not been activated, or a transfer is loading.
     var refusal: CommandRefusal? {
+        if transfer.phase == .loading { return .closed }
         guard let restore, restore.progress.phase != .active else { return nil }
         return .restoring(restoreID: restore.progress.restoreID)
     }
@@ -73,8 +75,10 @@ struct RestoreState: Hashable, Sendable {
 }
 
 extension AppliedState {
-    /// Written only after a `RestoreCommand`, and so only at cluster level 2.
-    static let formatVersion: UInt8 = 5
+    /// Written only after a `TransferCommand`, and so only at cluster level 2.
+    static let formatVersion: UInt8 = 6
+    /// Written only after a `RestoreCommand`, likewise.
+    private static let formatVersionWithoutTransfer: UInt8 = 5
     /// Has no skipped revisions and no floors to roll a restore back to.
     private static let formatVersionWithoutSkips: UInt8 = 4
     /// Has no history floor: written where that is the implied one, also in a restore.
@@ -84,12 +88,14 @@ extension AppliedState {
 
     func encode(group: GroupID) -> Bytes {
         var writer = ByteWriter(reserving: 96)
-        let statesSkips = !skippedRevisions.isEmpty || restore?.floorsBefore != nil
+        let statesTransfer = transfer.sequence > 0
+        let statesSkips =
+            statesTransfer || !skippedRevisions.isEmpty || restore?.floorsBefore != nil
         let statesFloor =
             statesSkips || historyFloor != impliedHistoryFloor || restore?.historyFloor != nil
         writer.write(
             statesSkips
-                ? Self.formatVersion
+                ? statesTransfer ? Self.formatVersion : Self.formatVersionWithoutTransfer
                 : statesFloor ? Self.formatVersionWithoutSkips : Self.formatVersionImplyingFloor)
         writer.write(keyspace.rawValue)
         writer.writeVarint(appliedIndex.rawValue)
@@ -118,6 +124,7 @@ extension AppliedState {
                 writer.writeVarint(UInt64(bitPattern: floors.history.rawValue))
             }
         }
+        if statesTransfer { transfer.encode(into: &writer) }
         return writer.seal(under: KeyLayout.applied(group))
     }
 
@@ -169,6 +176,9 @@ extension AppliedState {
                     history: try reader.readRevision("restore.historyFloorBefore"))
                 restore?.floorsBefore = floors
             }
+        }
+        if version > Self.formatVersionWithoutTransfer {
+            transfer = try TransferState(decoding: &reader)
         }
         try reader.expectEnd()
     }

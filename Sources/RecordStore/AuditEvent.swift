@@ -14,6 +14,8 @@ package enum AuditEvent: Hashable, Sendable {
     case restoreBegun(restoreID: String, revision: Revision, discardedID: String?)
     case restoreActivated(restoreID: String, SkippedRevisions.Gap, historyFloor: Revision)
     case restoreAborted(restoreID: String, rowsDropped: UInt64)
+    /// A transfer has changed the phase.
+    case transferred(id: String, TransferState.Phase, revision: Revision)
     /// `revision` is the expunge marker's.
     case expunged(revision: Revision, versions: Int)
 }

@@ -31,9 +31,12 @@ extension RecordReader {
         guard leases.count <= limit else {
             throw .mismatch("keyspace \(keyspace) has more than \(limit) leases, a backup's limit")
         }
-        return KeyspaceMetadata(
+        var metadata = KeyspaceMetadata(
             retention: status.retention == .initial(of: keyspace) ? nil : status.retention,
-            holds: status.holds.filter { !$0.isForBackup }, leases: leases)
+            holds: status.holds.filter { !$0.isInternal }, leases: leases)
+        metadata.merge = try reading { () throws(RecordStoreError) in try uncheckedShard.lastMerge()
+        }
+        return metadata
     }
 
     /// Whether a key has been expunged after a recent revision. It reads every change since.

@@ -13,7 +13,7 @@ extension RecordReader {
         return try reading { () throws(RecordStoreError) in try changes(read, shard) }
     }
 
-    private func changes(
+    func changes(
         _ read: ChangeRead, _ shard: ShardView
     ) throws(RecordStoreError) -> ChangePage {
         let end = VersionPosition(revision: shard.revision.next, subRevision: 0)

@@ -7,6 +7,8 @@ import StorageEngine
 /// read is refused.
 package struct RecordReader: Sendable {
     let view: any ReadView
+    /// For size estimates only.
+    let engine: any StorageEngine
     let layout: KeyLayout
     private let state: AppliedState
     let counter: KeyCounter
@@ -19,10 +21,12 @@ package struct RecordReader: Sendable {
 
     /// - Parameter epoch: of `keyCounts`, asked for before the view was made.
     init(
-        view: any ReadView, layout: KeyLayout, generation: UInt64, _ keyCounts: SharedKeyCounts,
+        view: any ReadView, of engine: any StorageEngine, layout: KeyLayout, generation: UInt64,
+        _ keyCounts: SharedKeyCounts,
         epoch: UInt64
     ) throws(RecordStoreError) {
         self.view = view
+        self.engine = engine
         self.layout = layout
         self.generation = generation
         state = try AppliedState.load(from: view, layout)
@@ -38,6 +42,7 @@ package struct RecordReader: Sendable {
     package var newestTimestamp: HybridTimestamp { state.newestTimestamp }
     package var effectDigest: EffectDigest { state.digest }
     package var restoreProgress: RestoreProgress { state.restoreProgress }
+    package var transfer: TransferState { state.transfer }
     package var alarms: ShardAlarms { state.alarms }
     package var skippedRevisions: SkippedRevisions { state.skippedRevisions }
 

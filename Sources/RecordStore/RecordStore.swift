@@ -120,6 +120,7 @@ package final class RecordStore: Sendable {
         }
     }
     package var alarms: ShardAlarms { shared.withLock { $0.state.alarms } }
+    package var transferPhase: TransferState.Phase { shared.withLock { $0.state.transfer.phase } }
     package var restoreProgress: RestoreProgress {
         shared.withLock { $0.state.restoreProgress }
     }
@@ -261,7 +262,7 @@ package final class RecordStore: Sendable {
             try once ? engine.makeReadOnceView() : engine.makeReadView()
         }
         return try RecordReader(
-            view: view, layout: layout, generation: generation, keyCounts, epoch: epoch)
+            view: view, of: engine, layout: layout, generation: generation, keyCounts, epoch: epoch)
     }
 }
 

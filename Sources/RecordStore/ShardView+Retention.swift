@@ -8,6 +8,20 @@ extension ShardView {
         return try StoredRetention.decode(raw, under: row)
     }
 
+    func lastMerge() throws(RecordStoreError) -> KeyspaceMetadata.Merge? {
+        guard let raw = try tables.value(for: layout.merge) else { return nil }
+        do throws(DecodingFailure) {
+            var reader = try ByteReader(sealed: raw, under: layout.merge)
+            let version = try reader.read(UInt8.self, "version")
+            guard version == 1 else { throw .unsupportedVersion(UInt64(version)) }
+            return KeyspaceMetadata.Merge(
+                revision: try reader.readBoundedRevision("revision"),
+                microseconds: try reader.readVarint("time"))
+        } catch {
+            throw .corruptRow(table: "policy", error)
+        }
+    }
+
     /// By name.
     func holds() throws(RecordStoreError) -> [RetentionHold] {
         var holds: [RetentionHold] = []
@@ -42,12 +56,16 @@ extension ShardView {
     }
 
     /// The newest revision above the history floor that was made then or before, or the floor. Later
-    /// revisions have later stamps.
+    /// revisions have later stamps, from the last merge on.
     private func newestRevision(
         stampedThrough limit: UInt64
     ) throws(RecordStoreError) -> Revision {
         let cursor = try tables.cursor(layout.revisionsRange)
         var old = historyFloor
+        if let merge = try lastMerge(), merge.revision > old {
+            guard merge.microseconds <= limit else { return old }
+            old = merge.revision
+        }
         var young = revision.next
         while old.next < young {
             let middle = Revision(old.rawValue + (young.rawValue - old.rawValue) / 2)
@@ -87,6 +105,7 @@ extension RecordReader {
     ///
     /// - Parameter time: microseconds since 1970.
     package func wouldLetGo(at time: UInt64) throws(RecordReadFailure) -> Bool {
+        guard transfer.phase == .serving else { return false }
         let shard = try shard()
         let time = HybridTimestamp(microseconds: time)
         return try reading { () throws(RecordStoreError) in

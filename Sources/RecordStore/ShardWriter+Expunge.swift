@@ -21,6 +21,27 @@ extension ShardWriter {
     func expunge(_ key: Bytes, at timestamp: HybridTimestamp) throws(RecordReadFailure) -> Int {
         if let refusal = state.refusal { throw .refused(refusal) }
         guard !key.isEmpty else { throw .refused(.emptyKey) }
+        let count = try eraseVersions(of: key, at: timestamp)
+        guard count > 0 else { return 0 }
+
+        // Also for a key that was already deleted: a watcher or the archive may have its put and not yet
+        // its deletion.
+        state.revision = state.revision.next
+        install(
+            RecordVersion(
+                key: key, modRevision: state.revision, subRevision: 0, timestamp: timestamp,
+                kind: .deletion, actor: actor, isExpunge: true),
+            over: nil)
+        note(Effect.expunge, Int64(count))
+        expunged[key] = state.revision
+        auditEvents.append(.expunged(revision: state.revision, versions: count))
+        return count
+    }
+
+    /// Writes no marker.
+    func eraseVersions(of key: Bytes, at timestamp: HybridTimestamp) throws(RecordReadFailure)
+        -> Int
+    {
         let (live, found) = try reading { () throws(RecordStoreError) in
             (try shard.newest(key), try supersededVersions(of: key))
         }
@@ -37,21 +58,7 @@ extension ShardWriter {
             pending.delete(
                 layout.revisions(version.position.revision, version.position.subRevision))
         }
-        let count = readableCount(of: versions)
-        guard count > 0 else { return 0 }
-
-        // Also for a key that was already deleted: a watcher or the archive may have its put and not yet
-        // its deletion.
-        state.revision = state.revision.next
-        install(
-            RecordVersion(
-                key: key, modRevision: state.revision, subRevision: 0, timestamp: timestamp,
-                kind: .deletion, actor: actor, isExpunge: true),
-            over: nil)
-        note(Effect.expunge, Int64(count))
-        expunged[key] = state.revision
-        auditEvents.append(.expunged(revision: state.revision, versions: count))
-        return count
+        return readableCount(of: versions)
     }
 
     /// The key's rows of `history` other than markers, oldest first; nil if they exceed the command's limit.

@@ -24,6 +24,7 @@ enum Effect {
     static let derivedRow: UInt64 = 26
     static let restoredRow: UInt64 = 27
     static let expunge: UInt64 = 28
+    static let transfer: UInt64 = 29
 }
 
 extension ShardWriter {

@@ -36,6 +36,9 @@ extension ShardWriter {
 }
 
 extension KeyLayout {
+    /// In table `policy`, so that it is in group snapshots.
+    var merge: Bytes { policy + [1] }
+
     /// The rows of `leases`, `policy` and `holds` for a restored shard.
     func rows(of metadata: KeyspaceMetadata, in state: AppliedState) -> [(Bytes, Bytes)] {
         var rows: [(Bytes, Bytes)] = []
@@ -46,6 +49,13 @@ extension KeyLayout {
         }
         if let retention = metadata.retention {
             rows.append((policy, StoredRetention.encode(retention, under: policy)))
+        }
+        if let last = metadata.merge {
+            var writer = ByteWriter()
+            writer.write(UInt8(1))
+            writer.writeRevision(last.revision)
+            writer.writeVarint(last.microseconds)
+            rows.append((merge, writer.seal(under: merge)))
         }
         for var restored in metadata.holds {
             restored.revision = min(max(restored.revision, state.historyFloor), state.revision)

@@ -34,6 +34,8 @@ extension ShardWriter {
 
     /// To be called where anything has changed that the floor follows from.
     func raiseHistoryFloor(at timestamp: HybridTimestamp) throws(RecordReadFailure) {
+        // A target follows its source's floor, and has not got the source's retention yet.
+        guard state.transfer.phase == .serving else { return }
         let shard = shard
         let (floor, ended) = try reading { () throws(RecordStoreError) in
             let holds = try shard.holds()

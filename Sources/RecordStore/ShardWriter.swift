@@ -7,7 +7,8 @@ import StorageEngine
 ///
 /// Invariants, after each entry:
 /// 1. `state.appliedIndex` is the entry's index.
-/// 2. The revision has risen by one if anything changed through an operation or an expunge, else not at all.
+/// 2. The revision has risen by one if anything changed through an operation or an expunge. Only a restore or a
+///    transfer moves it otherwise.
 /// 3. A refused command has left nothing pending, and nothing in the state but index, term, stamp
 ///    and digest of the entry.
 final class ShardWriter {
@@ -139,6 +140,7 @@ final class ShardWriter {
     private func perform(
         _ body: Command.Body, at timestamp: HybridTimestamp
     ) throws(RecordReadFailure) -> CommandResult {
+        guard state.transfer.admits(body) else { throw .refused(.closed) }
         // Of a write the token comes first: what was applied is answered as it was.
         if case .write = body {
         } else if let refusal = state.alarms.refusal(of: body) {
@@ -172,6 +174,7 @@ final class ShardWriter {
         case .retention(let command): return try perform(command, at: timestamp)
         case .derived(let command): return try perform(command, at: timestamp)
         case .expunge(let key): return .expunged(versions: try expunge(key, at: timestamp))
+        case .transfer(let command): return .transfer(try perform(command, at: timestamp))
         }
     }
 

@@ -68,6 +68,17 @@ package struct EtcdError: Error, Hashable, Sendable {
         "spine: this member's copy of the keyspace is damaged, or differs from the others', and is not "
             + "read: ask another member")
 
+    /// Unavailable, so that a client with endpoints in both clusters tries the other.
+    package static let closed = EtcdError(
+        unavailable,
+        "\(notAppliedText) the keyspace is closed here, as the source or the target of a mirror; see spinectl mirror status"
+    )
+
+    /// - Parameter what: the subject of the sentence.
+    package static func acrossShards(_ what: String) -> EtcdError {
+        .precondition("\(what) would need a total order across the keyspace's shards")
+    }
+
     /// `keyspace` metadata that names none.
     package static func unknownKeyspace(_ name: String) -> EtcdError {
         EtcdError(
@@ -240,6 +251,8 @@ package struct EtcdError: Error, Hashable, Sendable {
             self = .limit("the keyspace has \(limit) holds, which is the limit: release one")
         case .noSpace: self = .noSpace
         case .corrupt: self = .corrupt
+        case .closed: self = .closed
+        case .transferMismatch(let what): self = .precondition(what)
         case .malformed(let what): self = .malformed(what)
         }
     }

@@ -135,6 +135,8 @@ package enum MethodPath {
         package static let list = "/spine.v1.Keyspaces/List"
         package static let create = "/spine.v1.Keyspaces/Create"
         package static let delete = "/spine.v1.Keyspaces/Delete"
+        package static let shards = "/spine.v1.Keyspaces/Shards"
+        package static let reshard = "/spine.v1.Keyspaces/Reshard"
     }
 
     package enum Capacity {
@@ -146,6 +148,16 @@ package enum MethodPath {
         package static let measure = "/spine.v1.Balancing/Measure"
         package static let transferLeader = "/spine.v1.Balancing/TransferLeader"
     }
+
+    package enum Transfer {
+        package static let read = "/spine.v1.Transfer/Read"
+        package static let copy = "/spine.v1.Transfer/Copy"
+        package static let fence = "/spine.v1.Transfer/Fence"
+        package static let control = "/spine.v1.Transfer/Control"
+    }
+
+    /// The same method without access control, on the peer port only.
+    package static func trusted(_ path: String) -> String { "/peer." + path.dropFirst() }
 
     package enum Clocks {
         package static let get = "/spine.v1.Clocks/Get"

@@ -13,8 +13,9 @@ enum Rings {
         "RecordStore": ["Primitives", "RecordModel", "StorageEngine"],
         "Simulation": [
             "Primitives", "Consensus", "MultiRaft", "ReplicatedLog", "RecordModel", "StorageEngine",
-            "RecordStore",
+            "RecordStore", "Transfers",
         ],
+        "Transfers": ["Primitives", "RecordModel"],
         "JSON": [],
         "Diagnosis": [],
         "AccessModel": ["Primitives", "RecordModel", "JSON"],

@@ -36,6 +36,18 @@ func fuzzRecovery(_ input: [UInt8]) -> Bool {
             return (try? UTCTime(parsing: "\(time)")) == time
         }
     case 4:
+        if let map = try? ShardMap(decoding: bytes), (try? ShardMap(decoding: map.encoded)) != map {
+            return false
+        }
+        if let request = try? TransferRequest(decoding: bytes),
+            (try? TransferRequest(decoding: request.encoded)) != request
+        {
+            return false
+        }
+        _ = (
+            try? TransferPage(decoding: bytes),
+            ShardCursor(token: ContinuationToken.seal(bytes, for: []), scope: [])
+        )
         if let metadata = try? KeyspaceMetadata(decoding: bytes[...]) {
             return (try? KeyspaceMetadata(decoding: metadata.encoded[...])) == metadata
         }

@@ -24,7 +24,7 @@ extension RecordStore {
         let state = try AppliedState.load(from: view, layout)
         let floor = state.historyFloor
         // Records that a restore brought may name leases that are not theirs.
-        let ownsLeases = state.restore == nil
+        let ownsLeases = state.restore == nil && state.transfer.phase == .serving
         var check = RowCheck()
         for span in layout.replacedSpans where place.lexicographicallyPrecedes(span.upper) {
             let cursor = try tables.cursor(RawRange(lower: span.lower, upper: span.upper))
@@ -46,7 +46,10 @@ extension RecordStore {
                     try checkChange(place.revision, place.subRevision, tables, floor)
                 case .leaseKeys:
                     try layout.check(key, value)
-                    if try tables.value(for: layout.lease(layout.id(ofLeaseKey: key))) == nil {
+                    // A transfer brings the leases last.
+                    if state.transfer.phase == .serving,
+                        try tables.value(for: layout.lease(layout.id(ofLeaseKey: key))) == nil
+                    {
                         throw .inconsistent("a lease that has keys is missing from table leases")
                     }
                 case .derived:

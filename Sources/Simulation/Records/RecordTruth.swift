@@ -152,6 +152,7 @@ struct RecordTruth {
         case .restoreBegin, .restoreRows, .restoreFinish, .restoreActivate, .restore:
             preconditionFailure("no workload restores")
         case .derived: preconditionFailure("no workload uses the derived index")
+        case .transfer: preconditionFailure("transfers have a world of their own")
         case .expunge: preconditionFailure("no workload expunges")
         }
     }

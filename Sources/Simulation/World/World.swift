@@ -336,5 +336,11 @@ final class World {
 
 /// Runs one simulation.
 package enum Simulation {
-    package static func run(_ options: SimulationOptions) -> Report { World(options).run() }
+    /// A seed also runs one `TransferWorld`.
+    package static func run(_ options: SimulationOptions) -> Report {
+        var report = World(options).run()
+        guard report.failures.isEmpty else { return report }
+        do { _ = try TransferWorld.run(seed: options.seed) } catch { report.failures.append("\(error)") }
+        return report
+    }
 }

@@ -8,6 +8,11 @@
 // For information on using the generated types, please see the documentation:
 //   https://github.com/apple/swift-protobuf/
 
+#if canImport(FoundationEssentials)
+import FoundationEssentials
+#else
+import Foundation
+#endif
 import SwiftProtobuf
 
 // If the compiler emits an error on this type, it is because this file
@@ -49,9 +54,193 @@ package nonisolated struct Spine_V1_CreateKeyspaceRequest: Sendable {
   /// Start with fewer if there are too few members. The others are added when members join.
   package var allowFewer: Bool = false
 
+  /// Set for a sharded keyspace.
+  package var sharding: Spine_V1_Sharding {
+    get {_sharding ?? Spine_V1_Sharding()}
+    set {_sharding = newValue}
+  }
+  /// Returns true if `sharding` has been explicitly set.
+  package var hasSharding: Bool {self._sharding != nil}
+  /// Clears the value of `sharding`. Subsequent reads from it will return its default value.
+  package mutating func clearSharding() {self._sharding = nil}
+
+  /// For a restore: the shard map of the backup, which replaces `sharding`.
+  package var shardMap: Data = Data()
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+
+  fileprivate var _sharding: Spine_V1_Sharding? = nil
+}
+
+package nonisolated struct Spine_V1_Sharding: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Keys stay in one shard if they agree up to and including so many separators, or in so many bytes. At most one of
+  /// the two is set.
+  package var partitionSegments: UInt32 = 0
+
+  /// One byte.
+  package var partitionSeparator: Data = Data()
+
+  package var partitionBytes: UInt32 = 0
+
+  /// A shard that takes more disk space is split. 0: only on command.
+  package var splitBytes: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Spine_V1_ShardsRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var name: String = String()
+
+  /// Ask each shard for its size, and each new shard for its progress.
+  package var withSizes: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Spine_V1_ReshardRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var name: String = String()
+
+  package var change: Spine_V1_ReshardRequest.OneOf_Change? = nil
+
+  /// The first key of the upper half.
+  package var splitAt: Data {
+    get {
+      if case .splitAt(let v)? = change {return v}
+      return Data()
+    }
+    set {change = .splitAt(newValue)}
+  }
+
+  /// Splits this shard near its middle.
+  package var splitShard: UInt32 {
+    get {
+      if case .splitShard(let v)? = change {return v}
+      return 0
+    }
+    set {change = .splitShard(newValue)}
+  }
+
+  /// Merges this shard with the next one in key order.
+  package var mergeShard: UInt32 {
+    get {
+      if case .mergeShard(let v)? = change {return v}
+      return 0
+    }
+    set {change = .mergeShard(newValue)}
+  }
+
+  /// Gives up the split or merge in progress.
+  package var abort: Bool {
+    get {
+      if case .abort(let v)? = change {return v}
+      return false
+    }
+    set {change = .abort(newValue)}
+  }
+
+  package var splitBytes: UInt64 {
+    get {
+      if case .splitBytes(let v)? = change {return v}
+      return 0
+    }
+    set {change = .splitBytes(newValue)}
+  }
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package nonisolated enum OneOf_Change: Equatable, Sendable {
+    /// The first key of the upper half.
+    case splitAt(Data)
+    /// Splits this shard near its middle.
+    case splitShard(UInt32)
+    /// Merges this shard with the next one in key order.
+    case mergeShard(UInt32)
+    /// Gives up the split or merge in progress.
+    case abort(Bool)
+    case splitBytes(UInt64)
+
+  }
+
+  package init() {}
+}
+
+package nonisolated struct Spine_V1_ShardState: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var number: UInt32 = 0
+
+  package var firstKey: Data = Data()
+
+  /// Excluded; empty for no end.
+  package var endKey: Data = Data()
+
+  /// Not set if the shard did not respond, or was not asked.
+  package var bytes: UInt64 {
+    get {_bytes ?? 0}
+    set {_bytes = newValue}
+  }
+  /// Returns true if `bytes` has been explicitly set.
+  package var hasBytes: Bool {self._bytes != nil}
+  /// Clears the value of `bytes`. Subsequent reads from it will return its default value.
+  package mutating func clearBytes() {self._bytes = nil}
+
+  /// Of a new shard.
+  package var versionsCopied: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _bytes: UInt64? = nil
+}
+
+package nonisolated struct Spine_V1_ShardsResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var sharding: Spine_V1_Sharding {
+    get {_sharding ?? Spine_V1_Sharding()}
+    set {_sharding = newValue}
+  }
+  /// Returns true if `sharding` has been explicitly set.
+  package var hasSharding: Bool {self._sharding != nil}
+  /// Clears the value of `sharding`. Subsequent reads from it will return its default value.
+  package mutating func clearSharding() {self._sharding = nil}
+
+  package var shards: [Spine_V1_ShardState] = []
+
+  /// The new shards of the split or merge in progress.
+  package var targets: [Spine_V1_ShardState] = []
+
+  /// Why the last one was given up.
+  package var failure: String = String()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _sharding: Spine_V1_Sharding? = nil
 }
 
 package nonisolated struct Spine_V1_DeleteKeyspaceRequest: Sendable {
@@ -161,6 +350,9 @@ package nonisolated struct Spine_V1_KeyspaceState: Sendable {
   /// The responding member serves it without forwarding.
   package var servedHere: Bool = false
 
+  /// Of a sharded keyspace, which has no replicas of its own: each shard, named KEYSPACE.NUMBER.
+  package var shards: [Spine_V1_KeyspaceState] = []
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -219,7 +411,7 @@ nonisolated extension Spine_V1_ListKeyspacesRequest: SwiftProtobuf.Message, Swif
 
 nonisolated extension Spine_V1_CreateKeyspaceRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateKeyspaceRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}replicas\0\u{3}allow_fewer\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}replicas\0\u{3}allow_fewer\0\u{1}sharding\0\u{3}shard_map\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -230,12 +422,18 @@ nonisolated extension Spine_V1_CreateKeyspaceRequest: SwiftProtobuf.Message, Swi
       case 1: try { try decoder.decodeSingularStringField(value: &self.name) }()
       case 2: try { try decoder.decodeSingularUInt32Field(value: &self.replicas) }()
       case 3: try { try decoder.decodeSingularBoolField(value: &self.allowFewer) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._sharding) }()
+      case 5: try { try decoder.decodeSingularBytesField(value: &self.shardMap) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.name.isEmpty {
       try visitor.visitSingularStringField(value: self.name, fieldNumber: 1)
     }
@@ -245,6 +443,12 @@ nonisolated extension Spine_V1_CreateKeyspaceRequest: SwiftProtobuf.Message, Swi
     if self.allowFewer != false {
       try visitor.visitSingularBoolField(value: self.allowFewer, fieldNumber: 3)
     }
+    try { if let v = self._sharding {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
+    if !self.shardMap.isEmpty {
+      try visitor.visitSingularBytesField(value: self.shardMap, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -252,6 +456,289 @@ nonisolated extension Spine_V1_CreateKeyspaceRequest: SwiftProtobuf.Message, Swi
     if lhs.name != rhs.name {return false}
     if lhs.replicas != rhs.replicas {return false}
     if lhs.allowFewer != rhs.allowFewer {return false}
+    if lhs._sharding != rhs._sharding {return false}
+    if lhs.shardMap != rhs.shardMap {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_Sharding: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".Sharding"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}partition_segments\0\u{3}partition_separator\0\u{3}partition_bytes\0\u{3}split_bytes\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt32Field(value: &self.partitionSegments) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.partitionSeparator) }()
+      case 3: try { try decoder.decodeSingularUInt32Field(value: &self.partitionBytes) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.splitBytes) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.partitionSegments != 0 {
+      try visitor.visitSingularUInt32Field(value: self.partitionSegments, fieldNumber: 1)
+    }
+    if !self.partitionSeparator.isEmpty {
+      try visitor.visitSingularBytesField(value: self.partitionSeparator, fieldNumber: 2)
+    }
+    if self.partitionBytes != 0 {
+      try visitor.visitSingularUInt32Field(value: self.partitionBytes, fieldNumber: 3)
+    }
+    if self.splitBytes != 0 {
+      try visitor.visitSingularUInt64Field(value: self.splitBytes, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_Sharding, rhs: Spine_V1_Sharding) -> Bool {
+    if lhs.partitionSegments != rhs.partitionSegments {return false}
+    if lhs.partitionSeparator != rhs.partitionSeparator {return false}
+    if lhs.partitionBytes != rhs.partitionBytes {return false}
+    if lhs.splitBytes != rhs.splitBytes {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_ShardsRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ShardsRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}with_sizes\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.withSizes) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 1)
+    }
+    if self.withSizes != false {
+      try visitor.visitSingularBoolField(value: self.withSizes, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_ShardsRequest, rhs: Spine_V1_ShardsRequest) -> Bool {
+    if lhs.name != rhs.name {return false}
+    if lhs.withSizes != rhs.withSizes {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_ReshardRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ReshardRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}split_at\0\u{3}split_shard\0\u{3}merge_shard\0\u{1}abort\0\u{3}split_bytes\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 2: try {
+        var v: Data?
+        try decoder.decodeSingularBytesField(value: &v)
+        if let v = v {
+          if self.change != nil {try decoder.handleConflictingOneOf()}
+          self.change = .splitAt(v)
+        }
+      }()
+      case 3: try {
+        var v: UInt32?
+        try decoder.decodeSingularUInt32Field(value: &v)
+        if let v = v {
+          if self.change != nil {try decoder.handleConflictingOneOf()}
+          self.change = .splitShard(v)
+        }
+      }()
+      case 4: try {
+        var v: UInt32?
+        try decoder.decodeSingularUInt32Field(value: &v)
+        if let v = v {
+          if self.change != nil {try decoder.handleConflictingOneOf()}
+          self.change = .mergeShard(v)
+        }
+      }()
+      case 5: try {
+        var v: Bool?
+        try decoder.decodeSingularBoolField(value: &v)
+        if let v = v {
+          if self.change != nil {try decoder.handleConflictingOneOf()}
+          self.change = .abort(v)
+        }
+      }()
+      case 6: try {
+        var v: UInt64?
+        try decoder.decodeSingularUInt64Field(value: &v)
+        if let v = v {
+          if self.change != nil {try decoder.handleConflictingOneOf()}
+          self.change = .splitBytes(v)
+        }
+      }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 1)
+    }
+    switch self.change {
+    case .splitAt?: try {
+      guard case .splitAt(let v)? = self.change else { preconditionFailure() }
+      try visitor.visitSingularBytesField(value: v, fieldNumber: 2)
+    }()
+    case .splitShard?: try {
+      guard case .splitShard(let v)? = self.change else { preconditionFailure() }
+      try visitor.visitSingularUInt32Field(value: v, fieldNumber: 3)
+    }()
+    case .mergeShard?: try {
+      guard case .mergeShard(let v)? = self.change else { preconditionFailure() }
+      try visitor.visitSingularUInt32Field(value: v, fieldNumber: 4)
+    }()
+    case .abort?: try {
+      guard case .abort(let v)? = self.change else { preconditionFailure() }
+      try visitor.visitSingularBoolField(value: v, fieldNumber: 5)
+    }()
+    case .splitBytes?: try {
+      guard case .splitBytes(let v)? = self.change else { preconditionFailure() }
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 6)
+    }()
+    case nil: break
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_ReshardRequest, rhs: Spine_V1_ReshardRequest) -> Bool {
+    if lhs.name != rhs.name {return false}
+    if lhs.change != rhs.change {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_ShardState: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ShardState"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}number\0\u{3}first_key\0\u{3}end_key\0\u{1}bytes\0\u{3}versions_copied\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt32Field(value: &self.number) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.firstKey) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.endKey) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self._bytes) }()
+      case 5: try { try decoder.decodeSingularUInt64Field(value: &self.versionsCopied) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.number != 0 {
+      try visitor.visitSingularUInt32Field(value: self.number, fieldNumber: 1)
+    }
+    if !self.firstKey.isEmpty {
+      try visitor.visitSingularBytesField(value: self.firstKey, fieldNumber: 2)
+    }
+    if !self.endKey.isEmpty {
+      try visitor.visitSingularBytesField(value: self.endKey, fieldNumber: 3)
+    }
+    try { if let v = self._bytes {
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 4)
+    } }()
+    if self.versionsCopied != 0 {
+      try visitor.visitSingularUInt64Field(value: self.versionsCopied, fieldNumber: 5)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_ShardState, rhs: Spine_V1_ShardState) -> Bool {
+    if lhs.number != rhs.number {return false}
+    if lhs.firstKey != rhs.firstKey {return false}
+    if lhs.endKey != rhs.endKey {return false}
+    if lhs._bytes != rhs._bytes {return false}
+    if lhs.versionsCopied != rhs.versionsCopied {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_ShardsResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ShardsResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}sharding\0\u{1}shards\0\u{1}targets\0\u{1}failure\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._sharding) }()
+      case 2: try { try decoder.decodeRepeatedMessageField(value: &self.shards) }()
+      case 3: try { try decoder.decodeRepeatedMessageField(value: &self.targets) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.failure) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._sharding {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    if !self.shards.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.shards, fieldNumber: 2)
+    }
+    if !self.targets.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.targets, fieldNumber: 3)
+    }
+    if !self.failure.isEmpty {
+      try visitor.visitSingularStringField(value: self.failure, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_ShardsResponse, rhs: Spine_V1_ShardsResponse) -> Bool {
+    if lhs._sharding != rhs._sharding {return false}
+    if lhs.shards != rhs.shards {return false}
+    if lhs.targets != rhs.targets {return false}
+    if lhs.failure != rhs.failure {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -348,7 +835,7 @@ nonisolated extension Spine_V1_KeyspaceReplica.State: SwiftProtobuf._ProtoNamePr
 
 nonisolated extension Spine_V1_KeyspaceState: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".KeyspaceState"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}built_in\0\u{3}replicas_wanted\0\u{1}replicas\0\u{1}deleting\0\u{3}served_here\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}built_in\0\u{3}replicas_wanted\0\u{1}replicas\0\u{1}deleting\0\u{3}served_here\0\u{1}shards\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -362,6 +849,7 @@ nonisolated extension Spine_V1_KeyspaceState: SwiftProtobuf.Message, SwiftProtob
       case 4: try { try decoder.decodeRepeatedMessageField(value: &self.replicas) }()
       case 5: try { try decoder.decodeSingularBoolField(value: &self.deleting) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.servedHere) }()
+      case 7: try { try decoder.decodeRepeatedMessageField(value: &self.shards) }()
       default: break
       }
     }
@@ -386,6 +874,9 @@ nonisolated extension Spine_V1_KeyspaceState: SwiftProtobuf.Message, SwiftProtob
     if self.servedHere != false {
       try visitor.visitSingularBoolField(value: self.servedHere, fieldNumber: 6)
     }
+    if !self.shards.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.shards, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -396,6 +887,7 @@ nonisolated extension Spine_V1_KeyspaceState: SwiftProtobuf.Message, SwiftProtob
     if lhs.replicas != rhs.replicas {return false}
     if lhs.deleting != rhs.deleting {return false}
     if lhs.servedHere != rhs.servedHere {return false}
+    if lhs.shards != rhs.shards {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

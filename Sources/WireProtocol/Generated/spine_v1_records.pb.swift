@@ -532,6 +532,13 @@ package nonisolated struct Spine_V1_FeedRequest: Sendable {
   /// While there is nothing to tell a message without changes comes so often: 1 to 3600, 0 for 10.
   package var progressSeconds: Int64 = 0
 
+  /// For a sharded keyspace: follow all shards, and give a `position` in place of `through_revision`. Each key's changes
+  /// are in order. `from_revision` is 0, or 1 for all changes.
+  package var byPosition: Bool = false
+
+  /// From an earlier response with the same keys, to go on after it. It overrides `from_revision`.
+  package var position: Data = Data()
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -550,6 +557,9 @@ package nonisolated struct Spine_V1_FeedResponse: Sendable {
   /// In the order in which they were made, up to 1 MiB; a larger record comes alone. The changes of one
   /// revision may come in several messages: `through_revision` reaches it with the last.
   package var changes: [Spine_V1_Change] = []
+
+  /// With `by_position`. Such a response holds whole revisions, whatever their size.
+  package var position: Data = Data()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -2065,7 +2075,7 @@ nonisolated extension Spine_V1_Deletion: SwiftProtobuf.Message, SwiftProtobuf._M
 
 nonisolated extension Spine_V1_FeedRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".FeedRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}from_revision\0\u{1}key\0\u{3}range_end\0\u{1}parts\0\u{3}progress_seconds\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}from_revision\0\u{1}key\0\u{3}range_end\0\u{1}parts\0\u{3}progress_seconds\0\u{3}by_position\0\u{1}position\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2078,6 +2088,8 @@ nonisolated extension Spine_V1_FeedRequest: SwiftProtobuf.Message, SwiftProtobuf
       case 3: try { try decoder.decodeSingularBytesField(value: &self.rangeEnd) }()
       case 4: try { try decoder.decodeSingularEnumField(value: &self.parts) }()
       case 5: try { try decoder.decodeSingularInt64Field(value: &self.progressSeconds) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.byPosition) }()
+      case 7: try { try decoder.decodeSingularBytesField(value: &self.position) }()
       default: break
       }
     }
@@ -2099,6 +2111,12 @@ nonisolated extension Spine_V1_FeedRequest: SwiftProtobuf.Message, SwiftProtobuf
     if self.progressSeconds != 0 {
       try visitor.visitSingularInt64Field(value: self.progressSeconds, fieldNumber: 5)
     }
+    if self.byPosition != false {
+      try visitor.visitSingularBoolField(value: self.byPosition, fieldNumber: 6)
+    }
+    if !self.position.isEmpty {
+      try visitor.visitSingularBytesField(value: self.position, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2108,6 +2126,8 @@ nonisolated extension Spine_V1_FeedRequest: SwiftProtobuf.Message, SwiftProtobuf
     if lhs.rangeEnd != rhs.rangeEnd {return false}
     if lhs.parts != rhs.parts {return false}
     if lhs.progressSeconds != rhs.progressSeconds {return false}
+    if lhs.byPosition != rhs.byPosition {return false}
+    if lhs.position != rhs.position {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2115,7 +2135,7 @@ nonisolated extension Spine_V1_FeedRequest: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Spine_V1_FeedResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".FeedResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}through_revision\0\u{1}changes\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}through_revision\0\u{1}changes\0\u{1}position\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2125,6 +2145,7 @@ nonisolated extension Spine_V1_FeedResponse: SwiftProtobuf.Message, SwiftProtobu
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularInt64Field(value: &self.throughRevision) }()
       case 2: try { try decoder.decodeRepeatedMessageField(value: &self.changes) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.position) }()
       default: break
       }
     }
@@ -2137,12 +2158,16 @@ nonisolated extension Spine_V1_FeedResponse: SwiftProtobuf.Message, SwiftProtobu
     if !self.changes.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.changes, fieldNumber: 2)
     }
+    if !self.position.isEmpty {
+      try visitor.visitSingularBytesField(value: self.position, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_FeedResponse, rhs: Spine_V1_FeedResponse) -> Bool {
     if lhs.throughRevision != rhs.throughRevision {return false}
     if lhs.changes != rhs.changes {return false}
+    if lhs.position != rhs.position {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
