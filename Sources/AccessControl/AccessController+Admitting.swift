@@ -139,7 +139,9 @@ extension AccessController {
     }
 
     /// The other requests that need an approval concern the whole cluster, whatever their metadata says.
-    private static let perKeyspace = ["KV/", "Records/", "Maintenance/Snapshot", "FHIR/"]
+    private static let perKeyspace = [
+        "KV/", "Records/", "Maintenance/Snapshot", "FHIR/", "Transfer/",
+    ]
     /// The error that carries it must fit in gRPC's usual 8 KiB of trailers.
     private static let summaryBytesMax = 4_096
 

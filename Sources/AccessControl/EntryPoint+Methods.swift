@@ -30,7 +30,7 @@ extension EntryPoint {
         MethodPath.Records.feed, MethodPath.Records.write, MethodPath.Records.pipeline,
         MethodPath.Records.openSession, MethodPath.Records.keepSession,
         MethodPath.Records.closeSession,
-        MethodPath.Records.retention,
+        MethodPath.Records.retention, MethodPath.Transfer.read,
     ]
 
     private static let records: [(String, EntryPoint)] =
@@ -133,7 +133,7 @@ extension EntryPoint {
         (MethodPath.Keyspaces.list, EntryPoint(.user).withoutQuorum),
         (
             MethodPath.Keyspaces.create,
-            EntryPoint(operate, Spine_V1_CreateKeyspaceRequest.self)
+            EntryPoint(operate, Spine_V1_CreateKeyspaceRequest.self) { $0.shardMap = Data() }
                 .refined(Spine_V1_CreateKeyspaceRequest.self) { entry, request, _ in
                     if request.allowFewer { entry.requirement = recover }
                 }
@@ -143,6 +143,9 @@ extension EntryPoint {
             EntryPoint(administer, Spine_V1_DeleteKeyspaceRequest.self, approved: true)
         ),
         (MethodPath.Capacity.get, EntryPoint(.duty(.monitor)).withoutQuorum),
+        // The keys at which shards begin may name patients.
+        (MethodPath.Keyspaces.shards, EntryPoint(operate)),
+        (MethodPath.Keyspaces.reshard, EntryPoint(operate, Spine_V1_ReshardRequest.self)),
         (MethodPath.Members.get, EntryPoint(.user).withoutQuorum),
         (
             MethodPath.Members.change,
@@ -207,6 +210,22 @@ extension EntryPoint {
         (
             MethodPath.Recovery.activateRestore,
             EntryPoint(recover, Spine_V1_ActivateRestoreRequest.self) { $0.metadata = Data() }
+        ),
+        // Only after a `begin`, which is audited.
+        (MethodPath.Transfer.copy, EntryPoint(administer)),
+        (
+            MethodPath.Transfer.control,
+            EntryPoint(administer, Spine_V1_TransferMessage.self)
+                .described(Spine_V1_TransferMessage.self) { message in
+                    command(in: message).map { "\($0.name) for mirror \($0.id)" } ?? "invalid"
+                }
+        ),
+        (
+            MethodPath.Transfer.fence,
+            EntryPoint(administer, Spine_V1_TransferMessage.self, approved: true)
+                .described(Spine_V1_TransferMessage.self) { message in
+                    command(in: message).map { "\($0.name) for mirror \($0.id)" } ?? "invalid"
+                }
         ),
         (MethodPath.Recovery.abortRestore, EntryPoint(recover, Spine_V1_AbortRestoreRequest.self)),
         (
@@ -317,6 +336,12 @@ extension EntryPoint {
             EntryPoint(.user, Spine_V1_SubmitApprovalRequest.self) { $0.approval = Data() }
         ),
     ]
+
+    private static func command(in message: Spine_V1_TransferMessage) -> TransferCommand? {
+        guard case .apply(let command)? = try? TransferRequest(decoding: Bytes(message.encoded))
+        else { return nil }
+        return command
+    }
 
     private static func reduces(_ request: Spine_V1_SetAuditingRequest, _ policy: Policy) -> Bool {
         if request.keepBytes != 0, request.keepBytes < policy.auditBytesKept { return true }

@@ -52,6 +52,9 @@ extension SecuredStore {
         store.location(of: keyspace)
     }
 
+    package func shards(of keyspace: KeyspaceID) -> ShardMap? { store.shards(of: keyspace) }
+    package func isFenced(_ keyspace: KeyspaceID) -> Bool { store.isFenced(keyspace) }
+
     package func keyspaces(linearizable: Bool, _ context: RequestContext) async -> Result<
         KeyspaceReport, NodeError
     > {

@@ -130,9 +130,18 @@ extension SecuredStore {
             ? .failure(.denied(.secretKeys)) : .success(reader)
     }
 
+    /// The other side of a transfer may have newer records.
+    private static func unlessClosed(_ reader: RecordReader) -> Result<RecordReader, NodeError> {
+        reader.transfer.phase == .serving ? .success(reader) : .failure(.refused(.closed))
+    }
+
     package func read(_ mode: ReadMode, _ context: RequestContext, run: @escaping ReadCompletion) {
         var checked = run
-        if exposesSecrets(context) { checked = { [self] in run($0.flatMap(whileOpen)) } }
+        if exposesSecrets(context) {
+            checked = { [self] in run($0.flatMap(whileOpen)) }
+        } else if case .linearizable = mode, !context.readsWhileClosed {
+            checked = { run($0.flatMap(Self.unlessClosed)) }
+        }
         if isOpen { return store.read(mode, context, run: checked) }
         let needsQuorum =
             switch mode {
@@ -154,6 +163,8 @@ extension SecuredStore {
             checked = { [self] found in
                 run(found.flatMap { read in whileOpen(read.0).map { _ in read } })
             }
+        } else if consistency != .applied {
+            checked = { run($0.flatMap { read in Self.unlessClosed(read.0).map { _ in read } }) }
         }
         if isOpen { return store.read(consistency: consistency, context, run: checked) }
         whenReadable(context, needsQuorum: consistency != .applied) { [store, checked] error in

@@ -34,8 +34,13 @@ package struct KeyspacesService: StoreService {
                 guard Placement.replicaCounts.contains(Int(wire.replicas)) else {
                     throw .malformed("a keyspace has 1, 3 or 5 replicas, not \(wire.replicas)")
                 }
+                let sharded = try ShardMap(wire, keyspace).map {
+                    KeyspaceRequest.createSharded($0, allowsFewer: wire.allowFewer)
+                }
                 change(
-                    .create(keyspace, replicas: Int(wire.replicas), allowsFewer: wire.allowFewer),
+                    sharded
+                        ?? .create(
+                            keyspace, replicas: Int(wire.replicas), allowsFewer: wire.allowFewer),
                     of: keyspace, call)
             },
             MethodPath.Keyspaces.delete: unary(Spine_V1_DeleteKeyspaceRequest.self) {
@@ -57,7 +62,9 @@ package struct KeyspacesService: StoreService {
                         "created keyspaces need cluster level 2; see spinectl upgrade status")
                         as EtcdError)
             }
-            if case .delete = request, keyspace.isPlaced, store.location(of: keyspace) != .unknown {
+            if case .delete = request, keyspace.isPlaced,
+                store.location(of: keyspace) != .unknown || store.shards(of: keyspace) != nil
+            {
                 await backups.awaitArchive()
             }
             switch await store.change(request, context) {
@@ -77,9 +84,13 @@ package struct KeyspacesService: StoreService {
         case .failure(let error): call.fail(error)
         case .success(let report):
             var response = Spine_V1_KeyspacesResponse()
+            let shards = Dictionary(
+                grouping: report.placements.filter(\.keyspace.isShard), by: \.keyspace.whole.name)
+            let created =
+                report.placements.filter { !$0.keyspace.isShard }.map { state(of: $0, report) }
+                + shards.values.map { state(ofShards: $0, report) }
             let all =
-                KeyspaceID.all.map { state(of: $0, report) }
-                + report.placements.map { state(of: $0, report) }
+                KeyspaceID.all.map { state(of: $0, report) } + created.sorted { $0.name < $1.name }
             response.keyspaces = all.filter { name.isEmpty || $0.name == name }
             guard !response.keyspaces.isEmpty || !mustExist else {
                 return call.fail(EtcdError.unknownKeyspace(name))
@@ -114,6 +125,22 @@ package struct KeyspacesService: StoreService {
                 on: $0.node, .init(rawValue: Int($0.state.rawValue)) ?? .unspecified, report)
         }
         return state
+    }
+
+    /// The shards that serve, in key order; or those that are not erased yet, once the keyspace is deleted.
+    private func state(ofShards placements: [Placement], _ report: KeyspaceReport)
+        -> Spine_V1_KeyspaceState
+    {
+        let keyspace = placements[0].keyspace.whole
+        let serving = report.shardMap(of: keyspace)?.shards.compactMap { shard in
+            placements.first { $0.group == keyspace.shard(shard.number).group }
+        }
+        var whole = Spine_V1_KeyspaceState()
+        (whole.name, whole.deleting, whole.replicasWanted) = (
+            keyspace.name, serving == nil, UInt32(placements[0].replicasWanted)
+        )
+        whole.shards = (serving ?? placements).map { state(of: $0, report) }
+        return whole
     }
 
     private static func replica(

@@ -1,4 +1,3 @@
-import Dispatch
 import MultiRaft
 import NIOCore
 import Primitives
@@ -8,7 +7,7 @@ import RecordStore
 import ServiceSupport
 import StoreAPI
 import SwiftProtobuf
-import Synchronization
+import Threading
 import WireProtocol
 import struct Foundation.Data
 
@@ -19,7 +18,9 @@ extension RecoveryService {
         [
             MethodPath.Archive.position: unary(Spine_V1_ArchivePositionRequest.self) {
                 _, call throws(EtcdError) in
-                store.read(.linearizable, try served(call.context(try call.keyspace()))) { result in
+                store.read(
+                    .linearizable, try served(call.context(try call.metadata.keyspaceOrShard()))
+                ) { result in
                     switch result {
                     case .success(let reader): call.succeed(Spine_V1_ArchivePosition(reader))
                     case .failure(let error): call.fail(error)
@@ -28,7 +29,7 @@ extension RecoveryService {
             },
             MethodPath.Archive.hold: unary(Spine_V1_ArchiveHoldRequest.self) {
                 request, call throws(EtcdError) in
-                let context = try served(call.context(try call.keyspace()))
+                let context = try served(call.context(try call.metadata.keyspaceOrShard()))
                 Task {
                     await ArchiveHold.set(
                         Revision(request.revision), seconds: request.seconds, store, context)
@@ -52,7 +53,8 @@ extension RecoveryService {
             do throws(EtcdError) {
                 handle(
                     try messageLimits.decode(message),
-                    try served(RequestContext(call, keyspace: try call.metadata.keyspace())), writer
+                    try served(RequestContext(call, keyspace: try call.metadata.keyspaceOrShard())),
+                    writer
                 )
             } catch {
                 writer.finish(Self.status(error))
@@ -181,30 +183,12 @@ extension RecoveryService {
     )
         throws -> Bool
     {
-        let stream = try Self.wait { try await archive.point(of: keyspace, options) }
+        let stream = try waitFor { try await archive.point(of: keyspace, options) }
         hasBegun = true
-        while let chunk = try Self.wait(for: stream.next) {
-            guard send(chunk, to: writer) else { return false }
+        while let chunk = try waitFor(stream.next) {
+            guard send(try keyspace.completing(chunk), to: writer) else { return false }
         }
         return true
-    }
-
-    private static func wait<Value: Sendable>(
-        for work: @escaping @Sendable () async throws -> Value
-    ) throws -> Value {
-        let (result, done) = (Slot<Value>(), DispatchSemaphore(value: 0))
-        Task {
-            let outcome: Result<Value, any Error>
-            do { outcome = .success(try await work()) } catch { outcome = .failure(error) }
-            result.value.withLock { $0 = outcome }
-            done.signal()
-        }
-        done.wait()
-        return try result.value.withLock(\.self).get()
-    }
-
-    private final class Slot<Value: Sendable>: Sendable {
-        let value = Mutex<Result<Value, any Error>>(.failure(CancellationError()))
     }
 }
 

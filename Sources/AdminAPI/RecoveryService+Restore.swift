@@ -165,7 +165,9 @@ extension RecoveryService {
         _ request: Spine_V1_RestoreStatusRequest, _ call: ServiceCall
     ) throws(EtcdError) {
         let keyspace = try keyspace(request.keyspace)
-        store.read(.linearizable, call.context(keyspace)) { result in
+        var context = call.context(keyspace)
+        context.readsWhileClosed = true
+        store.read(.linearizable, context) { result in
             switch result {
             case .success(let reader): call.succeed(message(reader.restoreProgress))
             case .failure(let error): call.fail(error)
@@ -174,7 +176,7 @@ extension RecoveryService {
     }
 
     private func keyspace(_ name: String) throws(EtcdError) -> KeyspaceID {
-        guard let keyspace = KeyspaceID(name: name), keyspace != .system,
+        guard let keyspace = KeyspaceID(nameOrShard: name), keyspace != .system,
             store.location(of: keyspace) == .here
         else {
             throw .unknownKeyspace(name)

@@ -90,8 +90,9 @@ package struct RecoveryService: StoreService {
         guard !(request.stale && request.confirm) else {
             return writer.finish(Self.status(.malformed("a stale stream cannot be confirmed")))
         }
-        let context = RequestContext(call, keyspace: .system)
-        begin(writer) {
+        var context = RequestContext(call, keyspace: .system)
+        context.readsWhileClosed = true
+        begin(writer) { [context] in
             do throws(NodeError) {
                 let cut = try await ArchiveSource.Cut(
                     store, context, archive: archive, linearizable: !request.stale,

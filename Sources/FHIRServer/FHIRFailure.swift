@@ -73,6 +73,11 @@ package struct FHIRFailure: Error, Sendable {
             self.init(
                 503, .transient, "Not done: a recovery point is being restored",
                 retryAfterSeconds: 10)
+        case .refused(.closed):
+            self.init(
+                503, .transient,
+                "Not done: this base is closed here, as the source or the target of a mirror",
+                retryAfterSeconds: 1)
         case .refused(.tooManyChanges):
             self.init(
                 503, .transient, "Not done: too much was written while the search went on",

@@ -69,7 +69,11 @@ final class FeedStream: RPCStreamHandler, ChangeObserver {
     }
 
     private func begin(_ request: Spine_V1_FeedRequest) throws(EtcdError) {
-        let newest = store.watchableRevision(of: context.keyspace) ?? .initial
+        guard !request.byPosition, request.position.isEmpty else {
+            throw .precondition(
+                "keyspace \(context.keyspace) is not sharded: follow it by revision")
+        }
+        let newest = store.watchableRevision(of: context.located) ?? .initial
         let read = try ChangeRead(request, newest: newest)
         let interval = TimeAmount.seconds(try request.progressInterval())
         let authorized = try store.authorize(reading: [read.range], context)
@@ -82,7 +86,7 @@ final class FeedStream: RPCStreamHandler, ChangeObserver {
         guard isFirst else { throw .malformed("a feed has one request") }
         guard store.add(observer: self, context) else { throw .stopped }
         // From here on it is ended when that changes.
-        guard store.isTrusted(context.keyspace) else { throw .untrusted }
+        guard store.isTrusted(context.located) else { throw .untrusted }
         let progress = eventLoop.scheduleRepeatedTask(initialDelay: interval, delay: interval) {
             [weak self] _ in self?.progressIsDue()
         }
@@ -154,7 +158,7 @@ final class FeedStream: RPCStreamHandler, ChangeObserver {
             return
         }
         func hasNews() -> Bool {
-            (store.watchableRevision(of: context.keyspace) ?? .none) >= read.from.revision
+            (store.watchableRevision(of: context.located) ?? .none) >= read.from.revision
         }
         guard hasNews() else {
             rest(.asleep)
@@ -195,8 +199,12 @@ final class FeedStream: RPCStreamHandler, ChangeObserver {
     }
 
     private func progressIsDue() {
+        // The changes now go to the transfer's target.
+        if store.isFenced(context.located), state.withLock({ $0.phase == .asleep }) {
+            return end(.closed)
+        }
         // Cut off from the others, this node would say for ever that nothing has changed.
-        let isLed = store.status(of: context.keyspace)?.leader != nil
+        let isLed = store.status(of: context.located)?.leader != nil
         let isCutOff = state.withLock { state in
             state.leaderlessCount = isLed ? 0 : state.leaderlessCount + 1
             return state.leaderlessCount > 1

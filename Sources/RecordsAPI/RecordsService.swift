@@ -47,13 +47,39 @@ package struct RecordsService: StoreService {
         _ wire: Spine_V1_WriteRequest, _ call: ServiceCall
     ) throws(EtcdError) {
         let keyspace = try call.writableKeyspace()
-        store.submit(try command(of: wire), call.context(keyspace)) { result in
+        let body = try command(of: wire)
+        if call.instruction(.replayOnly) != nil, case .write(let batch, let token?) = body {
+            return try replay(batch, token, keyspace, call)
+        }
+        store.submit(body, call.context(keyspace)) { result in
             do throws(EtcdError) {
                 call.succeed(try Spine_V1_WriteResponse(result))
             } catch {
                 call.fail(error)
             }
         }
+    }
+
+    /// A batch that spans shards may have been applied before a split parted its keys.
+    private func replay(
+        _ batch: RecordBatch, _ token: SessionToken, _ keyspace: KeyspaceID, _ call: ServiceCall
+    )
+        throws(EtcdError)
+    {
+        let context = try store.authorize(reading: [], call.context(keyspace))
+        store.scan(
+            mode: .linearizable, context,
+            { reader throws(RecordReadFailure) in try reader.response(to: batch, token) },
+            completion: { result in
+                do throws(EtcdError) {
+                    guard let answer = try result.mapError({ EtcdError($0) }).get() else {
+                        throw .acrossShards("a write of keys in several shards")
+                    }
+                    call.succeed(try Spine_V1_WriteResponse(answer))
+                } catch {
+                    call.fail(error)
+                }
+            })
     }
 
     func command(of wire: Spine_V1_WriteRequest) throws(EtcdError) -> Command.Body {
@@ -79,7 +105,8 @@ package struct RecordsService: StoreService {
     private func begin(seconds: Int64, _ keyspace: KeyspaceID, _ call: ServiceCall) {
         // Ids are never given twice: a token of a session that has ended must fit no other.
         var generator = SystemRandomNumberGenerator()
-        let id = LeaseID(Int64.random(in: 1...Int64.max, using: &generator))
+        let chosen = call.instruction(.session).flatMap { Int64($0) }
+        let id = LeaseID(chosen ?? Int64.random(in: 1...Int64.max, using: &generator))
         store.submit(.lease(.openSession(id, seconds: seconds)), call.context(keyspace)) { result in
             switch result {
             case .success(let outcome):
@@ -91,7 +118,8 @@ package struct RecordsService: StoreService {
                     response.answersMax = UInt32(CommandLimits.first.sessions.answersMax)
                     call.succeed(response)
                 case .success: preconditionFailure("a session was answered as something else")
-                case .failure(.leaseExists): begin(seconds: seconds, keyspace, call)
+                case .failure(.leaseExists) where chosen == nil:
+                    begin(seconds: seconds, keyspace, call)
                 case .failure(let refusal): call.fail(EtcdError(refusal))
                 }
             case .failure(let error): call.fail(error)

@@ -34,6 +34,7 @@ package struct KeyspaceRouter: Sendable {
     enum Route: Sendable {
         case local
         case remote([RPCClient])
+        case sharded(ShardedCall)
         case refused(EtcdError)
     }
 
@@ -64,9 +65,11 @@ package struct KeyspaceRouter: Sendable {
     private static func scope(of path: String) -> Scope? {
         let services = [
             "/etcdserverpb.KV/", "/etcdserverpb.Watch/", "/etcdserverpb.Lease/", "/v3lockpb.Lock/",
-            "/v3electionpb.Election/", "/spine.v1.Records/",
+            "/v3electionpb.Election/", "/spine.v1.Records/", "/spine.v1.Transfer/",
         ]
-        if services.contains(where: path.hasPrefix) { return .keyspace }
+        if services.contains(where: path.hasPrefix) || path.hasPrefix(MethodPath.trusted("/")) {
+            return .keyspace
+        }
         if path.hasPrefix("/spine.v1.Backup/") || path == MethodPath.Recovery.createSnapshot {
             return .backup
         }
@@ -101,6 +104,7 @@ package struct KeyspaceRouter: Sendable {
                 route(call, keyspace, scope) { route in
                     switch route {
                     case .local: handle(message, call, reply)
+                    case .sharded(let sharded): sharded.unary(message, reply)
                     case .refused(let error): reply.fail(RPCStatus(error))
                     case .remote(let members):
                         Relay(call, keyspace, to: members).unary(message, reply)
@@ -115,6 +119,7 @@ package struct KeyspaceRouter: Sendable {
                 route(call, keyspace, scope) { route in
                     switch route {
                     case .local: handle(message, call, writer)
+                    case .sharded(let sharded): writer.finish(RPCStatus(sharded.unsupported))
                     case .refused(let error): writer.finish(RPCStatus(error))
                     case .remote(let members):
                         Relay(call, keyspace, to: members).stream(message, writer)
@@ -129,6 +134,7 @@ package struct KeyspaceRouter: Sendable {
                     deferred.begin {
                         switch route {
                         case .local: start(call, writer)
+                        case .sharded(let sharded): sharded.bidirectional(writer)
                         case .refused(let error): RefusedStream(error, writer)
                         case .remote(let members):
                             Relay(call, keyspace, to: members).bidirectional(writer)
@@ -154,7 +160,8 @@ package struct KeyspaceRouter: Sendable {
             case .restore: message.flatMap(Self.restoredKeyspace)
             case .backup: .default
             }
-        return keyspace.flatMap { store.location(of: $0) == .here ? nil : $0 }
+        let located = keyspace.map { RequestContext(call, keyspace: $0).located }
+        return located.flatMap { store.location(of: $0) == .here ? nil : $0 }
     }
 
     /// Every message of a restore has the keyspace as field 1.
@@ -163,7 +170,7 @@ package struct KeyspaceRouter: Sendable {
         options.discardUnknownFields = true
         let request = try? Spine_V1_RestoreStatusRequest(
             serializedBytes: Array(message.readableBytesView), options: options)
-        return request.flatMap { KeyspaceID(name: $0.keyspace) }
+        return request.flatMap { KeyspaceID(nameOrShard: $0.keyspace) }
     }
 
     /// Completes on the call's event loop, but never within this function.
@@ -171,6 +178,9 @@ package struct KeyspaceRouter: Sendable {
         _ call: RPCCallContext, _ keyspace: KeyspaceID, _ scope: Scope,
         _ completion: @escaping @Sendable (Route) -> Void
     ) {
+        if let route = shardedRoute(call, keyspace, scope) {
+            return call.eventLoop.execute { completion(route) }
+        }
         let known = store.location(of: keyspace)
         if case .elsewhere(let nodes) = known, connections != nil, !nodes.isEmpty {
             let route = route(to: known, keyspace, scope, call.path)
@@ -196,6 +206,7 @@ package struct KeyspaceRouter: Sendable {
         case .failure: return .refused(.noLeader)
         case .success(let found): report = found
         }
+        if let route = shardedRoute(call, keyspace, scope) { return route }
         // A founding replica takes some syncs to open.
         if report.isServed(keyspace, by: store.member) {
             for _ in 0..<100 where store.location(of: keyspace) != .here && !context.isCancelled {
@@ -205,12 +216,32 @@ package struct KeyspaceRouter: Sendable {
         return route(to: store.location(of: keyspace), keyspace, scope, call.path)
     }
 
+    /// nil unless the keyspace is sharded.
+    private func shardedRoute(_ call: RPCCallContext, _ keyspace: KeyspaceID, _ scope: Scope)
+        -> Route?
+    {
+        guard let map = store.shards(of: keyspace) else { return nil }
+        switch scope {
+        case .cluster: return .local
+        case .keyspace, .named:
+            return connections.map { .sharded(ShardedCall(call, map, store, $0)) }
+                ?? .refused(Self.notHere)
+        case .replica, .status, .restore, .backup:
+            return .refused(
+                .precondition(
+                    "keyspace \(keyspace) is sharded, and has no replicas of its own; see spinectl shard list"
+                ))
+        }
+    }
+
     private func route(
         to location: KeyspaceLocation, _ keyspace: KeyspaceID, _ scope: Scope, _ path: String
     )
         -> Route
     {
         switch (location, scope) {
+        // The member that chose the shard has an older map.
+        case (.unknown, .keyspace) where keyspace.isShard: .refused(Self.notHere)
         case (.unknown, _): .refused(.unknownKeyspace(keyspace.name))
         case (.here, _), (.elsewhere, .cluster): .local
         case (.elsewhere, .replica), (.elsewhere, .status):

@@ -13,6 +13,13 @@ extension RPCCallContext: RequestOrigin {
 
     package var ticket: (any AnyObject & Sendable)? { observer }
 
+    package var shard: UInt32? { instruction(.shard).flatMap { UInt32($0) } }
+
+    /// nil unless the call comes from a member.
+    func instruction(_ name: ShardInstruction) -> String? {
+        isInProcess ? metadata.value(for: name.rawValue) : nil
+    }
+
     package var credentials: Credentials {
         if isInProcess, let identity = metadata.value(for: RPCMetadata.identityName) {
             return .forwarded(identity)
@@ -35,6 +42,16 @@ extension RPCCallContext: RequestOrigin {
     package func request() throws(EtcdError) -> RequestContext {
         RequestContext(self, keyspace: try metadata.keyspace())
     }
+}
+
+/// Metadata that a member adds to a call for a shard.
+package enum ShardInstruction: String, Sendable {
+    /// The shard's number.
+    case shard = "spine-shard"
+    /// The ID for a new session, which is the same in all shards.
+    case session = "spine-session"
+    /// Give the stored response to a write's token, and do not apply the write.
+    case replayOnly = "spine-replay-only"
 }
 
 extension Credentials {
@@ -96,6 +113,14 @@ extension RPCMetadata {
 
     /// The client would rather be refused than wait for a leader: etcd's `rpctypes.MetadataRequireLeaderKey`.
     package var needsLeader: Bool { value(for: "hasleader") == "true" }
+
+    /// For the services of the peer port, in which a shard is a keyspace of its own.
+    package func keyspaceOrShard() throws(EtcdError) -> KeyspaceID {
+        if let named = value(for: "spine-keyspace").flatMap(KeyspaceID.init(nameOrShard:)) {
+            return named
+        }
+        return try keyspace()
+    }
 
     /// The keyspace that the client chose, `default` unless it says otherwise.
     package func keyspace() throws(EtcdError) -> KeyspaceID {

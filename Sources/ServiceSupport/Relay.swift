@@ -8,7 +8,7 @@ import WireProtocol
 /// One call that this member passes to another, with the client's credentials, address and deadline.
 struct Relay: Sendable {
     /// Between two looks at a client that does not read. The other member is held back by flow control meanwhile.
-    private static let writablePollInterval: Duration = .milliseconds(5)
+    static let writablePollInterval: Duration = .milliseconds(5)
 
     private let call: RPCCallContext
     private let members: [RPCClient]
@@ -18,13 +18,17 @@ struct Relay: Sendable {
     init(_ call: RPCCallContext, _ keyspace: KeyspaceID, to members: [RPCClient]) {
         self.call = call
         self.members = members
+        metadata = Self.metadata(of: call, keyspace)
+    }
+
+    static func metadata(of call: RPCCallContext, _ keyspace: KeyspaceID) -> RPCMetadata {
         var credentials = call.credentials
         // It names an admission in this process.
         if case .forwarded = credentials { credentials = .missing }
         var metadata = RPCMetadata(
-            forwarding: call, keyspace: keyspace.name, credentials: credentials)
+            forwarding: call, keyspace: keyspace.whole.name, credentials: credentials)
         if call.metadata.needsLeader { metadata.add("hasleader", "true") }
-        self.metadata = metadata
+        return metadata
     }
 
     private var timeout: Duration? {
@@ -34,7 +38,7 @@ struct Relay: Sendable {
     /// Clients take it for a request that was not applied, and repeat it.
     private static let nobodyServes = RPCStatus(EtcdError.noLeader)
 
-    private static func hadNoEffect(_ error: RPCClientError) -> Bool {
+    static func hadNoEffect(_ error: RPCClientError) -> Bool {
         !error.wasSent
             || [KeyspaceRouter.notHere.message, EtcdError.untrusted.message].contains(
                 error.status.message)

@@ -12,6 +12,8 @@ package struct ServiceCall: Sendable {
 
     package var metadata: RPCMetadata { rpc.metadata }
 
+    package func instruction(_ name: ShardInstruction) -> String? { rpc.instruction(name) }
+
     package func context(_ keyspace: KeyspaceID) -> RequestContext {
         RequestContext(rpc, keyspace: keyspace)
     }

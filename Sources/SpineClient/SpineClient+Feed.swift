@@ -16,6 +16,17 @@ public struct SpineChanges: Hashable, Sendable {
     /// All changes up to this revision have been given. To go on later, follow from the next one.
     public var throughRevision: Int64
     public var changes: [SpineChange]
+    /// Of a feed across shards, where `throughRevision` is 0. To go on later, follow after it.
+    public var position: [UInt8] = []
+}
+
+/// Where a feed of a sharded keyspace begins.
+public enum SpineFeedStart: Hashable, Sendable {
+    case now
+    /// With the first change ever made, which the keyspace must still have.
+    case beginning
+    /// The `position` of an earlier feed of the same keys. It stays valid when shards split or merge.
+    case after([UInt8])
 }
 
 extension SpineClient {
@@ -37,6 +48,21 @@ extension SpineClient {
         request.key = Data(keys.key)
         request.rangeEnd = Data(keys.rangeEnd)
         request.parts = Spine_V1_RecordParts(parts)
+        return SpineFeed(client: self, request: request)
+    }
+
+    /// As `changes(of:from:parts:)`, across the shards of a sharded keyspace. Each change comes once, and the changes of
+    /// one partition come in order.
+    public func changesAcrossShards(
+        of keys: KeySelection = .all, from start: SpineFeedStart,
+        parts: SpineRecordParts = .everything
+    ) -> SpineFeed {
+        var request = changes(of: keys, from: start == .beginning ? 1 : nil, parts: parts).request
+        request.byPosition = true
+        if case .after(let position) = start {
+            // An empty position must fail like any other invalid one, and not mean "now".
+            request.position = Data(position.isEmpty ? [0] : position)
+        }
         return SpineFeed(client: self, request: request)
     }
 }
@@ -78,6 +104,18 @@ public struct SpineFeed: AsyncSequence, Sendable {
                     // Whoever asks again is told them from the beginning, by another endpoint.
                     stream.leave()
                     throw error
+                }
+                if request.byPosition {
+                    guard !message.position.isEmpty else {
+                        throw SpineError(
+                            code: .refused,
+                            message: "the server cannot follow a keyspace across shards")
+                    }
+                    request.position = message.position
+                    defer { unfinished = [] }
+                    return SpineChanges(
+                        throughRevision: 0, changes: unfinished, position: [UInt8](message.position)
+                    )
                 }
                 request.fromRevision = message.throughRevision + 1
                 let end = unfinished.firstIndex { $0.modRevision > message.throughRevision }

@@ -1,3 +1,4 @@
+import struct Foundation.Data
 import RPC
 import SwiftProtobuf
 import WireProtocol
@@ -19,11 +20,16 @@ extension SpineClient {
             .keyspaces
     }
 
-    package func createKeyspace(_ name: String, replicas: UInt32, allowsFewer: Bool = false)
+    package func createKeyspace(
+        _ name: String, replicas: UInt32, allowsFewer: Bool = false,
+        sharding: Spine_V1_Sharding? = nil, shardMap: [UInt8] = []
+    )
         async throws(SpineError) -> [Spine_V1_KeyspaceState]
     {
         var request = Spine_V1_CreateKeyspaceRequest()
         (request.name, request.replicas, request.allowFewer) = (name, replicas, allowsFewer)
+        if let sharding { request.sharding = sharding }
+        request.shardMap = Data(shardMap)
         return try await call(
             MethodPath.Keyspaces.create, request, Spine_V1_KeyspacesResponse.self,
             repetition: .harmful
@@ -41,6 +47,25 @@ extension SpineClient {
             repetition: .harmful
         )
         .keyspaces.first
+    }
+
+    package func shards(of name: String, withSizes: Bool = false) async throws(SpineError)
+        -> Spine_V1_ShardsResponse
+    {
+        let request = Spine_V1_ShardsRequest.with { ($0.name, $0.withSizes) = (name, withSizes) }
+        return try await call(
+            MethodPath.Keyspaces.shards, request, Spine_V1_ShardsResponse.self,
+            repetition: .harmless)
+    }
+
+    package func reshard(_ name: String, _ change: Spine_V1_ReshardRequest.OneOf_Change)
+        async throws(SpineError)
+        -> Spine_V1_ShardsResponse
+    {
+        let request = Spine_V1_ReshardRequest.with { ($0.name, $0.change) = (name, change) }
+        return try await call(
+            MethodPath.Keyspaces.reshard, request, Spine_V1_ShardsResponse.self,
+            repetition: .harmful)
     }
 
     /// The first endpoint, from the one in use on, that serves the keyspace without forwarding.

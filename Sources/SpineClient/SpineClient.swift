@@ -490,7 +490,7 @@ extension SwiftProtobuf.Message {
 extension SpineError {
     /// Messages with which a server says that it has certainly not done what was asked.
     private static let certainlyNotDone: Set<String> = [
-        "etcdserver: no leader", "etcdserver: too many requests",
+        "etcdserver: no leader", "etcdserver: too many requests", EtcdError.closed.message,
     ]
 
     /// Whether it may be otherwise soon.

@@ -8,6 +8,12 @@ package protocol KeyspaceAdministration: Sendable {
     /// As far as this member has applied group 0. It contacts no other member.
     func location(of keyspace: KeyspaceID) -> KeyspaceLocation
 
+    /// Likewise. nil unless the keyspace is sharded; its own location is then `unknown`.
+    func shards(of keyspace: KeyspaceID) -> ShardMap?
+
+    /// Whether a transfer has fenced this member's replica.
+    func isFenced(_ keyspace: KeyspaceID) -> Bool
+
     /// All created keyspaces. A linearizable read also brings `location(of:)` up to date.
     func keyspaces(linearizable: Bool, _ context: RequestContext) async -> Result<
         KeyspaceReport, NodeError
@@ -24,6 +30,9 @@ extension KeyspaceAdministration {
     package func location(of keyspace: KeyspaceID) -> KeyspaceLocation {
         keyspace.isPlaced ? .unknown : .here
     }
+
+    package func shards(of keyspace: KeyspaceID) -> ShardMap? { nil }
+    package func isFenced(_ keyspace: KeyspaceID) -> Bool { false }
 
     package func keyspaces(linearizable: Bool, _ context: RequestContext) async -> Result<
         KeyspaceReport, NodeError
@@ -51,11 +60,21 @@ package enum KeyspaceRequest: Hashable, Sendable {
     /// - Parameter allowsFewer: start with fewer replicas if there are too few members.
     case create(KeyspaceID, replicas: Int, allowsFewer: Bool)
     case delete(KeyspaceID)
+    case createSharded(ShardMap, allowsFewer: Bool)
+    /// Compare-and-swap. It also creates and deletes the shards that only one of the maps lists.
+    case replace(ShardMap, with: ShardMap)
+}
+
+extension EtcdError {
+    package static let shardMapChanged = precondition(
+        "the keyspace's shards have changed meanwhile; try again")
 }
 
 package struct KeyspaceReport: Sendable {
     /// By name, including those that are being deleted.
     package var placements: [Placement] = []
+    /// By name. Each of their shards has a placement.
+    package var shardMaps: [ShardMap] = []
     package var membership = Membership(members: [])
     /// Of the members that have started.
     package var records: [MemberRecord] = []
@@ -63,11 +82,15 @@ package struct KeyspaceReport: Sendable {
 
     package init() {}
 
+    package func shardMap(of keyspace: KeyspaceID) -> ShardMap? {
+        shardMaps.first { $0.keyspace.name == keyspace.name }
+    }
+
     package func isServed(_ keyspace: KeyspaceID, by node: NodeID) -> Bool {
         placements.contains { $0.group == keyspace.group && $0.nodes(.serving).contains(node) }
     }
 }
 
 extension Placement {
-    package var keyspace: KeyspaceID { KeyspaceID(name: name) ?? KeyspaceID(group: group) }
+    package var keyspace: KeyspaceID { KeyspaceID(nameOrShard: name) ?? KeyspaceID(group: group) }
 }

@@ -10,11 +10,19 @@ package struct RequestContext: Sendable {
     package var actor: String?
     /// Set by `Store.authorize(reading:_:)`. Without it, a read needs permission for the whole keyspace.
     package var isReadAuthorized = false
+    /// For backups and transfers. Other linearizable reads fail while a transfer has closed the keyspace.
+    package var readsWhileClosed = false
     private let origin: any RequestOrigin
 
     package init(_ origin: any RequestOrigin, keyspace: KeyspaceID) {
         self.origin = origin
         self.keyspace = keyspace
+    }
+
+    /// The keyspace, or the shard of it that the request was routed to. Permissions are those of `keyspace`.
+    package var located: KeyspaceID {
+        guard keyspace.isPlaced, let number = origin.shard else { return keyspace }
+        return keyspace.shard(number)
     }
 
     package var caller: Caller { origin.caller }
@@ -60,6 +68,12 @@ package protocol RequestOrigin: AnyObject, Sendable {
     var requestID: String? { get }
     /// Access control's record of having admitted the request; nil if it has not.
     var ticket: (any AnyObject & Sendable)? { get }
+    /// The shard that a member has chosen for the request. A client cannot set it.
+    var shard: UInt32? { get }
+}
+
+extension RequestOrigin {
+    package var shard: UInt32? { nil }
 }
 
 /// The origin of an HTTP request. HTTP has no deadline.

@@ -99,7 +99,7 @@ struct BackupRevertCommand: AsyncParsableCommand {
         _ body: ([KeyspaceID: SpineClient]) async throws -> Void
     ) async throws {
         guard let keyspace = keyspaces.first else { return try await body(clients) }
-        try await repository.connection.run(keyspace: keyspace.name) { client in
+        try await repository.connection.run(keyspace: keyspace.whole.name) { client in
             try await withClients(
                 of: keyspaces.dropFirst(), besides: clients.merging([keyspace: client]) { $1 }, body
             )

@@ -17,11 +17,14 @@ struct KeyspaceCommand: AsyncParsableCommand {
         @OptionGroup var output: OutputOptions
         @Option(help: "1, 3 or 5. A keyspace with one replica is lost with its member.")
         var replicas: UInt32 = 3
+        @OptionGroup var sharding: ShardingOptions
         @Argument var name: String
 
         func run() async throws {
             try await connection.run { client in
-                for state in try await client.createKeyspace(name, replicas: replicas) {
+                for state in try await client.createKeyspace(
+                    name, replicas: replicas, sharding: sharding.wire)
+                {
                     try Row(state).print(output)
                 }
             }
@@ -39,7 +42,10 @@ struct KeyspaceCommand: AsyncParsableCommand {
                 let rows = try await Row.read(named: "", client)
                 try output.print(
                     columns: ["NAME", "STATUS", "REPLICAS", "MEMBERS"],
-                    rows: rows.map { row in
+                    rows: rows.flatMap { [$0] + ($0.shards ?? []) }.map { row in
+                        if let shards = row.shards {
+                            return [row.name, row.status, "\(shards.count) shards", ""]
+                        }
                         let serving = row.replicas.filter { $0.state == "serving" }
                         let members = serving.map {
                             printable($0.name.isEmpty ? $0.member : $0.name)
@@ -103,9 +109,11 @@ struct KeyspaceCommand: AsyncParsableCommand {
                 throw ExitCode(1)
             }
             try await connection.run { client in
-                let waiting =
-                    try await client.deleteKeyspace(name)?.replicas.map { hexadecimal($0.memberID) }
-                    ?? []
+                let left =
+                    try await client.deleteKeyspace(name).map {
+                        $0.replicas + $0.shards.flatMap(\.replicas)
+                    } ?? []
+                let waiting = Set(left.map { hexadecimal($0.memberID) }).sorted()
                 let note =
                     "members that will erase it when they return: \(waiting.joined(separator: ", "))"
                 try output.print(
@@ -131,6 +139,8 @@ struct KeyspaceCommand: AsyncParsableCommand {
         var status: String
         var replicasWanted: UInt32
         var replicas: [Replica]
+        /// nil unless it is sharded.
+        var shards: [Row]?
 
         init(_ state: Spine_V1_KeyspaceState) {
             (name, builtIn, replicasWanted) = (
@@ -155,6 +165,12 @@ struct KeyspaceCommand: AsyncParsableCommand {
                     state.replicas.contains { $0.state == .joining || $0.state == .leaving }
                         ? "moving" : "ready"
                 }
+            guard !state.shards.isEmpty else { return }
+            let parts = state.shards.map(Row.init)
+            shards = parts
+            status =
+                ["deleting", "unavailable", "degraded", "moving"].first(
+                    where: parts.map(\.status).contains) ?? "ready"
         }
 
         /// Falls back to one member's copy when group 0 has no quorum.
@@ -175,14 +191,19 @@ struct KeyspaceCommand: AsyncParsableCommand {
         }
 
         func print(_ output: OutputOptions) throws {
-            let rows = replicas.map {
-                [
-                    $0.member, printable($0.name), printable($0.zone), $0.state,
-                    $0.reachable ? "yes" : "no",
-                ]
+            let rows = (shards ?? [self]).flatMap { row in
+                row.replicas.map {
+                    (shards == nil ? [] : [row.name])
+                        + [
+                            $0.member, printable($0.name), printable($0.zone), $0.state,
+                            $0.reachable ? "yes" : "no",
+                        ]
+                }
             }
             try output.print(
-                columns: ["MEMBER", "NAME", "ZONE", "STATE", "REACHABLE"],
+                columns: (shards == nil ? [] : ["SHARD"]) + [
+                    "MEMBER", "NAME", "ZONE", "STATE", "REACHABLE",
+                ],
                 rows: rows + [["keyspace \(name) is \(status)"]],
                 json: self, inSnakeCase: true)
         }

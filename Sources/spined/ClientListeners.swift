@@ -45,6 +45,9 @@ struct ClientListeners {
         let balancing = BalancingService(store: direct, usage: node.usage) {
             node.forwarding.client(of: $0, isLasting: false)
         }
+        let resharder = Resharder(
+            store: direct, connections: { node.forwarding.client(of: $0, isLasting: false) },
+            logger: logger)
         let local = LocalClient(limits: node.configuration.storeLimits)
         let services = [
             AuthService(access).methods, AccessService(access).methods,
@@ -56,6 +59,8 @@ struct ClientListeners {
             CapacityService(store: store, balancing: balancing).methods,
             BackupService(store: store, scheduler: scheduler).methods,
             KeyspacesService(store: store, backups: scheduler).methods,
+            ShardsService(store: store, resharder: resharder).methods,
+            TransferService(store: store).methods,
         ]
         let own = try access.guarded(
             services.reduce([:]) { $0.merging($1) { first, _ in first } })
@@ -80,9 +85,11 @@ struct ClientListeners {
             settings.memory, settings.requestBytesMax
         )
         forwardedSettings.concurrentStreamsMax = ForwardingLinks.callsMax
+        let trusted = KeyspaceRouter.trustedMethods(of: RecordsService(store: direct))
+            .merging(TransferService(store: direct).trustedMethods) { $1 }
         let forwarded = RPCServer(
             settings: forwardedSettings,
-            methods: KeyspaceRouter(store: direct, connections: nil).routingWithBases(own).merging(
+            methods: KeyspaceRouter(store: direct, connections: nil).routingWithBases(own.merging(trusted) { $1 }).merging(
                 exports.archiveMethods
             ) { $1 }.merging(FHIRListeners.forwarded.methods) { $1 }
                 .merging(balancing.methods) { $1 },
@@ -108,8 +115,9 @@ struct ClientListeners {
             backups: Task {
                 async let audit: Void = auditArchiver.run()
                 async let polls: Void = balancing.run()
+                async let shards: Void = resharder.run()
                 await scheduler.run()
-                _ = await (audit, polls)
+                _ = await (audit, polls, shards)
             }, node: node)
     }
 

@@ -1,4 +1,4 @@
-"""Growing from three to nine members and back under load, with crashes (docs/operations/keyspaces.md)."""
+"""Growing from three to nine members and back under load, with splits, merges and crashes (docs/operations/keyspaces.md)."""
 
 import os
 import random
@@ -8,14 +8,16 @@ import time
 from collections import Counter
 
 import support
-from support import JOINING, PATIENCE, Watch, eventually, log
+from support import JOINING, PATIENCE, Feed, Watch, eventually, log
 
 # isort: split
 import grpc
 from lib import etcd, processes
 from lib.history import ACKNOWLEDGED, COUNTER, History, count_of
+from lib.ledger import Ledger
 
-KEYSPACES = [f"service-{number}" for number in range(6)]
+KEYSPACES = [f"service-{number}" for number in range(5)]
+SHARDED = "patients"
 ZONES = ["z1", "z2", "z3"]
 LOG_BYTES = 8 << 20
 KEYS = [b"k/%d" % number for number in range(4)]
@@ -34,6 +36,11 @@ class Load:
         self.is_watching = True
         self.clients = [self.spawn(self.work, random.Random(seed)) for seed in range(CLIENTS)]
         self.watchers = [self.spawn(self.follow, keyspace) for keyspace in KEYSPACES]
+        self.ledger = Ledger(self.sharded, [b"%c/count" % letter for letter in b"aeimqu"], writers=2, pause=PAUSE)
+        self.feed = Feed(self.sharded)
+
+    def sharded(self):
+        return self.site.client(self.member(), SHARDED)
 
     def spawn(self, function, argument):
         def guarded():
@@ -112,6 +119,7 @@ class Load:
         """Until every keyspace has acknowledged another write."""
         before = {history: history.counts[ACKNOWLEDGED] for history in self.histories.values()}
         eventually("writes to every keyspace", lambda: all(h.counts[ACKNOWLEDGED] > count for h, count in before.items()))
+        self.ledger.wait_progress(4)
 
     def finish(self):
         self.stopped.set()
@@ -126,10 +134,11 @@ class Load:
 
 def wait_balanced(site, load, members):
     names = {node.name for node in members}
+    groups = len(KEYSPACES) + len(site.json("shard", "list", SHARDED)["shards"])
 
     def is_even(counts):
         numbers = [counts[name] for name in names]
-        return set(counts) <= names and max(numbers) - min(numbers) <= 1 and sum(numbers) == 3 * len(KEYSPACES)
+        return set(counts) <= names and max(numbers) - min(numbers) <= 1 and sum(numbers) == 3 * groups
 
     for keyspace, placement in site.wait_placed(f"balance over {sorted(names)}", is_even).items():
         assert sorted(replica["zone"].decode() for replica in placement.values()) == ZONES, (keyspace, placement)
@@ -155,10 +164,12 @@ def grow(checks, site, load):
         load.wait_progress()
         site.start([first])
         site.wait_placed("half of the zone's replicas on it", lambda counts: counts[first.name] == counts["n1"] == 3)
-    with checks.check("nine members hold two replicas each, and each keyspace is in three zones"):
+    with checks.check("shards split while nine members take their shares, and each group is in three zones"):
         for zone in ("z2", "z3", *ZONES):
             site.add_storage(zone)
         site.wait_serving()
+        for key in ("m", "e", "q"):
+            site.ok("shard", "split", SHARDED, "--at", key)
         wait_balanced(site, load, site.nodes)
     with checks.check("a move used a group snapshot"):
         groups = {group for node in site.nodes[3:] for group in re.findall(r"group=(\d+) .*a group snapshot is installed", log(node))}
@@ -169,14 +180,17 @@ def grow(checks, site, load):
 
 def shrink(checks, site, load):
     drained, dead = site.nodes[3:5]
-    with checks.check("a drained member is emptied, and erases its replicas"):
+    with checks.check("a drained member is emptied while two shards merge, and erases its replicas"):
         site.ok("member", "drain", drained.name)
+        site.ok("shard", "merge", SHARDED, "--shard", site.json("shard", "list", SHARDED)["shards"][1]["number"])
         wait_balanced(site, load, [node for node in site.nodes if node is not drained])
         assert log(drained).count("replica erased") >= 3
-    with checks.check("a dead member's keyspaces are degraded until it is removed, and are then repaired"):
+    with checks.check("a dead member's keyspaces are degraded until it is removed, but a shard still splits"):
         held = {keyspace for keyspace, placement in site.placements().items() if dead.name in placement}
         site.kill([dead])
-        eventually("the status", lambda: {row["name"] for row in site.json("keyspace", "list") if row["status"] == "degraded"} == held, 1)
+        eventually("the status", lambda: {row["name"] for whole in site.json("keyspace", "list")
+                                          for row in whole.get("shards", [whole]) if row["status"] == "degraded"} == held, 1)
+        site.ok("shard", "split", SHARDED, "--at", "i")
         load.wait_progress()
         remove(site, dead)
         wait_balanced(site, load, [node for node in site.nodes if node is not drained])
@@ -191,6 +205,7 @@ def run(checks, site):
     site.wait_serving()
     for keyspace in KEYSPACES:
         site.ok("keyspace", "create", keyspace)
+    site.ok("keyspace", "create", SHARDED, "--sharded", "--partition-segments", 1)
     load = Load(site)
     load.wait_progress()
     oldest = [min((node.data / "log").glob("segment-*")) for node in site.voters]
@@ -206,6 +221,9 @@ def run(checks, site):
         print(f"        served {dict(sorted(load.served.items()))}, errors {dict(load.errors)}")
         assert not load.problems, load.problems[:10]
         assert len(load.served) == support.MEMBERS_MAX, load.served
+    with checks.check("the sharded keyspace is linearizable, and its feed has every write once"):
+        load.ledger.finish()
+        load.feed.finish(load.ledger)
     with checks.check("no server logged an error"):
         errors = [f"{file.parent.name}: {line}" for file in sorted(site.folder.glob("n*/log"))
                   for line in file.read_text(errors="replace").splitlines() if re.match(r"\S+ (error|critical) ", line)]

@@ -4,6 +4,8 @@ import argparse
 import queue
 import shlex
 import sys
+import threading
+import time
 from collections import Counter
 from pathlib import Path
 
@@ -24,7 +26,8 @@ etcd.MESSAGES.update({
     "KeyspaceReplica": {1: ("member_id", "uint"), 2: ("member_name", "bytes"), 3: ("zone", "bytes"),
                         4: ("client_urls", "*bytes"), 5: ("state", "int"), 6: ("reachable", "int")},
     "KeyspaceState": {1: ("name", "bytes"), 2: ("built_in", "int"), 3: ("replicas_wanted", "uint"),
-                      4: ("replicas", "*KeyspaceReplica"), 5: ("deleting", "int"), 6: ("served_here", "int")},
+                      4: ("replicas", "*KeyspaceReplica"), 5: ("deleting", "int"), 6: ("served_here", "int"),
+                      7: ("shards", "*KeyspaceState")},
     "KeyspacesResponse": {1: ("keyspaces", "*KeyspaceState")},
 })
 
@@ -74,6 +77,40 @@ class Watch:
         self.call.cancel()
         assert response["canceled"] and not response["events"], response
         return response["cancel_reason"].decode()
+
+
+class Feed:
+    """A feed across shards that a thread follows, and resumes from its position at whichever member `connect` gives."""
+
+    def __init__(self, connect):
+        self.connect, self.changes, self.position, self.problems, self.call = connect, [], b"", [], None
+        self.is_open = True
+        self.thread = threading.Thread(target=self.follow, daemon=True)
+        self.thread.start()
+
+    def follow(self):
+        while self.is_open:
+            try:
+                self.call = self.connect().feed(by_position=1, from_revision=1, position=self.position)
+                for response in self.call:
+                    self.changes += response["changes"]
+                    self.position = response["position"]
+            except grpc.RpcError as error:
+                if self.is_open and error.code() != grpc.StatusCode.UNAVAILABLE:
+                    self.problems.append(repr(error))
+                time.sleep(0.1)
+
+    def finish(self, ledger):
+        """It must have had each of the ledger's writes once, in order."""
+        def revisions(key):
+            return [change["record"]["mod_revision"] for change in list(self.changes) if change["key"] == key]
+
+        wanted = {key: sorted(counts.values()) for key, counts in ledger.acknowledged.items()}
+        eventually("the feed", lambda: self.problems or all(len(revisions(key)) >= len(wanted[key]) for key in wanted))
+        self.is_open = False
+        self.call.cancel()
+        assert not self.problems, self.problems[:3]
+        assert {key: revisions(key) for key in wanted} == wanted
 
 
 class Site(LocalCluster):
@@ -143,7 +180,7 @@ class Site(LocalCluster):
         return self.clients[node.name, keyspace]
 
     def placements(self):
-        """Created keyspace -> member name -> replica. Cheaper to poll than spinectl."""
+        """Created keyspace or shard -> member name -> replica. Cheaper to poll than spinectl."""
         def listed():
             node = next(node for node in self.voters if node.running())
             try:
@@ -157,7 +194,7 @@ class Site(LocalCluster):
 
         states = etcd.decode("KeyspacesResponse", eventually("the list of keyspaces", listed))["keyspaces"]
         return {state["name"].decode(): {replica["member_name"].decode(): replica for replica in state["replicas"]}
-                for state in states if not state["built_in"]}
+                for whole in states for state in whole["shards"] or [whole] if not state["built_in"]}
 
     def wait_placed(self, what, condition=lambda counts: True):
         """Until all replicas serve, and their number on each member meets `condition`. Returns the placements."""

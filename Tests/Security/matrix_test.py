@@ -26,10 +26,10 @@ GROUPS = [
     (READS | MONITORS, "Lease/LeaseKeepAlive Lease/LeaseTimeToLive Lease/LeaseLeases Records/KeepSession Records/Retention"),
     (WRITES, ("KV/Put KV/DeleteRange KV/Txn Lock/Lock Lock/Unlock Election/Campaign Election/Proclaim Election/Resign "
              "Records/Write Records/Pipeline")),
-    ({"reader"}, "Records/Query Records/Hold Records/ReleaseHold"),
+    ({"reader"}, "Records/Query Records/Hold Records/ReleaseHold Transfer/Read"),
     ({"operator"}, ("Cluster/MemberAdd Cluster/MemberRemove Cluster/MemberUpdate Cluster/MemberPromote Maintenance/Defragment "
                    "Maintenance/Hash Maintenance/HashKV Maintenance/MoveLeader Zones/Require Zones/Prefer Zones/Override "
-                   "Upgrade/Hold Upgrade/Finalize Members/Change Keyspaces/Create")),
+                   "Upgrade/Hold Upgrade/Finalize Members/Change Keyspaces/Shards Keyspaces/Reshard Keyspaces/Create")),
     (MONITORS, "Backup/Status Recovery/Status Capacity/Get"),
     ({"backup", "recovery"}, "Backup/TakePoint"),
     ({"recovery"}, ("Backup/Enable Backup/Disable Backup/Sign Backup/Release Backup/Reinstate Maintenance/Snapshot "
@@ -39,7 +39,7 @@ GROUPS = [
     (set(), ("KV/Compact Records/SetRetention Auth/AuthEnable Auth/AuthDisable Auth/UserAdd Auth/UserDelete "
             "Auth/UserChangePassword Auth/UserGrantRole Auth/UserRevokeRole Auth/RoleAdd Auth/RoleDelete "
             "Auth/RoleGrantPermission Auth/RoleRevokePermission Access/UnlockUser Access/SetLimits Access/SetAuditing "
-            "Access/SetTwoPersonRule Access/SetApprover Keyspaces/Delete")),
+            "Access/SetTwoPersonRule Access/SetApprover Transfer/Copy Transfer/Fence Transfer/Control Keyspaces/Delete")),
 ]
 ALLOWED = {method: callers | {"root"} for callers, methods in GROUPS for method in methods.split()}
 UNIMPLEMENTED = {"Maintenance/Downgrade"}
@@ -53,6 +53,7 @@ etcd.MESSAGES.update({
     "LockRequest": {1: ("name", "bytes"), 2: ("lease", "int")}, "UnlockRequest": {1: ("key", "bytes")},
     "CampaignRequest": {1: ("name", "bytes"), 2: ("lease", "int")}, "LeaderRequest": {1: ("name", "bytes")},
     "ObserveRequest": {1: ("name", "bytes")}, "LeaderKey": {1: ("name", "bytes"), 2: ("key", "bytes"), 3: ("rev", "int")},
+    "ReadRequest": {1: ("encoded", "bytes")},
     "ProclaimRequest": {1: ("leader", "LeaderKey")}, "ResignRequest": {1: ("leader", "LeaderKey")}})
 # The other methods get an empty request: the permission is checked first.
 REQUESTS = {
@@ -66,6 +67,7 @@ REQUESTS = {
     "Records/Write": {"writes": [records.put(KEY, b"v")]}, "Records/CloseSession": {"session": 99},
     "Records/Pipeline": {"operations": [{"number": 1, "write": {"writes": [records.put(KEY, b"v")]}}]},
     "Records/Hold": {"name": b"h", "seconds": 5}, "Records/ReleaseHold": {"name": b"h"},
+    "Transfer/Read": {"encoded": b"\4"},
     "Auth/UserGet": {"name": b"root"}, "Auth/RoleGet": {"role": b"unused"},
 }
 

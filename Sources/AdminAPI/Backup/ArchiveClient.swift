@@ -1,4 +1,5 @@
 import AccessControl
+import struct Foundation.Data
 import MultiRaft
 import NIOCore
 import Primitives
@@ -16,8 +17,22 @@ package struct ArchiveClient: Sendable {
         var created: KeyspaceCreation?
         /// In the order in which to try them.
         var holders: [NodeID]
+        /// Of a shard.
+        var map: ShardMap?
 
         var identity: String { KeyspaceCreation.identity(of: id.name, created) }
+
+        /// Adds the shard map to the start of a point. A replica may know a later map than the point's.
+        func completing(_ chunk: Spine_V1_SnapshotChunk) throws -> Spine_V1_SnapshotChunk {
+            guard let map, case .keyspaceStart(let start) = chunk.part, !start.metadata.isEmpty
+            else { return chunk }
+            var (completed, metadata) = (
+                chunk, try KeyspaceMetadata(decoding: Bytes(start.metadata)[...])
+            )
+            metadata.shardMap = map.settled
+            completed.keyspaceStart.metadata = Data(metadata.encoded)
+            return completed
+        }
     }
 
     struct Failure: Error, CustomStringConvertible {
@@ -67,17 +82,21 @@ package struct ArchiveClient: Sendable {
         self.connections = connections
     }
 
-    /// The created keyspaces, by name.
+    /// The created keyspaces and the shards that serve, by name.
     func created(linearizable: Bool = true) async throws(NodeError) -> [Keyspace] {
         let report = try await store.keyspaces(linearizable: linearizable, .system).get()
-        return report.placements.filter { !$0.isDeleted }.map {
+        let serving = Set(report.shardMaps.flatMap(\.settled.groups))
+        return report.placements.filter {
+            !$0.isDeleted && (!$0.keyspace.isShard || serving.contains($0.keyspace))
+        }.map {
             Keyspace(
                 id: $0.keyspace,
                 created: KeyspaceCreation(replicas: $0.replicasWanted, incarnation: $0.incarnation),
                 holders: $0.nodes(.serving).map {
                     (report.reachable.contains($0) ? $0 == store.member ? 0 : 1 : 2, $0)
                 }
-                .sorted { $0 < $1 }.map(\.1))
+                .sorted { $0 < $1 }.map(\.1),
+                map: report.shardMap(of: $0.keyspace.whole))
         }
     }
 

@@ -7,6 +7,11 @@ struct ArchivePositions: Hashable, Sendable {
 
     /// A keyspace that the archive has not seen yet starts empty.
     subscript(identity: String) -> Revision { revisions[identity].map(Revision.init) ?? .initial }
+
+    /// Only a point has the shard map, and the records that a new shard has copied.
+    func lacksShard(among identities: some Sequence<String>) -> Bool {
+        identities.contains { revisions[$0] == nil && $0.utf8.contains(UInt8(ascii: ".")) }
+    }
 }
 
 extension ArchivePositions {

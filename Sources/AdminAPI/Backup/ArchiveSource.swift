@@ -32,6 +32,8 @@ struct ArchiveSource: Sendable {
             linearizable: Bool = true,
             isHeld: Bool
         ) async throws(NodeError) {
+            var context = context
+            context.readsWhileClosed = true
             for keyspace in RecoveryService.keyspaces where isHeld {
                 holds.append(await PointHold(store, context.with(keyspace)))
             }
@@ -140,7 +142,9 @@ struct ArchiveSource: Sendable {
         for keyspace in cut.created {
             let stream = try await archive.point(
                 of: keyspace, .with { ($0.confirm, $0.withMetadata) = (true, true) })
-            while let chunk = try await stream.next() { try await builder.add(chunk, of: keyspace) }
+            while let chunk = try await stream.next() {
+                try await builder.add(try keyspace.completing(chunk), of: keyspace)
+            }
         }
         return try await offload(isBackground: true) { [builder] in
             try builder.finish(cluster: store.cluster, covered: cut.covered, now: store.now)

@@ -120,8 +120,14 @@ struct Archiver {
             // A point beyond a break is later than the last segment.
             let histories = try await source.histories(try await source.cut(isHeld: false))
             positions = [reached, ArchivePositions(point)].compactMap(\.self)
-                .first { positions in histories.allSatisfy { positions[$0] >= $1.floor } }
-            if positions == nil { try await broke("history was compacted before it was archived") }
+                .first { positions in
+                    histories.allSatisfy { positions[$0] >= $1.floor }
+                        && !positions.lacksShard(among: histories.keys)
+                }
+            if positions == nil {
+                try await broke(
+                    "history was compacted, or shards were replaced, before the archive had them")
+            }
         }
         nextChainCheck = .now + interval * Self.chainCheckIntervals
     }
@@ -131,6 +137,10 @@ struct Archiver {
         logger.error(
             "the backup chain is broken; starting a new recovery point",
             metadata: ["reason": "\(reason)"])
+        try await startOver()
+    }
+
+    private mutating func startOver() async throws {
         progress.isBroken = true
         (positions, archivedPolicy) = (nil, nil)
         // A point that is under way was cut before the break.
@@ -210,6 +220,10 @@ struct Archiver {
         guard let positions else { return }
         let started = ContinuousClock.now
         let cut = try await source.cut(isHeld: false)
+        guard !positions.lacksShard(among: cut.created.map(\.identity)) else {
+            logger.notice("a keyspace has new shards; starting a new recovery point")
+            return try await startOver()
+        }
         guard
             try await source.histories(cut).allSatisfy({
                 $1.floor <= positions[$0] && positions[$0] <= $1.revision

@@ -23,8 +23,8 @@ struct AuditLog: Sendable {
 
     func applied(_ entry: AppliedEntry, in keyspace: KeyspaceID) {
         for event in entry.auditEvents {
-            // The archive moves its hold every few seconds.
-            if case .holdSet(let hold, _?) = event, hold.isForBackup { continue }
+            // The archive and mirrors move their holds every few seconds.
+            if case .holdSet(let hold, _?) = event, hold.isInternal { continue }
             var (level, message, fields) = Self.describe(event)
             fields["keyspace"] = "\(keyspace)"
             fields["index"] = "\(entry.index)"
@@ -72,6 +72,11 @@ struct AuditLog: Sendable {
             return (
                 .warning, "restore aborted",
                 ["restore": text(restoreID), "rows_dropped": "\(rows)"]
+            )
+        case .transferred(let id, let phase, let revision):
+            return (
+                .notice, "transfer phase changed",
+                ["transfer": text(id), "phase": "\(phase)", "revision": "\(revision)"]
             )
         case .expunged(let revision, let versions):
             return (

@@ -57,10 +57,10 @@ struct NodeStorage: Sendable {
         let members = try ClusterOrigin.addresses(in: directory.path) ?? origin.members
         let hasPeers = members.contains { $0.node != origin.node }
         if restoreID != nil, !directory.identity.isInitialized {
-            let entries = try RestoredKeyspaces.placements(
+            let entries = try RestoredKeyspaces.read(
                 in: directory.path, founders: origin.founders
             )
-            .compactMap { ReplicaList.Entry(of: $0, on: origin.node, isLive: true) }
+            .placements.compactMap { ReplicaList.Entry(of: $0, on: origin.node, isLive: true) }
             if !entries.isEmpty { try ReplicaList(entries: entries).write(in: directory.path) }
         }
         let replicas = try ReplicaList.read(in: directory.path)

@@ -1,6 +1,7 @@
 import Consensus
 import MultiRaft
 import Primitives
+import RecordModel
 import Synchronization
 import WireProtocol
 
@@ -25,6 +26,7 @@ final class PeerRoster: Sendable {
         var revision: UInt64 = 0
         var byGroup: [GroupID: Placement] = [:]
         var zones: [NodeID: ZoneID] = [:]
+        var shardMaps: [String: ShardMap] = [:]
     }
 
     private let state: Mutex<State>
@@ -64,6 +66,10 @@ final class PeerRoster: Sendable {
         placements.withLock { $0.byGroup.values.sorted { $0.name < $1.name } }
     }
 
+    func shardMap(of keyspace: KeyspaceID) -> ShardMap? {
+        placements.withLock { $0.shardMaps[keyspace.name] }
+    }
+
     func zone(of node: NodeID) -> ZoneID? { placements.withLock { $0.zones[node] } }
 
     /// The nodes whose replicas are to vote in the group.
@@ -86,7 +92,10 @@ final class PeerRoster: Sendable {
             let pairs = records.placements.map { ($0.group, $0) }
             known = Placements(
                 revision: records.revision, byGroup: Dictionary(pairs) { first, _ in first },
-                zones: records.cluster.zones)
+                zones: records.cluster.zones,
+                shardMaps: Dictionary(records.shardMaps.map { ($0.keyspace.name, $0) }) {
+                    first, _ in first
+                })
         }
     }
 

@@ -12,7 +12,7 @@ extension PlacementManager {
     func report(linearizable: Bool) async -> Result<KeyspaceReport, NodeError> {
         await refresh(linearizable: linearizable).map { records in
             var report = KeyspaceReport()
-            report.placements = records.placements
+            (report.placements, report.shardMaps) = (records.placements, records.shardMaps)
             report.membership = records.cluster.membership ?? membership.founding
             (report.records, report.reachable) = (records.cluster.members, membership.reachable)
             return report
@@ -24,13 +24,17 @@ extension PlacementManager {
         do throws(EtcdError) {
             while true {
                 let records = try await refresh(linearizable: true).mapError { EtcdError($0) }.get()
-                let placement = try granting(request, records)
-                let txn = records.writing(placement, addsReplicas: !placement.isDeleted)
+                let (placements, txn) = try granting(request, records)
                 if try await write(txn).mapError({ EtcdError($0) }).get() {
-                    logger.notice(
-                        placement.isDeleted ? "keyspace deleted" : "keyspace created",
-                        metadata: ["keyspace": "\(placement.name)"])
-                    await awaitEffect(of: placement, until: deadline)
+                    for placement in placements {
+                        logger.notice(
+                            placement.isDeleted ? "keyspace deleted" : "keyspace created",
+                            metadata: ["keyspace": "\(placement.name)"])
+                    }
+                    _ = await refresh(linearizable: false)
+                    for placement in placements {
+                        await awaitEffect(of: placement, until: deadline)
+                    }
                     return .success(())
                 }
                 guard ContinuousClock.now < deadline else { throw .tooManyRequests }
@@ -40,41 +44,96 @@ extension PlacementManager {
         }
     }
 
+    /// - Returns: the placements that are created or deleted, and the write.
     private func granting(_ request: KeyspaceRequest, _ records: PlacementRecords) throws(EtcdError)
-        -> Placement
+        -> ([Placement], TxnRequest)
     {
+        let placement: Placement
         switch request {
         case .delete(let keyspace):
             guard keyspace.isPlaced else {
                 throw .precondition("keyspace \(keyspace) is built in, and cannot be deleted")
             }
-            guard let placement = records.placement(of: keyspace.group),
-                placement.name == keyspace.name
+            if let map = records.shardMaps.first(where: { $0.keyspace.name == keyspace.name }) {
+                return try replacing(map, with: nil, allowsFewer: false, records)
+            }
+            guard let found = records.placement(of: keyspace.group), found.name == keyspace.name
             else {
                 throw .unknownKeyspace(keyspace.name)
             }
-            return placement.deleted()
+            placement = found.deleted()
         case .create(let keyspace, let replicas, let allowsFewer):
-            guard keyspace.isPlaced else {
-                throw .precondition("keyspace \(keyspace) exists already")
-            }
-            if let other = records.placement(of: keyspace.group) {
-                throw Self.conflict(keyspace, with: other)
-            }
-            guard records.placements.count < Placement.keyspacesMax else {
-                throw .precondition(
-                    "a cluster can have at most \(Placement.keyspacesMax) created keyspaces")
-            }
-            let nodes = planner(records).nodes(forNew: replicas)
-            guard nodes.count >= (allowsFewer ? 1 : replicas) else {
-                throw .precondition(
-                    "\(replicas) replicas need as many running voters or storage members that are not drained, and there are \(nodes.count)"
-                )
-            }
-            return Placement(
-                name: keyspace.name, group: keyspace.group, on: nodes, wanted: replicas,
-                revision: records.revision)
+            try checkFree(keyspace, records)
+            placement = try placing(keyspace, replicas: replicas, allowsFewer: allowsFewer, records)
+        case .createSharded(let map, let allowsFewer):
+            try checkFree(map.keyspace, records)
+            return try replacing(nil, with: map, allowsFewer: allowsFewer, records)
+        case .replace(let old, let new):
+            guard records.shardMaps.contains(old) else { throw .shardMapChanged }
+            return try replacing(old, with: new, allowsFewer: false, records)
         }
+        return ([placement], records.writing(placement, addsReplicas: !placement.isDeleted))
+    }
+
+    private func replacing(
+        _ old: ShardMap?, with new: ShardMap?, allowsFewer: Bool, _ records: PlacementRecords
+    )
+        throws(EtcdError) -> ([Placement], TxnRequest)
+    {
+        let (before, after) = (old?.groups ?? [], new?.groups ?? [])
+        var planned = records
+        var changed = before.filter { !after.contains($0) }.compactMap {
+            records.placement(of: $0.group)?.deleted()
+        }
+        for shard in after where !before.contains(shard) {
+            try checkFree(shard, planned)
+            let placement = try placing(
+                shard, replicas: new?.replicas ?? 0, allowsFewer: allowsFewer, planned)
+            planned.placements.append(placement)
+            changed.append(placement)
+        }
+        return (changed, records.writing(new, over: old, with: changed))
+    }
+
+    private func checkFree(_ keyspace: KeyspaceID, _ records: PlacementRecords) throws(EtcdError) {
+        if let map = records.shardMaps.first(where: { $0.keyspace == keyspace }),
+            map.keyspace.name != keyspace.name
+        {
+            throw .precondition(
+                "the name \(keyspace) has the same hash as keyspace \(map.keyspace); choose another"
+            )
+        }
+        guard keyspace.isPlaced, !records.shardMaps.contains(where: { $0.keyspace == keyspace })
+        else {
+            throw .precondition("keyspace \(keyspace) exists already")
+        }
+        if let other = records.placement(of: keyspace.group) {
+            throw Self.conflict(keyspace, with: other)
+        }
+        if let shard = records.placements.first(where: { $0.keyspace.whole.name == keyspace.name })
+        {
+            throw Self.conflict(shard.keyspace, with: shard)
+        }
+    }
+
+    private func placing(
+        _ keyspace: KeyspaceID, replicas: Int, allowsFewer: Bool, _ records: PlacementRecords
+    )
+        throws(EtcdError) -> Placement
+    {
+        guard records.placements.count < Placement.keyspacesMax else {
+            throw .precondition(
+                "a cluster can have at most \(Placement.keyspacesMax) created keyspaces and shards")
+        }
+        let nodes = planner(records).nodes(forNew: replicas)
+        guard nodes.count >= (allowsFewer ? 1 : replicas) else {
+            throw .precondition(
+                "\(replicas) replicas need as many running voters or storage members that are not drained, and there are \(nodes.count)"
+            )
+        }
+        return Placement(
+            name: keyspace.name, group: keyspace.group, on: nodes, wanted: replicas,
+            revision: records.revision)
     }
 
     private static func conflict(_ keyspace: KeyspaceID, with other: Placement) -> EtcdError {

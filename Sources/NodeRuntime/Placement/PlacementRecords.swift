@@ -4,13 +4,16 @@ import RecordModel
 import RecordStore
 import StoreAPI
 
-/// The records `keyspace/NAME` of group 0, and the members, at one revision.
+/// The records `keyspace/NAME` and `shards/NAME` of group 0, and the members, at one revision.
 struct PlacementRecords: Sendable {
     private static let prefix = Bytes("keyspace/".utf8)
+    private static let shardsPrefix = Bytes("shards/".utf8)
 
     var cluster: MembershipRecords
     /// By name.
     var placements: [Placement] = []
+    /// By name.
+    var shardMaps: [ShardMap] = []
     var revision: UInt64
     /// The placements of an offline restore have been written.
     var hasRestored = false
@@ -20,6 +23,7 @@ struct PlacementRecords: Sendable {
         PlacementRecords, NodeError
     > {
         let stored = try reader.range(RangeRequest(range: .prefix(prefix))).records
+        let maps = try reader.range(RangeRequest(range: .prefix(shardsPrefix))).records
         let hasRestored = try reader.record(RestoredKeyspaces.recordKey) != nil
         return try MembershipRecords.read(reader).flatMap { cluster in
             var found = PlacementRecords(
@@ -34,11 +38,20 @@ struct PlacementRecords: Sendable {
                     return .failure(.storage("a record of group 0 about a keyspace: \(error)"))
                 }
             }
+            for record in maps {
+                do throws(DecodingFailure) {
+                    found.shardMaps.append(try ShardMap(decoding: record.value))
+                } catch {
+                    return .failure(.storage("a record of group 0 about shards: \(error)"))
+                }
+            }
             return .success(found)
         }
     }
 
     static func key(of placement: Placement) -> Bytes { prefix + placement.name.utf8 }
+
+    static func key(of map: ShardMap) -> Bytes { shardsPrefix + map.keyspace.name.utf8 }
 
     func placement(of group: GroupID) -> Placement? { placements.first { $0.group == group } }
 
@@ -65,6 +78,8 @@ struct PlacementRecords: Sendable {
             if versions[placement.name] == nil {
                 compares.append(
                     Compare(range: .prefix(Self.prefix), relation: .less, target: later))
+                compares.append(
+                    Compare(range: .prefix(Self.shardsPrefix), relation: .less, target: later))
             }
         }
         let isGone = placement.isDeleted && placement.replicas.isEmpty
@@ -75,5 +90,24 @@ struct PlacementRecords: Sendable {
                     ? .deleteRange(DeleteRangeRequest(range: .key(key)))
                     : .put(PutRequest(key: key, value: placement.encoded()))
             ])
+    }
+
+    /// Writes or deletes a shard map together with its shards' placements, unless any of them has changed.
+    func writing(_ new: ShardMap?, over old: ShardMap?, with placements: [Placement]) -> TxnRequest
+    {
+        var txn = TxnRequest(compares: [], success: [])
+        for part in placements.map({ writing($0, addsReplicas: !$0.isDeleted) }) {
+            txn.compares += part.compares.filter { !txn.compares.contains($0) }
+            txn.success += part.success
+        }
+        guard let key = (new ?? old).map(Self.key) else { return txn }
+        txn.compares.append(
+            Compare(
+                range: .key(key), relation: .equal,
+                target: old.map { .value($0.encoded) } ?? .version(0)))
+        txn.success.append(
+            new.map { .put(PutRequest(key: key, value: $0.encoded)) }
+                ?? .deleteRange(DeleteRangeRequest(range: .key(key))))
+        return txn
     }
 }

@@ -40,7 +40,7 @@ struct ReplicaList: Hashable, Sendable {
         where words.count >= 2 {
             if words[0] == "revision" { list.revision = UInt64(words[1]) ?? 0 }
             guard words[0] == "replica", words.count >= 4,
-                let keyspace = KeyspaceID(name: String(words[1]))
+                let keyspace = KeyspaceID(nameOrShard: String(words[1]))
             else {
                 continue
             }

@@ -84,14 +84,14 @@ final class RestoreActivator: NodeComponent {
 
     /// Returns when this member has applied the placements of the restore's created keyspaces, or after `giveUp`.
     private func storePlacements() async throws(ConfigurationError) {
-        let placements = try RestoredKeyspaces.placements(
+        let (placements, maps) = try RestoredKeyspaces.read(
             in: directory.path, founders: context.origin.founders)
         guard !placements.isEmpty else { return }
         while has(RestoredKeyspaces.recordKey) != true {
             if isGivenUp.load(ordering: .relaxed) { return }
             if board.status(of: .system)?.role == .leader {
                 _ = await proposer.submit(
-                    .operation(.txn(RestoredKeyspaces.creating(placements))), to: .system)
+                    .operation(.txn(RestoredKeyspaces.creating(placements, maps))), to: .system)
             }
             try? await Task.sleep(for: .milliseconds(10))
         }

@@ -119,8 +119,10 @@ package final class RestoredDirectory {
     /// From now on a node may start here. The state must be durable.
     ///
     /// - Parameter created: the replicas that each created keyspace of the restore is to have.
-    package func complete(created: [KeyspaceID: Int] = [:]) throws(ConfigurationError) {
-        if !created.isEmpty { try RestoredKeyspaces.write(created, in: path) }
+    package func complete(created: [KeyspaceID: Int] = [:], shardMaps: [ShardMap] = [])
+        throws(ConfigurationError)
+    {
+        if !created.isEmpty { try RestoredKeyspaces.write(created, shardMaps, in: path) }
         record.isComplete = true
         try DataDirectory.replace(Self.fileName, in: path, with: record.body)
         for keyspace in KeyspaceID.all + created.keys {

@@ -10,47 +10,58 @@ enum RestoredKeyspaces {
     /// In the `system` keyspace, once it has the placements.
     static let recordKey = Bytes("keyspaces-restored".utf8)
 
-    static func write(_ replicas: [KeyspaceID: Int], in path: String) throws(ConfigurationError) {
-        try DataDirectory.replace(fileName, in: path, with: body(replicas))
+    static func write(_ replicas: [KeyspaceID: Int], _ maps: [ShardMap], in path: String)
+        throws(ConfigurationError)
+    {
+        try DataDirectory.replace(fileName, in: path, with: body(replicas, maps))
     }
 
     /// The same on every founding member; empty without the file.
-    static func placements(in path: String, founders: [NodeID]) throws(ConfigurationError)
-        -> [Placement]
+    static func read(in path: String, founders: [NodeID]) throws(ConfigurationError)
+        -> (placements: [Placement], maps: [ShardMap])
     {
-        guard let text = try DataDirectory.readFile("\(path)/\(fileName)") else { return [] }
-        var replicas: [KeyspaceID: Int] = [:]
-        for words in text.split(separator: "\n").map({ $0.split(separator: " ") })
-        where words.count == 3 && words[0] == "keyspace" {
-            if let keyspace = KeyspaceID(name: String(words[1])) {
+        guard let text = try DataDirectory.readFile("\(path)/\(fileName)") else { return ([], []) }
+        var (replicas, maps) = ([KeyspaceID: Int](), [ShardMap]())
+        for words in text.split(separator: "\n").map({ $0.split(separator: " ").map(String.init) })
+        {
+            if words.count == 3, words[0] == "keyspace",
+                let keyspace = KeyspaceID(nameOrShard: words[1])
+            {
                 replicas[keyspace] = Int(words[2])
+            } else if words.count == 2, words[0] == "shards", let bytes = Hex.decode(words[1]),
+                let map = try? ShardMap(decoding: bytes)
+            {
+                maps.append(map)
             }
         }
-        guard DataDirectory.sealed(body(replicas)) == text else {
+        guard DataDirectory.sealed(body(replicas, maps)) == text else {
             throw ConfigurationError(
                 "--data-dir \(path): the file \(fileName) is damaged; restore into an empty directory"
             )
         }
-        return replicas.sorted { $0.key < $1.key }.map {
+        let placements = replicas.sorted { $0.key < $1.key }.map {
             Placement(
                 name: $0.name, group: $0.group, on: founders.sorted(), wanted: $1, revision: 0)
         }
+        return (placements, maps)
     }
 
     /// Whether the replica came with the restore. All others are numbered from a revision of group 0.
     static func includes(_ replica: ReplicaID) -> Bool { replica.rawValue <= 16 }
 
     /// Only the first proposal takes effect.
-    static func creating(_ placements: [Placement]) -> TxnRequest {
-        let records = placements.map {
-            PutRequest(key: PlacementRecords.key(of: $0), value: $0.encoded())
-        }
+    static func creating(_ placements: [Placement], _ maps: [ShardMap]) -> TxnRequest {
+        let records =
+            placements.map {
+                PutRequest(key: PlacementRecords.key(of: $0), value: $0.encoded())
+            } + maps.map { PutRequest(key: PlacementRecords.key(of: $0), value: $0.encoded) }
         return TxnRequest(
             compares: [Compare(range: .key(recordKey), relation: .equal, target: .version(0))],
             success: (records + [PutRequest(key: recordKey, value: [])]).map { .put($0) })
     }
 
-    private static func body(_ replicas: [KeyspaceID: Int]) -> String {
+    private static func body(_ replicas: [KeyspaceID: Int], _ maps: [ShardMap]) -> String {
         "version 1\n" + replicas.map { "keyspace \($0) \($1)\n" }.sorted().joined()
+            + maps.map { "shards \(Hex.encode($0.encoded))\n" }.joined()
     }
 }

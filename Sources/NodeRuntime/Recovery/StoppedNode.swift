@@ -53,6 +53,10 @@ package final class StoppedNode {
         try PlacementRecords.read(system).get().placements.filter { !$0.isDeleted }
     }
 
+    package func shardMaps(in system: RecordReader) throws -> [ShardMap] {
+        try PlacementRecords.read(system).get().shardMaps
+    }
+
     /// Call it once. The readers must be released before `close`.
     package func readers(of keyspaces: [KeyspaceID]) throws -> [RecordReader] {
         let mark = try RebuildMark.read(in: path)

@@ -46,6 +46,14 @@ extension NodeStore {
         node.placements.location(of: keyspace)
     }
 
+    package func shards(of keyspace: KeyspaceID) -> ShardMap? {
+        node.membership.roster.shardMap(of: keyspace)
+    }
+
+    package func isFenced(_ keyspace: KeyspaceID) -> Bool {
+        node.context.stores[keyspace.group]?.transferPhase == .fenced
+    }
+
     package func keyspaces(linearizable: Bool, _ context: RequestContext) async -> Result<
         KeyspaceReport, NodeError
     > {

@@ -47,7 +47,7 @@ package final class NodeStore: Store {
     ) {
         if let refusal = refusal(of: body) { return completion(.failure(.refused(refusal))) }
         node.proposer.submit(
-            body, to: context.keyspace, by: actor(of: context),
+            body, to: context.located, by: actor(of: context),
             completion: keyValueTimer.timing(completion, context))
     }
 
@@ -62,7 +62,7 @@ package final class NodeStore: Store {
         let timed = commands.map {
             (body: $0.body, completion: keyValueTimer.timing($0.completion, context))
         }
-        node.proposer.submit(together: timed, to: context.keyspace, by: actor(of: context))
+        node.proposer.submit(together: timed, to: context.located, by: actor(of: context))
     }
 
     /// nil below cluster level 2: a member of release 0.1.0 stops at an entry with an actor.
@@ -72,6 +72,10 @@ package final class NodeStore: Store {
     }
 
     private func refusal(of body: Command.Body) -> CommandRefusal? {
+        if case .transfer = body, clusterLevel < .two {
+            return .transferMismatch(
+                "a mirror needs cluster level 2; see `spinectl upgrade status`")
+        }
         guard case .expunge = body, clusterLevel < .two else { return nil }
         return .malformed(
             "an expunge needs cluster level 2; nothing was erased. See `spinectl upgrade status`")
@@ -82,13 +86,13 @@ package final class NodeStore: Store {
         completion: @escaping @Sendable (Result<Void, NodeError>) -> Void
     ) {
         node.replicator.remover.whenRemoved(
-            in: context.keyspace.group, through: revision, completion)
+            in: context.located.group, through: revision, completion)
     }
 
     // MARK: Reads
 
     package func read(_ mode: ReadMode, _ context: RequestContext, run: @escaping ReadCompletion) {
-        let keyspace = context.keyspace
+        let keyspace = context.located
         switch mode {
         case .linearizable:
             node.reads.read(keyspace, linearizable: true, run: keyValueTimer.timing(run, context))
@@ -106,7 +110,7 @@ package final class NodeStore: Store {
         consistency: ReadConsistency, _ context: RequestContext,
         run: @escaping @Sendable (Result<(RecordReader, staleness: Duration?), NodeError>) -> Void
     ) {
-        node.reads.read(context.keyspace, consistency, run: keyValueTimer.timing(run, context))
+        node.reads.read(context.located, consistency, run: keyValueTimer.timing(run, context))
     }
 
     package func scan<Value: Sendable>(
@@ -115,7 +119,7 @@ package final class NodeStore: Store {
         completion: @escaping @Sendable (Result<Value, NodeError>) -> Void
     ) {
         node.reads.scan(
-            found, of: context.keyspace, isWanted: { !context.isCancelled }, body,
+            found, of: context.located, isWanted: { !context.isCancelled }, body,
             completion: completion)
     }
 
@@ -129,7 +133,7 @@ package final class NodeStore: Store {
         _ lease: LeaseID, _ context: RequestContext,
         completion: @escaping @Sendable (Result<Int64?, NodeError>) -> Void
     ) {
-        node.leases.ask(.keepAlive, lease, in: context.keyspace) { result in
+        node.leases.ask(.keepAlive, lease, in: context.located) { result in
             completion(
                 result.map { outcome -> Int64? in
                     switch outcome {
@@ -146,7 +150,7 @@ package final class NodeStore: Store {
         of lease: LeaseID, _ context: RequestContext,
         completion: @escaping @Sendable (Result<(left: Int64, granted: Int64)?, NodeError>) -> Void
     ) {
-        node.leases.ask(.timeToLive, lease, in: context.keyspace) { result in
+        node.leases.ask(.timeToLive, lease, in: context.located) { result in
             completion(
                 result.map { outcome -> (left: Int64, granted: Int64)? in
                     guard case .left(let seconds, let granted) = outcome else { return nil }
@@ -160,15 +164,15 @@ package final class NodeStore: Store {
     package func watch(
         _ subscriber: any WatchSubscriber, needsLeader: Bool, _ context: RequestContext
     ) -> any WatchSession {
-        node.watching.open(context.keyspace, needsLeader: needsLeader, subscriber: subscriber)
+        node.watching.open(context.located, needsLeader: needsLeader, subscriber: subscriber)
     }
 
     package func add(observer: any ChangeObserver, _ context: RequestContext) -> Bool {
-        node.watching.feed.feeds.add(observer, of: context.keyspace.group)
+        node.watching.feed.feeds.add(observer, of: context.located.group)
     }
 
     package func remove(observer: any ChangeObserver, _ context: RequestContext) {
-        node.watching.feed.feeds.remove(observer, of: context.keyspace.group)
+        node.watching.feed.feeds.remove(observer, of: context.located.group)
     }
 
     package func add(stream: any RequestStream, _ context: RequestContext) -> Bool {

@@ -20,7 +20,8 @@ package final class ForwardingLinks: Sendable {
     private struct State {
         var server: RPCServer?
         var clients: [Link: (peer: PeerTransport.Peer, client: RPCClient)] = [:]
-        var own: RPCClient?
+        /// By `isLasting`.
+        var own: [Bool: RPCClient] = [:]
         var isClosed = false
     }
 
@@ -47,9 +48,13 @@ package final class ForwardingLinks: Sendable {
 
     /// Until there is a server, other members' connections are closed, and their calls go elsewhere.
     package func serve(with server: RPCServer) {
-        state.withLock {
-            ($0.server, $0.own) = (server, server.makeLocalClient(settings: RPCClientSettings()))
-        }
+        var settings = RPCClientSettings()
+        settings.concurrentCallsMax = Self.callsMax
+        let own = [
+            false: server.makeLocalClient(settings: settings),
+            true: server.makeLocalClient(settings: settings),
+        ]
+        state.withLock { ($0.server, $0.own) = (server, own) }
     }
 
     /// Call it on the channel's event loop. The connection is closed within a second of the member's removal.
@@ -71,7 +76,7 @@ package final class ForwardingLinks: Sendable {
     /// - Parameter isLasting: for streams and waits, which have a connection of their own so that they cannot use up
     ///   the streams of short calls.
     package func client(of node: NodeID, isLasting: Bool) -> RPCClient? {
-        guard node != own else { return state.withLock { $0.own } }
+        guard node != own else { return state.withLock { $0.own[isLasting] } }
         guard let peer = roster.peer(node), let address = peer.addresses.first else { return nil }
         let link = Link(node: node, isLasting: isLasting)
         return state.withLock { state in
@@ -97,7 +102,7 @@ package final class ForwardingLinks: Sendable {
     package func close() async {
         let clients = state.withLock { state in
             defer { state = State(isClosed: true) }
-            return state.clients.values.map(\.client) + [state.own].compactMap(\.self)
+            return state.clients.values.map(\.client) + state.own.values
         }
         for client in clients { await client.close() }
     }

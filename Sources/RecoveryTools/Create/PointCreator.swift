@@ -120,7 +120,11 @@ package struct PointCreator {
 
     private mutating func copy(_ node: StoppedNode) async throws {
         let all = try node.readers(of: try node.keyspaces())
-        let placements = try node.placements(in: all[0])
+        let maps = try node.shardMaps(in: all[0])
+        let placements = try node.placements(in: all[0]).filter { placement in
+            KeyspaceID(name: placement.name) != nil
+                || maps.contains { $0.settled.groups.contains(KeyspaceID(group: placement.group)) }
+        }
         // A replica that is joining or leaving may be far behind.
         let served = placements.filter { $0.nodes(.serving).contains(node.member) }
         let readers = all.filter { reader in
@@ -144,11 +148,13 @@ package struct PointCreator {
             }
             let newest = UTCTime(microseconds: reader.newestTimestamp.microseconds)
             var export = try reader.exportRows()
+            var metadata = try reader.metadata()
+            metadata.shardMap = maps.first { $0.keyspace == reader.keyspace.whole }?.settled
             try await sink.begin(
                 KeyspaceHead(
                     name: reader.keyspace.name, cluster: node.cluster, point: reader.restorePoint,
                     newest: newest,
-                    metadata: try reader.metadata(),
+                    metadata: metadata,
                     created: served.first { $0.group == reader.keyspace.group }.map {
                         KeyspaceCreation(replicas: $0.replicasWanted, incarnation: $0.incarnation)
                     }))

@@ -134,7 +134,8 @@ package final class RevertPlan {
             let name = key.prefix { $0 != 0 }
             try await body(
                 Step(
-                    keyspace: KeyspaceID(name: String(decoding: name, as: UTF8.self)) ?? .default,
+                    keyspace: KeyspaceID(nameOrShard: String(decoding: name, as: UTF8.self))
+                        ?? .default,
                     key: Bytes(key.dropFirst(name.count + 1)),
                     action: action,
                     expected: expected,

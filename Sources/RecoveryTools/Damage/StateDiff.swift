@@ -123,12 +123,22 @@ package struct RecordScope: Sendable {
         self.prefix = prefix
     }
 
-    package func includes(_ other: KeyspaceID) -> Bool { keyspace ?? other == other }
+    package func includes(_ other: KeyspaceID) -> Bool { keyspace ?? other.whole == other.whole }
 
     /// Rejects a keyspace that none of the sources holds.
     package func check(_ sources: any RestoreSource...) throws(BackupProblem) {
+        let shards = sources.map {
+            Dictionary(grouping: $0.keyspaces.map(\.id).filter(includes), by: \.whole)
+        }
+        for (whole, parts) in shards[0]
+        where shards.contains(where: { Set($0[whole] ?? parts) != Set(parts) }) {
+            throw BackupProblem(
+                .refused,
+                "keyspace \(whole) was split or merged between the two times; compare times on one side of that"
+            )
+        }
         guard let keyspace, keyspace.isPlaced,
-            !sources.contains(where: { $0.keyspaces.contains { $0.id == keyspace } })
+            !sources.contains(where: { $0.keyspaces.contains { $0.id.whole == keyspace } })
         else { return }
         throw BackupProblem(.missing, "the backup holds no keyspace \(keyspace) at that time")
     }

@@ -62,7 +62,7 @@ extension Drill {
         settings.timeout = .seconds(3_600)
         settings.credentials = node.credentials
         let client = try SpineClient(
-            endpoints: [node.endpoint], keyspace: keyspace.name, settings: settings)
+            endpoints: [node.endpoint], keyspace: keyspace.whole.name, settings: settings)
         do {
             let value = try await body(client)
             await client.close()

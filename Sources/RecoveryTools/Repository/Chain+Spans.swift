@@ -34,6 +34,13 @@ extension Chain {
                 let entry = entries[index]
                 if entry.followsBreak, entry.sequence > from { break }
                 guard entry.kind == .segment else { continue }
+                // Only a point has the records that a new shard has copied.
+                let shards = entry.parts.filter { $0.name.utf8.contains(UInt8(ascii: ".")) }
+                if entry.covered > point.covered,
+                    shards.contains(where: { point.part($0.identity) == nil })
+                {
+                    break
+                }
                 // A keyspace that is created after the point starts empty. One that was deleted before the point is
                 // still in the segments from that time.
                 let parts = entry.parts.filter {

@@ -104,9 +104,10 @@ package final class ChainSource: RestoreSource {
                 $0.seconds > $1.seconds ? $0 : $1
             }
             let metadata = state.keyspace.metadata
-            state.keyspace.metadata = KeyspaceMetadata(
-                retention: metadata.retention, holds: metadata.holds,
-                leases: metadata.leases + added.values.filter { !known.contains($0.id) })
+            state.keyspace.metadata.leases =
+                KeyspaceMetadata(
+                    leases: metadata.leases + added.values.filter { !known.contains($0.id) }
+                ).leases
             keyspaces.append(state.keyspace)
             bases.append(state.base)
             changes.append(state.changes)

@@ -38,6 +38,7 @@ package struct OfflineRestore {
         let policy = try administrator?.policy(restoring: source.policy).encoded
         var created: [KeyspaceID: Int] = [:]
         for keyspace in source.keyspaces { created[keyspace.id] = keyspace.replicas }
+        let maps = try source.shardMaps()
         // RocksDB creates its files with 0644.
         umask(0o077)
         let directories = try paths.map {
@@ -57,14 +58,14 @@ package struct OfflineRestore {
                 throw error
             }
             try engine.close()
-            try first.complete(created: created)
+            try first.complete(created: created, shardMaps: maps)
         }
         for directory in directories.dropFirst() where !directory.isComplete {
             workspace.note("copying to \(directory.path)")
             try directory.copyKeys(from: first)
             try Self.copy(try first.statePath(), to: try directory.statePath())
             if let policy { try directory.setPolicy(policy) }
-            try directory.complete(created: created)
+            try directory.complete(created: created, shardMaps: maps)
         }
     }
 

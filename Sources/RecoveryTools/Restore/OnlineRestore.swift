@@ -23,6 +23,7 @@ package final class OnlineRestore {
     private let workspace: Workspace
     /// The created keyspaces of the source that the cluster does not have yet.
     private var absent: Set<KeyspaceID> = []
+    private var shardMaps: [ShardMap] = []
     private var id: String { source.id }
 
     /// - Parameter name: of the source, for messages.
@@ -51,7 +52,10 @@ package final class OnlineRestore {
         var untouched: Set<KeyspaceID> = []
         var isServing = true
         if source.keyspaces.contains(where: \.id.isPlaced) {
-            let existing = try await client.keyspaces()?.filter { !$0.deleting } ?? []
+            let listed = try await client.keyspaces()?.filter { !$0.deleting } ?? []
+            let existing = listed + listed.flatMap(\.shards)
+            shardMaps = try source.shardMaps()
+            try await checkShards(listed)
             for keyspace in source.keyspaces {
                 guard let wanted = keyspace.replicas else { continue }
                 let found = existing.first { $0.name == keyspace.id.name }?.replicasWanted
@@ -110,6 +114,24 @@ package final class OnlineRestore {
             }
         }
         return restored
+    }
+
+    /// A keyspace that exists must be sharded as in the backup.
+    private func checkShards(_ existing: [Spine_V1_KeyspaceState]) async throws {
+        for found in existing
+        where source.keyspaces.contains(where: { $0.id.whole.name == found.name }) {
+            let wanted = shardMaps.first { $0.keyspace.name == found.name }?.shards ?? []
+            let shards = found.shards.isEmpty ? [] : try await client.shards(of: found.name).shards
+            guard shards.map(\.number) == wanted.map(\.number),
+                shards.map({ Bytes($0.firstKey) }) == wanted.map(\.keys.lower)
+            else {
+                throw SpineError(
+                    code: .refused,
+                    message:
+                        "keyspace \(found.name) exists with other shards than in the backup; delete it first; nothing was done"
+                )
+            }
+        }
     }
 
     /// - Returns: whether authentication is on. With a password, an interrupted restore then continues as root.
@@ -218,9 +240,12 @@ package final class OnlineRestore {
     private func begin(_ keyspace: RestoredKeyspace) async throws(SpineError) {
         // The built-in keyspaces begin first, so a cluster that is not empty has refused by now.
         if absent.remove(keyspace.id) != nil, let replicas = keyspace.replicas {
+            let map = shardMaps.first { $0.keyspace == keyspace.id.whole }
+            absent.subtract(map?.groups ?? [])
             _ = try await client.createKeyspace(
-                keyspace.id.name, replicas: UInt32(replicas), allowsFewer: true)
-            workspace.note("keyspace \(keyspace.id) created")
+                keyspace.id.whole.name, replicas: UInt32(replicas), allowsFewer: true,
+                shardMap: map?.encoded ?? [])
+            workspace.note("keyspace \(keyspace.id.whole) created")
         }
         let point = keyspace.point
         _ = try await client.beginRestore(

@@ -16,7 +16,7 @@ package struct RestoredKeyspace: Sendable {
     package var replicas: Int?
 
     static func id(named name: String, replicas: Int?) throws(BackupProblem) -> KeyspaceID {
-        guard let id = KeyspaceID(name: name), id != .system,
+        guard let id = KeyspaceID(nameOrShard: name), id != .system,
             replicas.map(Placement.replicaCounts.contains) ?? true, id.isPlaced == (replicas != nil)
         else {
             throw BackupProblem(
@@ -44,6 +44,27 @@ package protocol RestoreSource: AnyObject {
 
     /// - Parameter key: the stream may leave out some rows of the keys up to this one.
     func rows(of keyspace: KeyspaceID, skippingThrough key: Bytes?) throws -> any RowStream
+}
+
+extension RestoreSource {
+    /// Of the sharded keyspaces, by name.
+    func shardMaps() throws(BackupProblem) -> [ShardMap] {
+        let shards = Dictionary(grouping: keyspaces.filter(\.id.isShard), by: \.id.whole.name)
+        return try shards.sorted { $0.key < $1.key }.map { name, parts throws(BackupProblem) in
+            let stated = parts[0].metadata.shardMap
+            let ids = Set(parts.map(\.id))
+            let numbers =
+                stated?.shards.map(\.number).filter { ids.contains(parts[0].id.whole.shard($0)) }
+                ?? []
+            guard let map = stated?.keeping(Set(numbers)), Set(map.groups) == ids,
+                map.replicas == parts[0].replicas
+            else {
+                throw BackupProblem(
+                    .refused, "the backup's shards of keyspace \(name) do not fit its shard map")
+            }
+            return map
+        }
+    }
 }
 
 /// A `RowStream`, row by row.

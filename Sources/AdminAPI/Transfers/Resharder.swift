@@ -1,0 +1,215 @@
+import AccessControl
+import Consensus
+import Logging
+import Primitives
+import RPC
+import RecordModel
+import StoreAPI
+import Synchronization
+import Threading
+import Transfers
+import WireProtocol
+
+/// Splits and merges shards while this member leads group 0. All its state is in the shard maps and the shards, so the
+/// next leader continues.
+package final class Resharder: Sendable {
+    private static let pollInterval: Duration = .milliseconds(100)
+    /// Between two looks at a keyspace's shards.
+    private static let inspectionInterval: Duration = .seconds(2)
+    /// How long a replaced shard keeps rejecting requests before it is deleted.
+    private static let retirementDelay: Duration = .seconds(1)
+    /// A change is given up after so many failures while its sources serve.
+    private static let attemptsMax = 12
+    /// After a change that was given up, before a split by size.
+    private static let backOff: Duration = .seconds(60)
+
+    private let store: any Store
+    private let connections: @Sendable (NodeID) -> RPCClient?
+    private let logger: Logger
+    private let isStopping = Atomic(false)
+    /// The keyspaces that have a task.
+    private let tended = Mutex<Set<String>>([])
+
+    /// - Parameter store: without access control.
+    package init(
+        store: any Store, connections: @escaping @Sendable (NodeID) -> RPCClient?, logger: Logger
+    ) {
+        self.store = store
+        self.connections = connections
+        self.logger = logger
+    }
+
+    private var isWanted: Bool {
+        !isStopping.load(ordering: .relaxed) && store.status(of: .system)?.role == .leader
+    }
+
+    func client(of keyspace: KeyspaceID) -> ShardClient {
+        ShardClient(store: store, connections: connections, keyspace: keyspace)
+    }
+
+    /// Returns after the task is cancelled, once nothing uses the store any more.
+    package func run() async {
+        await withDiscardingTaskGroup { group in
+            var seen: Revision?
+            while (try? await Task.sleep(for: Self.pollInterval)) != nil {
+                let revision = isWanted ? store.revision(of: .system) : nil
+                guard revision != nil else { seen = nil; continue }
+                guard revision != seen,
+                    let report = try? await store.keyspaces(linearizable: false, .system).get()
+                else { continue }
+                // A task that is about to end must be started again.
+                seen = report.shardMaps.isEmpty ? revision : nil
+                for keyspace in report.shardMaps.map(\.keyspace)
+                where tended.withLock({ $0.insert(keyspace.name).inserted }) {
+                    group.addTask { [self] in
+                        await tend(keyspace)
+                        _ = tended.withLock { $0.remove(keyspace.name) }
+                    }
+                }
+                try? await Task.sleep(for: Self.pollInterval * 3)
+            }
+            isStopping.store(true, ordering: .relaxed)
+        }
+    }
+
+    private func tend(_ keyspace: KeyspaceID) async {
+        var client = client(of: keyspace)
+        client.isWanted = { [self] in isWanted }
+        var (nextInspection, nextSplit) = (ContinuousClock.now, ContinuousClock.now)
+        while isWanted, !Task.isCancelled, let map = store.shards(of: keyspace) {
+            if !map.retired.isEmpty {
+                try? await Task.sleep(for: Self.retirementDelay)
+                if var next = store.shards(of: keyspace), case let old = next {
+                    next.retired.removeAll(where: map.retired.contains)
+                    _ = await store.change(.replace(old, with: next), .system)
+                }
+            } else if map.transferID != nil {
+                if await !carryOut(map, client) { nextSplit = .now + Self.backOff }
+                nextInspection = .now
+            } else if nextInspection <= .now {
+                if await !inspect(map, client, maySplit: nextSplit <= .now) {
+                    nextSplit = .now + Self.backOff
+                }
+                nextInspection = .now + Self.inspectionInterval
+            }
+            try? await Task.sleep(for: Self.pollInterval / 2)
+        }
+    }
+
+    /// - Returns: whether the change was committed.
+    private func carryOut(_ map: ShardMap, _ client: ShardClient) async -> Bool {
+        let fields: Logger.Metadata = [
+            "keyspace": "\(map.keyspace)", "sources": "\(map.sources.map(\.number))",
+            "targets": "\(map.targets.map(\.number))",
+        ]
+        var client = client
+        client.isWanted = { [self] in
+            isWanted && store.shards(of: map.keyspace)?.transferID == map.transferID
+        }
+        do {
+            guard let pause = try await offload({ [client] in try Self.attempt(map, client) })
+            else { return false }
+            logger.notice(
+                "shards replaced",
+                metadata: fields.merging(["pause_ms": "\(Int(pause / .milliseconds(1)))"]) { $1 })
+            return true
+        } catch {
+            guard isWanted else { return true }
+            let reason = error is CancellationError ? "it was aborted" : "\(error)"
+            logger.warning(
+                "a split or merge was given up",
+                metadata: fields.merging(["reason": "\(reason)"]) { $1 })
+            client.isWanted = { [self] in isWanted }
+            try? await offload { [client] in try Resharding(map, in: client)?.abort(because: reason)
+            }
+            return false
+        }
+    }
+
+    /// Any failure after the fence gives the change up, because that is the quickest way to serve again.
+    ///
+    /// - Returns: how long writes were paused; nil if the change has left the map.
+    private static func attempt(_ map: ShardMap, _ client: ShardClient) throws -> Duration? {
+        guard var change = Resharding(map, in: client) else { return nil }
+        // The previous leader may have stopped after the fence. Writes must not wait for another verification.
+        for source in map.sources
+        where try client.shard(source.number).read(.status).state.phase == .fenced {
+            guard try client.shard(source.number).read(.status).state.id == map.transferID else {
+                continue
+            }
+            throw TransferFailure(
+                "the leader of the system keyspace changed while writes were paused")
+        }
+        for attempt in 1... {
+            do {
+                try change.prepare()
+                break
+            } catch let error as ShardClient.Unavailable {
+                guard attempt < attemptsMax else { throw error }
+            }
+        }
+        let began = ContinuousClock.now
+        return try change.commit() ? .now - began : nil
+    }
+
+    /// Releases shards that are fenced for no reason, and splits the largest if it is too large.
+    ///
+    /// - Returns: false if a shard should be split and cannot be.
+    private func inspect(_ map: ShardMap, _ client: ShardClient, maySplit: Bool) async -> Bool {
+        var large: [(number: UInt32, bytes: UInt64)] = []
+        for (number, page) in await client.sizes(of: map.shards) {
+            if page.state.phase == .fenced {
+                try? await offload { try Resharding.releaseIfOrphaned(number, in: client) }
+            }
+            if map.splitBytes > 0, page.count > map.splitBytes {
+                large.append((number, page.count))
+            }
+        }
+        guard maySplit, !large.isEmpty, await isQuiet() else { return true }
+        var reason = "each is one partition"
+        for shard in large.sorted(by: { $0.bytes > $1.bytes }) {
+            guard let page = try? await client.call(.read(.splitKey(map.partition)), shard.number)
+            else { return true }
+            guard let key = page.nextKey else { continue }
+            do {
+                try await store.change(.replace(map, with: try map.splitting(at: key)), .system)
+                    .get()
+                return true
+            } catch {
+                if error as? EtcdError == .shardMapChanged { return true }
+                reason = (error as? EtcdError)?.message ?? "\(error)"
+            }
+        }
+        logger.warning(
+            "shards are above their size, and cannot be split",
+            metadata: [
+                "keyspace": "\(map.keyspace)", "shards": "\(large.map(\.number))",
+                "reason": "\(reason)",
+            ])
+        return false
+    }
+
+    /// Splits by size run one at a time, and each only once the backups have their point of the one before.
+    private func isQuiet() async -> Bool {
+        guard let report = try? await store.keyspaces(linearizable: false, .system).get(),
+            let backups = try? await BackupRecords.read(.serializable, store, .system)
+        else { return false }
+        let isBackedUp = backups.settings == nil || backups.progress?.isBroken != true
+        return isBackedUp
+            && report.shardMaps.allSatisfy { $0.transferID == nil && $0.retired.isEmpty }
+    }
+}
+
+extension ShardClient {
+    /// Of the shards that respond promptly.
+    func sizes(of shards: [ShardMap.Shard]) async -> [UInt32: TransferPage] {
+        await withTaskGroup(of: (UInt32, TransferPage?).self) { group in
+            for number in shards.map(\.number) {
+                group.addTask {
+                    (number, try? await call(.read(.size), number, timeout: .seconds(1)))
+                }
+            }
+            return await group.reduce(into: [:]) { $0[$1.0] = $1.1 }
+        }
+    }
+}

@@ -1,0 +1,119 @@
+import struct Foundation.Data
+import NIOCore
+import Primitives
+import RPC
+import RecordModel
+import StoreAPI
+import SwiftProtobuf
+import WireProtocol
+
+/// Ranges and queries, which read one shard after another. Such a response is no snapshot, and its revision is 0.
+extension ShardedCall {
+    func range(_ request: Etcdserverpb_RangeRequest, _ message: ByteBuffer) async throws
+        -> ByteBuffer
+    {
+        let keys = KeyInterval(request.key, request.rangeEnd)
+        return try await retrying { map in
+            let shards = map.shards(of: keys)
+            guard shards.count > 1 else {
+                try check(keys, at: request.revision, in: shards[0])
+                return try await send(MethodPath.KV.range, message, to: shards[0])
+            }
+            let revisions = [
+                request.revision, request.minModRevision, request.maxModRevision,
+                request.minCreateRevision,
+                request.maxCreateRevision,
+            ]
+            guard revisions.allSatisfy({ $0 <= 0 }), request.sortTarget == .key else {
+                throw EtcdError.acrossShards(
+                    "a range over several shards with a revision, or not sorted by key,")
+            }
+            return try await range(
+                request, over: request.sortOrder == .descend ? shards.reversed() : shards
+            ).buffer()
+        }
+    }
+
+    private func range(_ request: Etcdserverpb_RangeRequest, over shards: [ShardMap.Shard])
+        async throws
+        -> Etcdserverpb_RangeResponse
+    {
+        var (response, bytes) = (Etcdserverpb_RangeResponse(), 0)
+        for shard in shards {
+            var part = request
+            if request.limit > 0 {
+                part.limit -= Int64(response.kvs.count)
+                part.countOnly = request.countOnly || part.limit == 0
+            }
+            let message = try await send(MethodPath.KV.range, try part.buffer(), to: shard)
+            bytes += message.readableBytes
+            guard bytes <= AnswerLimits.read.bytesMax else {
+                throw EtcdError.answerTooLarge(limit: AnswerLimits.read.bytesMax)
+            }
+            let found = try Etcdserverpb_RangeResponse(message)
+            response.header = found.header
+            response.kvs += found.kvs
+            response.count += found.count
+        }
+        response.more = !request.countOnly && response.count > response.kvs.count
+        (response.header.revision, response.header.raftTerm) = (0, 0)
+        return response
+    }
+
+    /// The pages of one shard are of one revision.
+    func query(_ request: Spine_V1_QueryRequest) async throws -> Spine_V1_QueryResponse {
+        guard request.revision == 0 else { throw EtcdError.acrossShards("a query at a revision") }
+        let clauses =
+            try Spine_V1_QueryRequest.with { $0.clauses = request.clauses }.serializedBytes()
+            as Bytes
+        let scope = Bytes("\(store.cluster)/\(keyspace)/".utf8) + clauses
+        var cursor = ShardCursor(.init(.everything))
+        if !request.continuation.isEmpty {
+            guard let given = ShardCursor(token: Bytes(request.continuation), scope: scope) else {
+                throw EtcdError.malformed(
+                    "the continuation is not of this query: send what the page before gave, unchanged, or begin without one"
+                )
+            }
+            cursor = given
+        }
+        var response = Spine_V1_QueryResponse()
+        let limit = request.limit == 0 ? 100 : request.limit
+        var isPageFull = false
+        while !cursor.pieces.isEmpty, !isPageFull {
+            let page: Spine_V1_QueryResponse = try await retrying { map in
+                cursor.align(with: map)
+                let piece = cursor.pieces[0]
+                let shard = map.shard(of: piece.keys.lower)
+                var part = request
+                (part.continuation, part.limit) = (
+                    Data(piece.continuation), limit - Int64(response.records.count)
+                )
+                let page: Spine_V1_QueryResponse = try await send(
+                    MethodPath.Records.query, part, to: shard)
+                try check(piece.keys, at: page.revision, in: shard)
+                return page
+            }
+            // After a merge the shard has more keys than the piece.
+            let records = page.records.filter { cursor.pieces[0].keys.contains(Bytes($0.key)) }
+            if !response.records.isEmpty,
+                try Self.bytes(response.records + records) > Self.pageBytes(request)
+            {
+                break
+            }
+            response.records += records
+            cursor.pieces[0].continuation = Bytes(page.continuation)
+            if page.continuation.isEmpty { cursor.pieces.removeFirst() }
+            isPageFull = !page.continuation.isEmpty || response.records.count >= limit
+        }
+        if !cursor.pieces.isEmpty { response.continuation = Data(cursor.token(scope: scope)) }
+        return response
+    }
+
+    private static func pageBytes(_ request: Spine_V1_QueryRequest) throws(EtcdError) -> Int {
+        try PageSize(request.limit, request.bytesMax).bytes
+    }
+
+    private static func bytes(_ records: [Spine_V1_Record]) throws -> Int {
+        try Spine_V1_QueryResponse.with { $0.records = records }.buffer().readableBytes
+    }
+}

@@ -1,0 +1,126 @@
+import struct Foundation.Data
+import NIOCore
+import Primitives
+import RPC
+import RecordModel
+import StoreAPI
+import SwiftProtobuf
+import WireProtocol
+
+/// The calls that one shard serves.
+extension ShardedCall {
+    func decode<Request: Message>(_ message: ByteBuffer, _ limits: MessageLimits? = nil)
+        throws(EtcdError) -> Request
+    {
+        try (limits ?? .etcd(store.limits)).decode(message)
+    }
+
+    func respond(to path: String, _ message: ByteBuffer) async throws -> ByteBuffer {
+        /// - Parameter past: the ranges that it reads at given revisions.
+        func single(_ what: String, _ keys: [KeyInterval], past: [(KeyInterval, Int64)] = [])
+            async throws -> ByteBuffer
+        {
+            try await retrying { map in
+                let shard = try onlyShard(of: Self.hull(keys), in: map, for: what)
+                for (keys, revision) in past { try check(keys, at: revision, in: shard) }
+                return try await send(path, message, to: shard)
+            }
+        }
+        switch path {
+        case MethodPath.KV.range: return try await range(try decode(message), message)
+        case MethodPath.KV.put:
+            return try await single(
+                "a put", [KeyInterval((try decode(message) as Etcdserverpb_PutRequest).key)])
+        case MethodPath.KV.deleteRange:
+            let request: Etcdserverpb_DeleteRangeRequest = try decode(message)
+            return try await single("a deletion", [KeyInterval(request.key, request.rangeEnd)])
+        case MethodPath.KV.txn:
+            var (keys, past) = ([KeyInterval](), [(KeyInterval, Int64)]())
+            Self.collect(try decode(message, .txn(store.limits)), &keys, &past)
+            return try await single("a transaction", keys, past: past)
+        case MethodPath.Records.get:
+            let request: Spine_V1_GetRequest = try decode(message)
+            let key = KeyInterval(request.key)
+            return try await single("a get", [key], past: [(key, request.revision)])
+        case MethodPath.Records.history: return try await history(try decode(message), message)
+        case MethodPath.Records.write:
+            return try await write(try decode(message, .command(.writeRequest)), message)
+        case MethodPath.Records.query:
+            return try await query(try decode(message, .command(.queryRequest))).buffer()
+        case MethodPath.Cluster.memberList: return try await members(message)
+        default: return try await respondFromAll(to: path, message)
+        }
+    }
+
+    private func history(_ request: Spine_V1_HistoryRequest, _ message: ByteBuffer) async throws
+        -> ByteBuffer
+    {
+        try await retrying { map in
+            let shard = map.shard(of: Bytes(request.key))
+            var response = try Spine_V1_HistoryResponse(
+                try await send(MethodPath.Records.history, message, to: shard))
+            response.compactedThrough = max(
+                response.compactedThrough, shard.floor(of: KeyInterval(request.key)).rawValue)
+            return try response.buffer()
+        }
+    }
+
+    private func write(_ request: Spine_V1_WriteRequest, _ message: ByteBuffer) async throws
+        -> ByteBuffer
+    {
+        for condition in request.writes.lazy.flatMap(\.conditions) {
+            switch condition.condition {
+            case .termUnused, .termHeldByThisOnly:
+                throw EtcdError.acrossShards("a condition on a term")
+            case .modRevision, .version, nil: continue
+            }
+        }
+        let keys = Self.hull(request.writes.map { KeyInterval($0.key) })
+        return try await retrying { map in
+            guard map.shards(of: keys).count > 1, request.hasToken else {
+                return try await send(
+                    MethodPath.Records.write, message,
+                    to: try onlyShard(of: keys, in: map, for: "a write"))
+            }
+            return try await send(
+                MethodPath.Records.write, message, to: map.shard(of: keys.lower),
+                with: (.replayOnly, "1"))
+        }
+    }
+
+    /// The smallest interval that holds them all. An empty one counts as its first key.
+    private static func hull(_ intervals: [KeyInterval]) -> KeyInterval {
+        let parts = intervals.map { $0.isEmpty ? KeyInterval(.key($0.lower)) : $0 }
+        return parts.reduce(parts.first ?? KeyInterval(.key([]))) { hull, part in
+            KeyInterval(
+                lower: hull.lower.lexicographicallyPrecedes(part.lower) ? hull.lower : part.lower,
+                upper: hull.upper.flatMap { part.endsAfter($0) ? part.upper : $0 })
+        }
+    }
+
+    private static func collect(
+        _ txn: Etcdserverpb_TxnRequest, _ keys: inout [KeyInterval],
+        _ past: inout [(KeyInterval, Int64)]
+    ) {
+        keys += txn.compare.map { KeyInterval($0.key, $0.rangeEnd) }
+        for operation in txn.success + txn.failure {
+            switch operation.request {
+            case .requestRange(let range):
+                keys.append(KeyInterval(range.key, range.rangeEnd))
+                past.append((KeyInterval(range.key, range.rangeEnd), range.revision))
+            case .requestPut(let put): keys.append(KeyInterval(put.key))
+            case .requestDeleteRange(let delete):
+                keys.append(KeyInterval(delete.key, delete.rangeEnd))
+            case .requestTxn(let nested): collect(nested, &keys, &past)
+            case nil: continue
+            }
+        }
+    }
+}
+
+extension KeyInterval {
+    /// etcd's pair.
+    init(_ key: Data, _ rangeEnd: Data = Data()) {
+        self.init(KeyRange(key: Bytes(key), rangeEnd: Bytes(rangeEnd)))
+    }
+}

@@ -1,0 +1,166 @@
+import NIOCore
+import Primitives
+import RPC
+import RecordModel
+import StoreAPI
+import SwiftProtobuf
+import WireProtocol
+
+/// A client's call for a sharded keyspace, which this member turns into calls for shards (docs/operations/shards.md).
+/// The members that serve those check the credentials, so nothing here may tell where a shard begins.
+struct ShardedCall: Sendable {
+    /// The shard has been replaced, or has no replica that serves. The call had no effect.
+    struct Moved: Error {}
+
+    /// How long a call waits for a split or merge to commit.
+    private static let patience: Duration = .seconds(7)
+    static let mapPollInterval: Duration = .milliseconds(50)
+
+    let call: RPCCallContext
+    let keyspace: KeyspaceID
+    let store: any Store
+    private let incarnation: UInt64
+    private let connections: KeyspaceRouter.Connections
+
+    init(
+        _ call: RPCCallContext, _ map: ShardMap, _ store: any Store,
+        _ connections: @escaping KeyspaceRouter.Connections
+    ) {
+        self.call = call
+        self.store = store
+        self.connections = connections
+        (keyspace, incarnation) = (map.keyspace, map.incarnation)
+    }
+
+    var unsupported: EtcdError {
+        if call.path.hasPrefix("/spine.v1.Transfer/") {
+            return .precondition("a sharded keyspace cannot be mirrored")
+        }
+        return .acrossShards(String(call.path.split(separator: ".").last ?? ""))
+    }
+
+    func unary(_ message: ByteBuffer, _ reply: RPCReply) {
+        let task = Task {
+            do { reply.succeed(try await respond(to: call.path, message)) } catch {
+                reply.fail(Self.status(of: error))
+            }
+        }
+        call.onCancel { task.cancel() }
+    }
+
+    func bidirectional(_ writer: RPCStreamWriter) -> any RPCStreamHandler {
+        switch call.path {
+        case MethodPath.Records.feed: TaskStream(writer) { try await feed($0, writer) }
+        case MethodPath.Records.pipeline: TaskStream(writer) { try await pipeline($0, writer) }
+        case MethodPath.Watch.watch: TaskStream(writer) { try await watch($0, writer) }
+        default: RefusedStream(unsupported, writer)
+        }
+    }
+
+    static func status(of error: any Error) -> RPCStatus {
+        switch error {
+        case let error as RPCClientError: error.status
+        case let error as EtcdError: RPCStatus(error)
+        case is Moved: RPCStatus(EtcdError.noLeader)
+        case is CancellationError: RPCStatus(.cancelled, "cancelled by the client")
+        default: RPCStatus(.internalError, "spine: a shard's response cannot be decoded")
+        }
+    }
+
+    /// As far as this member has applied group 0.
+    func map() throws(EtcdError) -> ShardMap {
+        guard let map = store.shards(of: keyspace), map.incarnation == incarnation else {
+            throw .unknownKeyspace(keyspace.name)
+        }
+        return map
+    }
+
+    /// Runs `body` again, with a newer map, for as long as it finds a shard moved.
+    func retrying<Value>(_ body: (ShardMap) async throws -> Value) async throws -> Value {
+        let deadline = ContinuousClock.now + Self.patience
+        while true {
+            let used = try map()
+            do { return try await body(used) } catch is Moved {}
+            for _ in 0..<20 where try map().shards == used.shards {
+                try await Task.sleep(for: .milliseconds(5))
+            }
+            // It must not time out while nothing was done, which would look like an unknown outcome.
+            let isLate = call.deadline.map { $0 - .now() < .milliseconds(250) } ?? false
+            guard ContinuousClock.now < deadline, !isLate else { throw Moved() }
+        }
+    }
+
+    func metadata(for shard: ShardMap.Shard) -> RPCMetadata {
+        var metadata = Relay.metadata(of: call, keyspace)
+        metadata.add(ShardInstruction.shard.rawValue, "\(shard.number)")
+        return metadata
+    }
+
+    /// The members that serve the shard, in the order in which to try them.
+    func members(of shard: ShardMap.Shard, isLasting: Bool) -> [RPCClient] {
+        switch store.location(of: keyspace.shard(shard.number)) {
+        case .here: [connections(store.member, isLasting)].compactMap(\.self)
+        case .elsewhere(let nodes): nodes.compactMap { connections($0, isLasting) }
+        case .unknown: []
+        }
+    }
+
+    func send(
+        _ path: String, _ message: ByteBuffer, to shard: ShardMap.Shard,
+        with instruction: (name: ShardInstruction, value: String)? = nil
+    ) async throws -> ByteBuffer {
+        var metadata = metadata(for: shard)
+        if let instruction { metadata.add(instruction.name.rawValue, instruction.value) }
+        for member in members(of: shard, isLasting: false) {
+            let timeout = call.deadline.map {
+                Duration.nanoseconds(max(1, ($0 - .now()).nanoseconds))
+            }
+            do throws(RPCClientError) {
+                return try await member.unary(path, message, metadata: metadata, timeout: timeout)
+            } catch {
+                if error.status.message == EtcdError.closed.message { break }
+                guard Relay.hadNoEffect(error) else { throw error }
+            }
+        }
+        throw Moved()
+    }
+
+    func send<Response: Message>(_ path: String, _ request: some Message, to shard: ShardMap.Shard)
+        async throws
+        -> Response
+    {
+        try Response(try await send(path, try request.buffer(), to: shard))
+    }
+
+    /// Any member may have a shard, so the list is that of `system`.
+    func members(_ request: ByteBuffer) async throws -> ByteBuffer {
+        guard let own = connections(store.member, false) else { throw Moved() }
+        return try await own.unary(call.path, request, metadata: Relay.metadata(of: call, .system))
+    }
+
+    /// The shard of an operation that needs one sequence of revisions for its keys.
+    func onlyShard(of keys: KeyInterval, in map: ShardMap, for what: String) throws(EtcdError)
+        -> ShardMap.Shard
+    {
+        let shards = map.shards(of: keys)
+        guard shards.count == 1 else { throw .acrossShards("\(what) of keys in several shards") }
+        return shards[0]
+    }
+
+    /// Refuses a read at a revision from before these keys were merged, or whose history the shard did not get.
+    func check(_ keys: KeyInterval, at revision: Int64, in shard: ShardMap.Shard) throws(EtcdError)
+    {
+        guard revision > 0 else { return }
+        if Revision(revision) < shard.floor(of: keys) { throw .compacted }
+        if Revision(revision) < shard.ordered(keys) {
+            throw .acrossShards(
+                "a read at a revision from before the shards of its keys were merged")
+        }
+    }
+}
+
+extension Message {
+    init(_ buffer: ByteBuffer) throws { try self.init(serializedBytes: Array(buffer: buffer)) }
+
+    func buffer() throws -> ByteBuffer { ByteBuffer(bytes: try serializedBytes() as [UInt8]) }
+}

@@ -1,0 +1,247 @@
+"""Sharded keyspaces: what works across shards, what is refused, and splits and merges under load (docs/operations/shards.md)."""
+
+import os
+import queue
+import random
+import re
+
+import support
+from support import Feed, Watch, eventually, failure, log
+
+# isort: split
+from lib import auth, etcd, records
+from lib.ledger import Ledger
+
+NAME = "people"
+KEYS = [b"p/%c/%d" % (letter, number) for letter in b"adgkmqtx" for number in range(5)]
+TERM = records.clause((b"kind", "exact", b"person"))
+
+
+def shards(site, name=NAME):
+    return site.json("shard", "list", name)["shards"]
+
+
+def bounds(site, name=NAME):
+    return [shard["first_key"] for shard in shards(site, name)]
+
+
+def merge(site, first_key, name=NAME):
+    site.ok("shard", "merge", name, "--shard", next(shard["number"] for shard in shards(site, name) if shard["first_key"] == first_key))
+
+
+def unordered(call, *arguments, **named):
+    code, message = failure(call, *arguments, **named)
+    assert code == "FAILED_PRECONDITION" and "total order" in message, (code, message)
+
+
+def contents(client):
+    return [(kv["key"], kv["value"], kv["create_revision"], kv["mod_revision"], kv["version"]) for kv in client.get(b"\0", range_end=b"\0")["kvs"]]
+
+
+def commands(checks, site):
+    with checks.check("bad options are refused, and create nothing"):
+        for words, saying in [
+                (["--partition-bytes", 4], "need --sharded"), (["--sharded", "--split-bytes", 5], "at least"),
+                (["--sharded", "--partition-bytes", 4, "--partition-segments", 1], "either"),
+                (["--sharded", "--partition-segments", 1, "--partition-separator", "::"], "one-byte"),
+                (["--sharded", "--partition-bytes", 999], "1 to 256")]:
+            site.refuses("keyspace", "create", NAME, *words, saying=saying)
+        site.refuses("keyspace", "create", "fhir-x", "--sharded", saying="cannot be sharded")
+        site.refuses("shard", "list", "default", saying="not sharded")
+        site.refuses("shard", "list", NAME, saying="does not exist")
+    with checks.check("a sharded keyspace starts with one shard, and its name is taken"):
+        site.ok("keyspace", "create", NAME, "--sharded", "--partition-segments", 2)
+        assert bounds(site) == [""]
+        site.refuses("keyspace", "create", NAME, saying="exists already")
+        site.refuses("get", "k", "--keyspace", NAME + ".1", saying="does not exist")
+    with checks.check("a split inside a partition, and a merge of the last shard, are refused"):
+        site.refuses("shard", "split", NAME, "--at", "p/k/3", saying="inside a partition")
+        site.refuses("shard", "split", NAME, "--shard", 1, saying="fewer than two partitions")
+        site.refuses("shard", "merge", NAME, "--shard", 1, saying="is the last")
+        site.refuses("shard", "abort", NAME, saying="no split or merge")
+
+
+def across_shards(checks, site):
+    client, other = (site.client(node, NAME) for node in site.nodes[:2])
+    session = client.open_session(600)["session"]
+    for key in KEYS + KEYS[::7]:
+        client.write([records.put(key, os.urandom(8), [(b"kind", b"person")])])
+    spanning = [records.put(KEYS[0], b"1", [(b"kind", b"person")]), records.put(KEYS[-1], b"1", [(b"kind", b"person")])]
+    first = client.write(spanning, records.token(session, 1))
+    before, history = contents(client), client.versions(KEYS[0])
+    site.ok("hold", "set", "reader", "--for", "1d", "--keyspace", NAME)
+    page = client.records("Query", {"clauses": [TERM], "limit": 7})
+    with checks.check("splits keep every record, revision and version, and the holds"):
+        site.ok("shard", "split", NAME, "--shard", 1)
+        assert bounds(site) == ["", "p/m/"], bounds(site)
+        site.ok("shard", "split", NAME, "--at", "p/g/")
+        site.ok("shard", "split", NAME, "--at", "p/t")
+        assert contents(other) == before and other.versions(KEYS[0]) == history
+        assert "reader" in site.ok("hold", "list", "--keyspace", NAME)
+        eventually("the old shards' deletion", lambda: len(site.placements()) == 4 and log(site.nodes[0]).count("replica erased") == 3)
+    with checks.check("a token is applied once, even if a split has parted its keys"):
+        assert other.write(spanning, records.token(session, 1)) == first
+        unordered(other.write, spanning, records.token(session, 2))
+        assert other.records("KeepSession", {"session": session})["seconds"] == 600
+    with checks.check("ranges cross shards, with limits, counts and both orders"):
+        for limit in (1, 10, 11, 39, 40, 41):
+            for order, keys in ((0, KEYS), (2, KEYS[::-1])):
+                found = client.get(b"p/", range_end=b"p0", limit=limit, sort_order=order)
+                assert ([kv["key"] for kv in found["kvs"]], found["count"], found["more"]) == (keys[:limit], 40, limit < 40), (limit, found)
+        assert client.get(b"p/d", range_end=b"p/r", count_only=1)["count"] == 25
+        assert client.get(b"p/", range_end=b"p0")["header"]["revision"] == 0
+    with checks.check("a query crosses shards, and its continuation outlasts splits"):
+        for limit in (3, 10, 100):
+            pages = list(client.pages([TERM], clients=[client, other], limit=limit))
+            assert [record["key"] for one in pages for record in one["records"]] == KEYS
+            assert all(len(one["records"]) <= limit for one in pages)
+        found = page["records"]
+        while page["continuation"]:
+            page = other.records("Query", {"clauses": [TERM], "limit": 7, "continuation": page["continuation"]})
+            found += page["records"]
+        assert [record["key"] for record in found] == KEYS
+        assert failure(client.records, "Query", {"clauses": [TERM], "continuation": b"x" * 30})[0] == "INVALID_ARGUMENT"
+    with checks.check("transactions, past reads and pipelines work within a shard"):
+        response = client.txn([{"key": KEYS[1], "target": etcd.MOD, "mod_revision": before[1][3]}],
+                              [{"request_put": {"key": key, "value": b"t"}} for key in KEYS[1:7]])
+        assert response["succeeded"] and client.get(KEYS[1], revision=response["header"]["revision"] - 1)["kvs"][0]["value"] == before[1][1]
+        pipeline = other.pipeline()
+        pipeline.send({1: {"get": {"key": KEYS[1]}}, 2: {"get": {"key": KEYS[-1]}}, 3: {"write": {"writes": spanning}}})
+        results = pipeline.results(3)
+        assert [results[n]["get"]["record"]["value"] for n in (1, 2)] == [b"t", b"1"] and results[3]["error"]["code"] == 9, results
+        assert pipeline.end() == []
+    with checks.check("what needs an order across shards is refused, and changes nothing"):
+        before = contents(client)
+        unordered(client.txn, [], [{"request_put": {"key": key}} for key in (KEYS[0], KEYS[-1])])
+        unordered(client.txn, [{"key": KEYS[-1], "version": 1}], [{"request_txn": {"success": [{"request_put": {"key": KEYS[0]}}]}}])
+        unordered(client.delete, b"p/", range_end=b"p0")
+        for fields in ({"revision": 3}, {"sort_target": 3}, {"min_mod_revision": 3}):
+            unordered(client.get, b"p/", range_end=b"p0", **fields)
+        unordered(client.write, [records.put(KEYS[0], b"", conditions=[{"term_unused": {"name": b"n", "value": b"v"}}])])
+        unordered(client.records, "Query", {"clauses": [TERM], "revision": 3})
+        unordered(client.call, "Compact", {"revision": 3})
+        unordered(client.call, "LeaseGrant", {"TTL": 60})
+        unordered(lambda: next(client.feed(from_revision=1)))
+        unordered(lambda: next(client.feed(from_revision=5, by_position=1)))
+        assert "total order" in Watch(client, b"p/").end()
+        assert contents(client) == before
+    return client
+
+
+def watches_and_merges(checks, site, client):
+    with checks.check("one stream watches keys of two shards"):
+        requests = queue.SimpleQueue()
+        stream = client.stream("Watch", iter(requests.get, None), 60)
+        for key in (KEYS[0], KEYS[-1]):
+            requests.put({"create_request": {"key": key}})
+        assert [next(stream)["watch_id"] for _ in range(2)] == [0, 1]
+        for number, key in ((1, KEYS[-1]), (0, KEYS[0])):
+            last = client.put(key, b"w")["header"]["revision"]
+            response = next(stream)
+            assert (response["watch_id"], response["events"][0]["kv"]["key"]) == (number, key)
+        requests.put({"cancel_request": {"watch_id": 1}})
+        assert (response := next(stream))["canceled"] and response["watch_id"] == 1
+    with checks.check("a merge keeps both histories, and a watch resumes at its revision"):
+        for _ in range(10):
+            client.put(b"p/k/0", b"busy")
+        before, histories = contents(client), [client.versions(key) for key in KEYS]
+        merge(site, "")
+        assert failure(next, stream)[0] == "UNAVAILABLE"
+        requests.put(None)
+        assert contents(client) == before and [client.versions(key) for key in KEYS] == histories
+        merged = client.put(KEYS[0], b"m")["header"]["revision"]
+        assert merged > max(histories[KEYS.index(b"p/k/0")])
+        assert [event["kv"]["value"] for event in Watch(client, KEYS[0], start_revision=last + 1).events(1)] == [b"m"]
+    with checks.check("keys from two merged shards have no common past"):
+        unordered(client.get, b"p/a", range_end=b"p/l", revision=last)
+        assert client.get(b"p/a", range_end=b"p/e", revision=last)["count"] == 10
+        assert client.get(b"p/a", range_end=b"p/l", revision=merged)["count"] == 20
+    with checks.check("retention reaches every shard, and a merge does not pass off erased history as complete"):
+        site.ok("hold", "release", "reader", "--keyspace", NAME)
+        for _ in range(30):
+            top = client.put(KEYS[-1], b"busy")["header"]["revision"]
+        site.ok("retention", "set", "--revisions", 5, "--keyspace", NAME)
+        site.ok("retention", "set", "--all", "--keyspace", NAME)
+        merge(site, "p/m/")
+        assert client.records("History", {"key": KEYS[-1]})["compacted_through"] == top - 5
+        assert failure(client.record, KEYS[-1], revision=top - 6)[0] == "OUT_OF_RANGE"
+        assert failure(lambda: next(client.feed(key=KEYS[-1], from_revision=top - 10)))[0] == "OUT_OF_RANGE"
+
+
+def under_load(checks, site):
+    name = "counts"
+    site.ok("keyspace", "create", name, "--sharded", "--split-bytes", 0)
+
+    def connect():
+        return site.client(random.choice([node for node in site.nodes if node.process is not None]), name)
+
+    ledger, feed = Ledger(connect, [bytes([letter]) for letter in b"acegikmoqs"]), Feed(connect)
+    with checks.check("clients get no error from splits and merges"):
+        for change in ("k", "e", "", "q", "k", ""):
+            ledger.wait_progress()
+            merge(site, change, name) if change in bounds(site, name) else site.ok("shard", "split", name, "--at", change)
+        ledger.wait_progress()
+        assert bounds(site, name) == [""] and not ledger.errors, ledger.errors[:3]
+    for number in range(24):
+        connect().put(b"z/%02d" % number, os.urandom(1 << 18), timeout=30)
+    with checks.check("an aborted split leaves the shard as it was"):
+        site.ok("shard", "split", name, "--at", "z/1", "--no-wait")
+        site.refuses("shard", "split", name, "--at", "b", saying="in progress")
+        site.ok("shard", "abort", name)
+        ledger.wait_progress()
+        assert bounds(site, name) == [""] and "aborted" in site.ok("shard", "list", name)
+    with checks.check("the next leader finishes a split whose coordinator is killed"):
+        site.ok("shard", "split", name, "--at", "z/1", "--no-wait")
+        leader = etcd.leader_of(site.nodes, keyspace="system")
+        site.kill([leader])
+        eventually("the split", lambda: [shard["state"] for shard in shards(site, name)] == ["serving"] * 2, 0.5)
+        site.start([leader])
+        site.wait_serving()
+    with checks.check("a shard above its size splits by itself"):
+        for node in site.nodes:
+            site.connect(node).call("Defragment", {}, 60)
+        site.ok("shard", "set", name, "--split-bytes", 3 << 20)
+        eventually("the split", lambda: [shard["state"] for shard in shards(site, name)] == ["serving"] * 3, 0.5)
+        assert re.fullmatch(r"z/1[5-8]", bounds(site, name)[2]), bounds(site, name)
+    with checks.check("the history is linearizable, and the feed has every write once"):
+        ledger.finish()
+        feed.finish(ledger)
+    with checks.check("shards survive a restart of all members, and a deletion erases them all"):
+        before = contents(site.client(site.nodes[0], NAME))
+        site.kill()
+        site.start()
+        site.wait_serving()
+        site.ok("get", KEYS[0].decode(), "--keyspace", NAME)
+        assert contents(site.connect(site.nodes[0], NAME)) == before
+        site.ok("keyspace", "delete", name, "--confirm", name)
+        eventually("the deletion", lambda: all(shard.startswith(NAME) for shard in site.placements()))
+        site.refuses("get", "a", "--keyspace", name, saying="does not exist")
+
+
+def permissions(checks, site):
+    with checks.check("the keyspace's permissions hold in every shard, and a client cannot choose its shard"):
+        users = auth.Users(site, site.server.parent)
+        users.add_role("half", 2, b"p/t", NAME)
+        users.add("pharmacy", "half")
+        client = users.client("pharmacy", keyspace=NAME)
+        assert client.get(b"p/t", range_end=b"p/u")["count"] == 5 and client.open_session()["session"]
+        for call in (lambda: client.get(b"p/", range_end=b"p0"), lambda: client.put(KEYS[0], b""),
+                     lambda: next(client.feed(by_position=1)), lambda: client.records("SetRetention", {"policy": {"revisions": 1}})):
+            assert failure(call)[0] == "PERMISSION_DENIED"
+        assert failure(auth.connect(site.nodes[0].endpoint, None, NAME).open_session)[1] == "etcdserver: user name is empty"
+        assert failure(lambda: client.raw("/peer.spine.v1.Transfer/Read", b"").result())[0] == "UNIMPLEMENTED"
+        client.metadata.append(("spine-shard", str(users.ctl("root").json("shard", "list", NAME, *site.options())["shards"][0]["number"])))
+        assert client.get(b"p/t", range_end=b"p/u")["count"] == 5
+
+
+def run(checks, site):
+    site.start()
+    site.wait_serving()
+    commands(checks, site)
+    watches_and_merges(checks, site, across_shards(checks, site))
+    under_load(checks, site)
+    permissions(checks, site)
+
+
+if __name__ == "__main__":
+    support.main("Shards", run)

@@ -1,0 +1,113 @@
+"""Backups, restores, reverts and drills of a sharded keyspace, across splits and merges."""
+
+import time
+from contextlib import closing
+
+import support
+from support import content
+
+# isort: split
+from lib import processes, records
+from lib.backups import endpoints, now
+
+NAME = "people"
+KEYS = [b"%c/%d" % (letter, number) for letter in b"agmt" for number in range(3)]
+PATIENCE = 90
+
+
+def connect(cluster):
+    return closing(records.Client(cluster.nodes[0].endpoint, NAME))
+
+
+def write(cluster, value, keys=KEYS):
+    with connect(cluster) as client:
+        for key in keys:
+            client.write([records.put(key, value, [(b"value", value)])], timeout=30)
+
+
+def moment():
+    time.sleep(0.05)
+    taken = now()
+    time.sleep(0.05)
+    return taken
+
+
+def state(site, cluster):
+    shards = site.ctl.json("shard", "list", NAME, *endpoints(cluster))
+    with connect(cluster) as client:
+        return {"shards": [(shard["number"], shard["first_key"]) for shard in shards["shards"]], "partition": shards["partition"],
+                "records": client.query([records.clause((b"value", "prefix", b""))]), "histories": [client.versions(key) for key in KEYS]}
+
+
+def run(checks, site):
+    source, repository = site.cluster(3), site.path("repository")
+
+    def ctl(*words):
+        return site.ctl.ok(*words, *endpoints(source)).stdout
+
+    def await_point(count):
+        processes.wait_until("a new point", lambda: len(site.ctl.json("backup", "list", "--repository", repository)["points"]) >= count, PATIENCE, 0.5)
+        site.ctl.wait_archived(source, PATIENCE)
+
+    ctl("keyspace", "create", NAME, "--sharded", "--partition-segments", 1)
+    ctl("retention", "set", "--all", "--keyspace", NAME)
+    write(source, b"first")
+    ctl("shard", "split", NAME, "--at", "m/")
+    ctl("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
+    await_point(1)
+    write(source, b"second")
+    before_split, two = moment(), state(site, source)
+    site.ctl.wait_archived(source, PATIENCE)
+
+    with checks.check("a split starts a new point, and times on both sides of it restore their own shards"):
+        ctl("shard", "split", NAME, "--at", "t/")
+        await_point(2)
+        write(source, b"third")
+        site.ctl.wait_archived(source, PATIENCE)
+        for words, expected in ((["--to-time", before_split], two), (["--latest"], state(site, source))):
+            with site.restored(repository, *words) as restored:
+                assert state(site, restored) == expected
+    with checks.check("merged shards, whose revisions overlap, restore online, and split and merge there"):
+        write(source, b"fourth", KEYS[:3])
+        ctl("shard", "merge", NAME, "--shard", state(site, source)["shards"][0][0])
+        await_point(3)
+        write(source, b"fifth", KEYS[::2])
+        site.ctl.wait_archived(source, PATIENCE)
+        expected, target = state(site, source), site.cluster(3)
+        site.ctl.ok("snapshot", "restore", repository, *site.identity, "--latest", *endpoints(target))
+        assert state(site, target) == expected
+        site.ctl.ok("shard", "merge", NAME, "--shard", expected["shards"][0][0], *endpoints(target))
+        site.ctl.ok("shard", "split", NAME, "--at", "g/", *endpoints(target))
+        assert state(site, target)["histories"] == expected["histories"]
+        point = site.path("point")
+        site.ctl.ok("snapshot", "create", point, *endpoints(target))
+        expected = state(site, target)
+        target.kill()
+        with site.restored(point) as restored:
+            assert state(site, restored) == expected
+    with checks.check("a revert undoes writes in all shards"):
+        expected, start = state(site, source), moment()
+        write(source, b"damage")
+        end = moment()
+        site.ctl.wait_archived(source, PATIENCE)
+        revert = ["backup", "revert", "--from", start, "--to", end, *site.identity, "--keyspace", NAME,
+                  *endpoints(source)]
+        site.ctl.ok(*revert, "--plan", site.ctl.json(*revert, "--dry-run")["plan"])
+        assert [record["value"] for record in state(site, source)["records"]] == [record["value"] for record in expected["records"]]
+    with checks.check("the repository verifies, and a drill passes"):
+        site.ctl.wait_archived(source, PATIENCE)
+        site.ctl.ok("snapshot", "verify", repository, *site.identity)
+        folder = site.path("report")
+        site.ctl.ok("drill", "run", "--repository", repository, *site.identity, "--report-dir", folder)
+        report = content(folder / "report.json")
+        assert report["passed"] and f"{NAME}." in str(report), report
+    with checks.check("a stopped member's directory gives a point with its shards"):
+        expected, point = state(site, source), site.path("point")
+        source.stop()
+        site.ctl.ok("snapshot", "create", point, "--data-dir", source.nodes[0].data, "--recipient", site.recipient)
+        with site.restored(point) as restored:
+            assert state(site, restored) == expected
+
+
+if __name__ == "__main__":
+    support.main("Backups of shards", run)
