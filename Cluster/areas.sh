@@ -89,6 +89,9 @@ keyspace-backups full  second  Tests/Recovery/keyspaces_test.py
 fhir-bases       full  first   Tests/Keyspaces/fhir_bases_test.py
 scaling          full  second  Tests/Keyspaces/scaling_test.py
 capacity         full  second  Tests/Keyspaces/capacity_test.py
+shards           full  first   Tests/Keyspaces/shards_test.py
+shard-backups    full  second  Tests/Recovery/shards_test.py
+mirror           full  first   Tests/Keyspaces/mirror_test.py
 maintenance      full  second  Tests/Operations/maintenance_test.py
 self-rebuild     full  second  Tests/Operations/rebuild_test.py
 failures         full  second  Tests/Durability/failures_test.py

@@ -18,6 +18,7 @@ struct Spinectl: AsyncParsableCommand {
             QueryCommand.self, HistoryCommand.self, StatusCommand.self, MembersCommand.self,
             MemberCommand.self, KeyspaceCommand.self, ZonesCommand.self, AutopilotCommand.self,
             AlarmCommand.self, CapacityCommand.self,
+            ShardCommand.self, MirrorCommand.self,
             RetentionCommand.self,
             HoldCommand.self, SnapshotCommand.self, BackupCommand.self, DrillCommand.self,
             UpgradeCommand.self, FHIRCommand.self, PDSCommand.self, CertCommand.self,

@@ -1,0 +1,207 @@
+import ArgumentParser
+import Foundation
+import OperatorTools
+import Primitives
+import RecordModel
+import SpineClient
+import Threading
+import Transfers
+
+/// RPCs: `spine.v1.Transfer` at both sides, or etcd's KV, Watch and Lease at the source.
+struct MirrorCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "mirror",
+        abstract: "Copies a keyspace from another cluster or from etcd, and cuts over to it.",
+        subcommands: [Start.self, Status.self, Verify.self, MirrorCutoverCommand.self, Abort.self])
+
+    struct Start: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Copies the source, and follows it until a cutover or an abort.",
+            discussion:
+                "The progress is stored in the target, so running it again continues the mirror.")
+
+        @OptionGroup var options: MirrorOptions
+        @Flag(help: "Exit once the target has caught up. The mirror stays in place.")
+        var untilCaughtUp = false
+
+        func run() async throws {
+            try options.connection.requireNamedCluster()
+            try await options.run { [untilCaughtUp] sides in
+                var transfer = try sides.mirror.start(
+                    id: hexadecimal(.random(in: 1 << 60 ... .max)))
+                complain(
+                    "mirror \(transfer.id): \(transfer.cursor.isCopied ? "following" : "copying") \(sides.origin)"
+                )
+                do { try Self.follow(&transfer, untilCaughtUp: untilCaughtUp) } catch let ended
+                    as Transfer.Ended
+                {
+                    return print(
+                        ended.isOpened ? "the cutover is complete" : "the mirror has been aborted")
+                }
+                print("the target has caught up, at revision \(transfer.cursor.legs[0].revision)")
+            }
+        }
+
+        private static func follow(_ transfer: inout Transfer, untilCaughtUp: Bool) throws {
+            var (nextRenewal, nextRefresh) = (ContinuousClock.now, ContinuousClock.now)
+            var isFailing = false
+            while true {
+                do {
+                    if nextRefresh <= .now {
+                        try transfer.refresh()
+                        nextRefresh = .now + .seconds(1)
+                    }
+                    let isCurrent = try transfer.step()
+                    if nextRenewal <= .now || isCurrent && untilCaughtUp {
+                        try transfer.renewHolds()
+                        if !isCurrent {
+                            complain(
+                                "\(transfer.cursor.rows) versions copied, \(transfer.lag) revisions behind"
+                            )
+                        }
+                        nextRenewal = .now + .seconds(10)
+                    }
+                    if isFailing { complain("both sides respond again") }
+                    isFailing = false
+                    if isCurrent, untilCaughtUp { return }
+                    if isCurrent { Thread.sleep(forTimeInterval: 0.05) }
+                } catch let error as SpineError where error.code == .unavailable && !untilCaughtUp {
+                    if !isFailing { complain("\(error); trying again") }
+                    isFailing = true
+                    Thread.sleep(forTimeInterval: 1)
+                }
+            }
+        }
+    }
+
+    struct Status: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Shows the state of both sides, and the lag.")
+
+        @OptionGroup var options: MirrorOptions
+        @OptionGroup var output: OutputOptions
+
+        private struct Report: Encodable {
+            var mirror: String?
+            var source: String
+            var sourceState: String
+            var sourceRevision: Int64
+            var targetState: String
+            var targetRevision: Int64
+            var versionsCopied: UInt64?
+            var lagRevisions: Int64?
+            /// The age of the oldest change that the target lacks.
+            var lagSeconds: Double?
+        }
+
+        func run() async throws {
+            try await options.run { [output] sides in
+                let (target, source) = (
+                    try sides.target.read(.status), try sides.source.read(.status)
+                )
+                var report = Report(
+                    source: sides.origin, sourceState: "\(source.state.phase)",
+                    sourceRevision: source.revision.rawValue,
+                    targetState: "\(target.state.phase)", targetRevision: target.revision.rawValue)
+                if target.state.phase == .loading || target.state.phase == .following {
+                    let transfer = try sides.mirror.resume()
+                    let reached = transfer.cursor.legs[0].revision
+                    (report.mirror, report.versionsCopied) = (transfer.id, transfer.cursor.rows)
+                    report.lagRevisions = max(0, source.revision.rawValue - reached.rawValue)
+                    if !sides.isEtcd, transfer.cursor.isCopied {
+                        var rows = try sides.source.read(
+                            .changes(.everything, after: reached, through: nil, .rows)
+                        ).content[...]
+                        let oldest =
+                            rows.isEmpty
+                            ? nil : Double(try RowView(taking: &rows).microseconds) / 1e6
+                        report.lagSeconds =
+                            oldest.map {
+                                max(0, ((Date().timeIntervalSince1970 - $0) * 10).rounded() / 10)
+                            } ?? 0
+                    }
+                }
+                var rows = [
+                    ["source", report.sourceState, "\(report.sourceRevision)"],
+                    ["target", report.targetState, "\(report.targetRevision)"],
+                ]
+                if let mirror = report.mirror, let lag = report.lagRevisions {
+                    let seconds = report.lagSeconds.map { " and \($0) s" } ?? ""
+                    rows.append([
+                        "mirror \(mirror): \(report.versionsCopied ?? 0) versions copied, \(lag) revisions\(seconds) behind"
+                    ])
+                }
+                try output.print(
+                    columns: ["SIDE", "STATE", "REVISION"], rows: rows, json: report,
+                    inSnakeCase: true)
+            }
+        }
+    }
+
+    struct Verify: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Catches up, and compares the digests of all records at both sides.")
+
+        @OptionGroup var options: MirrorOptions
+        @OptionGroup var output: OutputOptions
+
+        private struct Report: Encodable {
+            var revision: Int64
+            var versions: UInt64
+            var digest: String
+        }
+
+        func run() async throws {
+            try await options.run { [output] sides in
+                var transfer = try sides.mirror.resume()
+                defer { sides.mirror.endVerification(of: transfer) }
+                let found = try sides.mirror.verify(&transfer)
+                let report = Report(
+                    revision: found.revisions[0].rawValue, versions: found.count,
+                    digest: "\(found.digest)")
+                try output.print(
+                    columns: [],
+                    rows: [
+                        [
+                            "OK",
+                            "both sides are equal through revision \(report.revision): \(report.versions) versions, digest \(report.digest)",
+                        ]
+                    ],
+                    json: report)
+            }
+        }
+    }
+
+    struct Abort: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Ends the mirror, and lets a fenced source take writes again.",
+            discussion:
+                "A target with a complete copy keeps it and stays closed. Any other is emptied.")
+
+        @OptionGroup var options: MirrorOptions
+        @Flag(
+            help:
+                "Contact only the source. Use it only if the target is lost for good: if it was opened, both take writes."
+        )
+        var targetIsLost = false
+
+        func run() async throws {
+            guard targetIsLost else {
+                try options.connection.requireNamedCluster()
+                try await options.run { try $0.mirror.abort() }
+                return print("OK  the mirror is aborted")
+            }
+            try await options.withSource { client, _ in
+                let source = SpineParty(client)
+                try await offload {
+                    let state = try source.read(.status).state
+                    guard state.phase == .fenced else {
+                        throw OperatorError("the source is \(state.phase), not fenced")
+                    }
+                    try Mirror.release(source, fencedFor: state.id)
+                }
+            }
+            print("OK  the source takes writes again")
+        }
+    }
+}

@@ -1,0 +1,99 @@
+import ArgumentParser
+import Foundation
+import OperatorTools
+import RecordModel
+import SpineClient
+import Threading
+import Transfers
+
+struct MirrorCutoverCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "cutover",
+        abstract:
+            "Verifies the target, fences the source, copies its last changes and opens the target.")
+
+    @OptionGroup var options: MirrorOptions
+    @OptionGroup var output: OutputOptions
+    @Flag(help: "For etcd, which cannot be fenced: you have stopped all its writers.")
+    var writersAreStopped = false
+    @Flag(
+        help:
+            "Open the target as it is, without the source. Changes that it lacks, leases and sessions are lost."
+    )
+    var sourceIsLost = false
+
+    private struct Report: Encodable {
+        var revision: Int64
+        var versionsVerified: UInt64
+        /// From the fence to the opening.
+        var pauseMs: Int
+    }
+
+    func validate() throws {
+        guard sourceIsLost || writersAreStopped == options.fromEtcd else {
+            throw ValidationError(
+                options.fromEtcd
+                    ? "etcd cannot be fenced: stop its writers, and then say --writers-are-stopped"
+                    : "--writers-are-stopped is only for --from-etcd")
+        }
+    }
+
+    func run() async throws {
+        try options.connection.requireNamedCluster()
+        guard !sourceIsLost else {
+            return try await options.withTarget { client in
+                let target = SpineParty(client)
+                try await offload { try Mirror.forceOpen(target) }
+                print(
+                    "OK  the target takes writes, and keeps all history until you set its retention. Keep the source stopped."
+                )
+            }
+        }
+        try await options.run { [output] sides in
+            let report = try Self.cutOver(sides)
+            try output.print(
+                columns: [],
+                rows: [
+                    [
+                        "OK",
+                        "the target takes writes from revision \(report.revision) on; they paused for \(report.pauseMs) ms",
+                    ]
+                ],
+                json: report, inSnakeCase: true)
+        }
+    }
+
+    private static func cutOver(_ sides: MirrorOptions.Sides) throws -> Report {
+        let mirror = sides.mirror
+        var transfer = try mirror.resume()
+        defer { mirror.endVerification(of: transfer) }
+        var verified = try mirror.interruptedCutover(transfer) ?? mirror.verify(&transfer)
+        try transfer.verifyChanges(&verified, mirror.form)
+        if sides.isEtcd {
+            Thread.sleep(forTimeInterval: 1)
+            guard try sides.source.read(.status).revision == verified.revisions[0] else {
+                throw OperatorError("etcd still takes writes; stop all its clients first")
+            }
+        }
+        let began = ContinuousClock.now
+        do {
+            try mirror.cutOver(&transfer, &verified)
+        } catch {
+            if (try? mirror.interruptedCutover(transfer) == nil) != true, !sides.isEtcd {
+                complain(
+                    "the source may be fenced: run cutover again, or abort, so that one side takes writes"
+                )
+            }
+            throw error
+        }
+        let pause = Int((ContinuousClock.now - began) / .milliseconds(1))
+        mirror.releaseHolds(of: transfer.id)
+        let revision = transfer.cursor.legs[0].revision
+        if sides.isEtcd, let last = try? sides.source.read(.status).revision, last != revision {
+            throw OperatorError(
+                "the target is open at revision \(revision), but etcd has gone on to \(last): the target lacks those changes"
+            )
+        }
+        return Report(revision: revision.rawValue, versionsVerified: verified.count, pauseMs: pause)
+    }
+}

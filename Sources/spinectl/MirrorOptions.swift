@@ -1,0 +1,137 @@
+import ArgumentParser
+import Foundation
+import OperatorTools
+import RecordModel
+import SpineClient
+import Threading
+import Transfers
+
+/// Both sides of a mirror. The usual connection options name the target.
+struct MirrorOptions: ParsableArguments {
+    @OptionGroup var connection: ConnectionOptions
+    @Option(help: ArgumentHelp("The source's comma-separated HOST:PORT.", valueName: "endpoints"))
+    var from: String?
+    @Option(help: ArgumentHelp("A context that names the source.", valueName: "name"))
+    var fromContext: String?
+    @Option(
+        help: ArgumentHelp(
+            "The source's keyspace. (default: the target's name)", valueName: "keyspace"))
+    var fromKeyspace: String?
+    @Flag(help: "The source is etcd.")
+    var fromEtcd = false
+    @Option(help: "As --cacert, for the source.") var fromCacert: String?
+    @Option(help: "As --cert, for the source.") var fromCert: String?
+    @Option(help: "As --key, for the source.") var fromKey: String?
+    @Option(
+        help: ArgumentHelp(
+            "As --credentials, for the source. The target's are never sent there.",
+            valueName: "file"))
+    var fromCredentials: String?
+
+    /// The parties block, so they are used on a thread of their own.
+    struct Sides: Sendable {
+        var source: any TransferParty & Sendable
+        var target: SpineParty
+        var origin: String
+        var isEtcd: Bool
+
+        var mirror: Mirror {
+            Mirror(source: source, target: target, origin: origin, isEtcd: isEtcd)
+        }
+    }
+
+    func validate() throws {
+        guard (fromCert == nil) == (fromKey == nil) else {
+            throw ValidationError("--from-cert and --from-key must be given together")
+        }
+        guard !fromEtcd || fromKeyspace == nil else {
+            throw ValidationError("etcd has no keyspaces: leave out --from-keyspace")
+        }
+    }
+
+    private var sourceKeyspace: String {
+        fromEtcd ? "default" : fromKeyspace ?? connection.keyspace
+    }
+
+    private func sourceClient() throws -> SpineClient {
+        let selection = try ContextSelection.select(named: fromContext, hasAddress: true)
+        guard let endpoints = try from ?? selection?.required(.endpoints, or: "--from") else {
+            throw ValidationError("name the source with --from or --from-context")
+        }
+        func value(_ option: String?, _ field: ClusterContext.Field) -> String? {
+            option ?? selection?.context[field]
+        }
+        var settings = SpineClient.Settings()
+        settings.timeout = .milliseconds(Int64(connection.timeout * 1000))
+        settings.credentials = try value(fromCredentials, .credentials).map {
+            try SpineClient.Credentials(file: $0)
+        }
+        let security = SpineClient.Security(
+            authorities: value(fromCacert, .cacert), certificate: value(fromCert, .cert),
+            key: value(fromKey, .key))
+        if security.authorities != nil || security.certificate != nil {
+            settings.security = security
+        }
+        return try SpineClient(
+            endpoints: endpoints.split(separator: ",").map(String.init), keyspace: sourceKeyspace,
+            settings: settings)
+    }
+
+    func run(_ body: @escaping @Sendable (Sides) throws -> Void) async throws {
+        let isFHIR = [sourceKeyspace, connection.keyspace].map {
+            KeyspaceID(name: $0)?.isFHIR == true
+        }
+        guard isFHIR[0] == isFHIR[1] else {
+            throw ValidationError("a FHIR base can be mirrored only to a FHIR base")
+        }
+        try await withSource { source, target in
+            let (sourceID, targetID) = (try await source.clusterID(), try await target.clusterID())
+            guard sourceID != targetID || sourceKeyspace != connection.keyspace else {
+                throw OperatorError(
+                    "source and target are the same keyspace, or clusters with the same ID")
+            }
+            let sides = Sides(
+                source: fromEtcd ? try await EtcdParty(source) : SpineParty(source),
+                target: SpineParty(target),
+                origin: fromEtcd
+                    ? "etcd \(hexadecimal(sourceID))"
+                    : "keyspace \(sourceKeyspace) of cluster \(hexadecimal(sourceID))",
+                isEtcd: fromEtcd)
+            try await offload { try body(sides) }
+        }
+    }
+
+    /// Connects to neither yet.
+    func withSource(_ body: (_ source: SpineClient, _ target: SpineClient) async throws -> Void)
+        async throws
+    {
+        try await withTarget { target in
+            let source = try sourceClient()
+            do { try await body(source, target) } catch {
+                await source.close()
+                throw error
+            }
+            await source.close()
+        }
+    }
+
+    func withTarget(_ body: (SpineClient) async throws -> Void) async throws {
+        try await connection.run { target in
+            do { try await body(target) } catch let failure as TransferFailure {
+                let keys = failure.keys.map {
+                    " (keys from \"\(display($0.lower))\" to \($0.upper.map { "\"\(display($0))\"" } ?? "the end"))"
+                }
+                throw OperatorError(failure.description + (keys ?? ""))
+            } catch let ended as Transfer.Ended {
+                throw OperatorError(
+                    ended.isOpened
+                        ? "another command has completed the cutover"
+                        : "the mirror has been aborted")
+            } catch let error as SpineError where error.isRevisionUnavailable {
+                throw OperatorError(
+                    "the source has compacted history that the target needs (\(error.message)); abort, and mirror into an empty keyspace"
+                )
+            }
+        }
+    }
+}

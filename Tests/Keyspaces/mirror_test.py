@@ -1,0 +1,256 @@
+"""Mirrors and cutovers between two clusters, and from etcd (docs/operations/mirror.md)."""
+
+import json
+import os
+import random
+import subprocess
+import time
+import urllib.error
+import urllib.request
+
+import support
+from support import PATIENCE, Site, eventually, failure
+
+# isort: split
+import grpc
+from lib import etcd, processes, records
+from lib.cluster import free_base_port
+from lib.ledger import Ledger
+
+COUNTERS = [b"count/%d" % number for number in range(6)]
+
+
+class Mirror:
+    def __init__(self, source, target, *words):
+        self.target = target
+        self.words = ["--from", source if isinstance(source, str) else ",".join(source.endpoints), *words]
+
+    def __getattr__(self, method):
+        return lambda verb, *words, **named: getattr(self.target, method)("mirror", verb, *self.words, *words, **named)
+
+    def follow(self):
+        command = [self.target.spinectl.program, "mirror", "start", *self.words, *self.target.options()]
+        return processes.start_owned(command, self.target.folder / "mirror.log")
+
+
+def stored(client, **fields):
+    return client.get(b"\0", range_end=b"\0", timeout=30, **fields)["kvs"]
+
+
+def is_closed(call, *arguments):
+    code, message = failure(call, *arguments)
+    return code == "UNAVAILABLE" and "not applied" in message and "closed" in message
+
+
+def cutovers(checks, old, new):
+    forward, back = Mirror(old, new), Mirror(new, old)
+    source, target = old.client(old.nodes[0]), new.client(new.nodes[0])
+    for number in range(40):
+        source.write([records.put(b"bulk/%d" % (number % 30), os.urandom(1 << 18), [(b"kind", b"bulk")], content_type=b"a/b")], timeout=30)
+    source.delete(b"bulk/29")
+    source.call("Compact", {"revision": 36})
+    old.ok("retention", "set", "--age", "30d")
+    lease = source.call("LeaseGrant", {"TTL": 600})["ID"]
+    source.put(b"leased", b"", lease=lease)
+    # Clients that know both clusters from the start would write to a target that is still empty and open.
+    sites = [old]
+
+    def connect():
+        site = random.choice(sites)
+        return site.client(random.choice([node for node in site.nodes if node.process is not None]))
+
+    ledger = Ledger(connect, COUNTERS)
+    with checks.check("a mirror that is killed during its copy resumes, and the target is closed meanwhile"):
+        follower = forward.follow()
+        eventually("the copy", lambda: "closed" in str(attempt(target.get, b"k")), 0.01)
+        follower.kill()
+        follower.wait()
+        status = forward.json("status")
+        assert status["target_state"] == "loading" and status["lag_revisions"] >= 0, status
+        forward.refuses("cutover", saying="not complete")
+        forward.ok("start", "--until-caught-up")
+        assert forward.json("status")["mirror"] == status["mirror"]
+        assert is_closed(target.put, b"k", b"v") and is_closed(target.get, b"k")
+        assert target.get(b"bulk/1", serializable=1)["kvs"] == source.get(b"bulk/1")["kvs"]
+    sites.append(new)
+    with checks.check("status shows the lag, and verify catches up and compares"):
+        ledger.wait_progress()
+        status = forward.json("status")
+        assert status["lag_revisions"] > 0 and status["lag_seconds"] > 0, status
+        assert forward.json("verify")["revision"] >= status["source_revision"]
+    with checks.check("the mirror's hold keeps what the target lacks from a compaction"):
+        old.ok("retention", "set", "--revisions", 1)
+        assert source.records("Retention", {})["history_floor"] < source.get(b"k")["header"]["revision"] - 1
+        old.ok("retention", "set", "--age", "30d")
+    # The ledger's history up to here is erased.
+    ledger.stopped.set()
+    processes.join_all(ledger.threads, PATIENCE)
+    ledger = Ledger(connect, [key + b"/later" for key in COUNTERS])
+    with checks.check("a cutover under load, with a member of each side killed, closes the source and opens the target"):
+        follower = forward.follow()
+        ledger.wait_progress()
+        killed = [(site, etcd.leader_of(site.nodes)) for site in (old, new)]
+        for site, node in killed:
+            site.kill([node])
+        ledger.wait_progress()
+        report = forward.json("cutover")
+        print(f"        writes paused for {report['pause_ms']} ms")
+        ledger.wait_progress()
+        assert follower.wait(PATIENCE) == 0
+        for site, node in killed:
+            site.start([node])
+            site.wait_serving()
+        source, target = old.connect(old.nodes[0]), new.connect(new.nodes[0])
+        assert is_closed(source.put, b"k", b"v") and is_closed(source.get, b"k")
+    with checks.check("the target has the source's revisions, history, terms, leases and retention"):
+        assert stored(target, revision=report["revision"]) == stored(source, serializable=1)
+        assert target.records("History", {"key": b"bulk/9"})["versions"] == source.records("History", {"key": b"bulk/9", "serializable": 1})["versions"]
+        assert len(target.query([records.clause((b"kind", "exact", b"bulk"))], parts=1)) == 29
+        assert target.call("LeaseTimeToLive", {"ID": lease, "keys": 1})["keys"] == [b"leased"]
+        assert target.records("Retention", {})["policy"]["age_seconds"] == 30 * 86400
+    with checks.check("a completed cutover cannot be aborted, and the source cannot feed another mirror"):
+        forward.refuses("abort", saying="cutover is complete")
+        forward.refuses("start", saying="the source is fenced")
+        assert is_closed(source.put, b"k", b"v")
+    with checks.check("a mirror in the other direction copies only the new changes, also after an abort, and rolls back"):
+        back.ok("start", "--until-caught-up")
+        back.ok("abort")
+        assert is_closed(source.put, b"k", b"v")
+        back.refuses("cutover", saying="follows no source")
+        back.ok("start", "--until-caught-up")
+        assert back.json("status")["versions_copied"] < source.get(b"k", serializable=1)["header"]["revision"] - report["revision"] + 1
+        back.ok("cutover")
+        ledger.wait_progress()
+        assert is_closed(target.put, b"k", b"v")
+    with checks.check("no acknowledged write was lost or applied twice"):
+        ledger.finish()
+
+
+def attempt(call, *arguments):
+    try:
+        return call(*arguments)
+    except grpc.RpcError as error:
+        return error.details()
+
+
+def refusals(checks, old, new):
+    for site, name in ((old, "notes"), (new, "notes"), (new, "used"), (new, "parts")):
+        site.ok("keyspace", "create", name, *(["--sharded"] if name == "parts" else []))
+    old.ok("put", "a", "1", "--keyspace", "notes")
+    new.ok("put", "b", "1", "--keyspace", "used")
+    notes = Mirror(old, new, "--keyspace", "notes")
+    with checks.check("a target with records, a sharded one, the source itself and a wrong kind of source are refused"):
+        Mirror(old, new, "--keyspace", "used", "--from-keyspace", "notes").refuses("start", saying="not empty")
+        Mirror(old, new, "--keyspace", "parts", "--from-keyspace", "notes").refuses("start", saying="sharded")
+        Mirror(new, new, "--keyspace", "notes").refuses("start", saying="same keyspace")
+        Mirror(old, new, "--keyspace", "fhir", "--from-keyspace", "notes").refuses("start", saying="FHIR base")
+        notes.refuses("start", "--from-etcd", saying="is a Spine cluster")
+        assert failure(lambda: new.client(new.nodes[0]).raw("/spine.v1.Transfer/Read", b"\n\x02\x08\x00").result())[0] == "INVALID_ARGUMENT"
+    with checks.check("a target follows only its own source"):
+        notes.ok("start", "--until-caught-up")
+        for verb in ("start", "cutover", "abort"):
+            notes.refuses(verb, "--from-keyspace", "default", saying="the target mirrors keyspace notes")
+    with checks.check("a target whose source is lost can be opened, and a source whose target is lost released"):
+        new.ok("mirror", "cutover", "--source-is-lost", "--keyspace", "notes")
+        new.ok("put", "a", "2", "--keyspace", "notes")
+        new.ok("keyspace", "create", "copy")
+        copy = Mirror(old, new, "--keyspace", "copy", "--from-keyspace", "notes")
+        copy.ok("start", "--until-caught-up")
+        copy.ok("cutover")
+        # Another keyspace with as many revisions is no copy of the fenced one.
+        Mirror(new, old, "--keyspace", "notes", "--from-keyspace", "used").refuses("start", saying="not a copy of the source")
+        copy.ok("abort", "--target-is-lost")
+        old.ok("put", "a", "3", "--keyspace", "notes")
+
+
+def fhir(method, url, body=None):
+    request = urllib.request.Request(url, json.dumps(body).encode() if body else None, {"Content-Type": "application/fhir+json"}, method=method)
+    try:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=30) as response:
+            return response.status, json.load(response)
+    except urllib.error.HTTPError as error:
+        return error.code, json.load(error)
+
+
+def fhir_versions(checks, old, new):
+    with checks.check("FHIR resources keep their versions and are found at the target, and an expunge follows them"):
+        def write(site, name, family):
+            return fhir("PUT", f"{site.nodes[0].fhir}/Patient/{name}", {"resourceType": "Patient", "id": name, "name": [{"family": family}]})
+
+        mirror = Mirror(old, new, "--keyspace", "fhir")
+        first = write(old, "a", "Testperson")[1]
+        write(old, "b", "Erased")
+        mirror.ok("start", "--until-caught-up")
+        second = write(old, "a", "Testperson-Other")[1]
+        assert fhir("POST", f"{old.nodes[0].fhir}/Patient/b/$expunge", {"resourceType": "Parameters"})[0] == 200
+        assert write(new, "c", "Early")[0] == 503
+        mirror.ok("cutover")
+        base = new.nodes[0].fhir
+        assert fhir("GET", f"{base}/Patient/a/_history/{first['meta']['versionId']}") == (200, first)
+        assert [entry["resource"] for entry in fhir("GET", f"{base}/Patient?family=testperson-other")[1]["entry"]] == [second]
+        assert [version["deletion"]["expunged"] for version in new.client(new.nodes[0], "fhir").records("History", {"key": b"Patient/b"})["versions"]] == [1]
+        assert write(old, "a", "Late")[0] == 503 and fhir("GET", f"{old.nodes[0].fhir}/Patient/a")[0] == 503
+        assert write(new, "a", "Moved")[0] == 200
+
+
+def from_etcd(checks, new):
+    port = free_base_port(1)
+    client_url, peer_url = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{port + 1}"
+    server = processes.start_owned(
+        ["etcd", "--data-dir", new.folder / "etcd", "--listen-client-urls", client_url, "--advertise-client-urls", client_url,
+         "--listen-peer-urls", peer_url, "--initial-advertise-peer-urls", peer_url, "--initial-cluster", f"default={peer_url}"],
+        new.folder / "etcd.log")
+    eventually("etcd", lambda: subprocess.run(["etcdctl", "--endpoints", client_url, "get", "k"], capture_output=True, check=False).returncode == 0)
+    source, mirror = etcd.Client(f"127.0.0.1:{port}"), Mirror(client_url, new, "--from-etcd", "--keyspace", "kubernetes")
+    new.ok("keyspace", "create", "kubernetes")
+    lease = source.call("LeaseGrant", {"TTL": 600})["ID"]
+
+    def write(prefix):
+        for start in range(0, 300, 100):
+            source.txn([], [{"request_put": {"key": prefix + b"%d" % number, "value": os.urandom(9)}} for number in range(start, start + 100)])
+        source.put(prefix + b"1", b"again", lease=lease)
+        source.delete(prefix + b"2", range_end=prefix + b"3")
+
+    with checks.check("etcd's keys and later changes are copied with their revisions"):
+        write(b"a/")
+        mirror.refuses("start", "--keyspace", "used", saying="not empty")
+        mirror.ok("start", "--until-caught-up")
+        write(b"b/")
+        assert mirror.json("status")["lag_revisions"] == 5
+        assert mirror.json("verify")["versions"] == len(stored(source))
+    with checks.check("a cutover from etcd needs its writers stopped, and brings its leases"):
+        mirror.refuses("cutover", saying="cannot be fenced")
+        writer = subprocess.Popen([new.spinectl.program, "mirror", "cutover", "--writers-are-stopped", *mirror.words, *new.options()],
+                                  stderr=subprocess.PIPE, text=True)
+        for _ in range(200):
+            if writer.poll() is None:
+                source.put(b"busy", b"")
+                time.sleep(0.4)
+        assert "still takes writes" in writer.communicate()[1]
+        mirror.ok("cutover", "--writers-are-stopped")
+        target = new.client(new.nodes[0], "kubernetes")
+        assert stored(target) == stored(source)
+        assert target.put(b"next", b"")["header"]["revision"] == source.get(b"k")["header"]["revision"] + 1
+        target.call("LeaseRevoke", {"ID": lease})
+        assert not target.get(b"a/1")["kvs"] and not target.get(b"b/1")["kvs"]
+    processes.end(server)
+
+
+def run(checks, old):
+    old.start()
+    old.wait_serving()
+    new = Site(old.folder / "new", old.server.parent)
+    try:
+        new.start()
+        new.wait_serving()
+        cutovers(checks, old, new)
+        refusals(checks, old, new)
+        fhir_versions(checks, old, new)
+        from_etcd(checks, new)
+        new.assert_running()
+    finally:
+        new.kill()
+
+
+if __name__ == "__main__":
+    support.main("Mirror", run)
