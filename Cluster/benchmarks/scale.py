@@ -1,4 +1,4 @@
-"""The same keyspaces on nine nodes and on three: total server CPU per put, and disk per node."""
+"""The same keyspaces on nine nodes and on three: total server CPU per put, and disk per node; and write pauses."""
 
 import argparse
 import shutil
@@ -11,6 +11,7 @@ from lib.cluster import ClusterError
 
 from .results import Results, print_bars, table
 from .scale_cluster import ScaledCluster
+from .scale_pauses import cutover_pause, split_pause
 
 SHARED = ("quick", "seconds", "rounds")
 SMALL, LARGE = 3, 9
@@ -63,7 +64,7 @@ def footprint(options: argparse.Namespace, results: Results) -> list[Bar]:
 
 
 # Each part starts and ends its own clusters, in directories below `options.dir`.
-PARTS: list[Callable[[argparse.Namespace, Results], list[Bar]]] = [footprint]
+PARTS: list[Callable[[argparse.Namespace, Results], list[Bar]]] = [footprint, split_pause, cutover_pause]
 
 
 def run(options: argparse.Namespace, results: Results) -> None:

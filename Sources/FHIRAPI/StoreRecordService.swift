@@ -44,7 +44,11 @@ package struct StoreRecordService: RecordService {
     }
 
     package func mayNotify() async -> Bool {
-        await store.isReleased(keyspace, RequestContext(origin, keyspace: keyspace))
+        let context = RequestContext(origin, keyspace: keyspace)
+        // Of the two sides of a mirror, only the one that serves delivers.
+        let phase = await store.value(.serializable, context) { $0.transfer.phase }
+        guard case .success(.serving) = phase else { return false }
+        return await store.isReleased(keyspace, context)
     }
 
     package func execute(_ txn: TxnRequest) async throws(RecordServiceError) -> AppliedTxn {

@@ -70,6 +70,8 @@ package struct KeyspaceRouter: Sendable {
         if services.contains(where: path.hasPrefix) || path.hasPrefix(MethodPath.trusted("/")) {
             return .keyspace
         }
+        // It writes to the FHIR base that it names.
+        if path == MethodPath.Backup.reinstate { return .keyspace }
         if path.hasPrefix("/spine.v1.Backup/") || path == MethodPath.Recovery.createSnapshot {
             return .backup
         }

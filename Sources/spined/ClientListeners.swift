@@ -65,7 +65,7 @@ struct ClientListeners {
         let own = try access.guarded(
             services.reduce([:]) { $0.merging($1) { first, _ in first } })
         let methods = KeyspaceRouter(store: direct, connections: node.forwarding.client)
-            .routingWithBases(
+            .routing(
                 own)
         var settings = node.configuration.serverSettings
         // A row of a recovery point holds one version of one record, whatever its size.
@@ -89,7 +89,7 @@ struct ClientListeners {
             .merging(TransferService(store: direct).trustedMethods) { $1 }
         let forwarded = RPCServer(
             settings: forwardedSettings,
-            methods: KeyspaceRouter(store: direct, connections: nil).routingWithBases(own.merging(trusted) { $1 }).merging(
+            methods: KeyspaceRouter(store: direct, connections: nil).routing(own.merging(trusted) { $1 }).merging(
                 exports.archiveMethods
             ) { $1 }.merging(FHIRListeners.forwarded.methods) { $1 }
                 .merging(balancing.methods) { $1 },
