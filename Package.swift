@@ -378,7 +378,7 @@ let package = Package(
                 "FHIRTools", "Threading", "BackupRepository", "Cryptography", "ObjectStorage",
                 "RecoveryTools", "AccessModel", "AuditTrail", "BearerTokens", "CertificateTools",
                 arguments, unixSignals, "FHIRCore", "NodeRuntime", "Diagnosis", "OperatorTools",
-                "Transfers",
+                "Transfers", "RecordStore",
             ],
             swiftSettings: strict),
 

@@ -22,6 +22,11 @@ extension RecordReader {
             skippedRevisions: skippedRevisions)
     }
 
+    /// The revision at which the keyspace resumed after its own last restore. Gaps that a mirror has copied do not count.
+    package var restoreMark: Revision {
+        restoreProgress.phase == .none ? .none : skippedRevisions.end
+    }
+
     /// - Parameter leases: the leases to include; nil for all of them.
     package func metadata(leases: [Lease]? = nil) throws(RecordReadFailure) -> KeyspaceMetadata {
         let status = try retentionStatus()

@@ -53,15 +53,16 @@ extension RecordReader {
 }
 
 extension RecordStore {
-    /// All leases as they are now, in the order of their ids: none while the shard is being restored.
+    /// All leases as they are now, in the order of their ids: none while a transfer has closed the shard.
     package func leases() throws(RecordStoreError) -> [Lease] {
         // Their time is counted in a dispute, too.
         try Self.leases(in: try makeReader(unproven: true))
     }
 
     static func leases(in reader: RecordReader) throws(RecordStoreError) -> [Lease] {
+        guard reader.transfer.phase == .serving else { return [] }
         // Whatever their number, and during a restore too: each has to end.
-        try reader.uncheckedShard.leases(limit: .max)
+        return try reader.uncheckedShard.leases(limit: .max)
     }
 }
 

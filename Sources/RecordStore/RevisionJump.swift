@@ -5,7 +5,7 @@ import RecordModel
 /// It is the time of the restore in microseconds since 1970. A keyspace issues far fewer than one
 /// revision per microsecond, so its revision stays behind the clock, and a later restore starts above
 /// everything that the source or an earlier restore has issued.
-enum RevisionJump {
+package enum RevisionJump {
     /// Leaves 2^48 revisions below 2^53, the limit of integers that JSON clients keep exact.
     static let ceiling: Int64 = 1 << 53 - 1 << 48
     /// The start of 2020. An earlier clock was never set.
@@ -17,7 +17,7 @@ enum RevisionJump {
     static let pointMax = Revision(ceiling - fallbackMin - Int64(fallbackSpread))
 
     /// - Parameter point: at most `pointMax`.
-    static func target(from point: Revision, atMicroseconds time: UInt64) -> Revision {
+    package static func target(from point: Revision, atMicroseconds time: UInt64) -> Revision {
         if time >= plausibleClockMin, time <= UInt64(ceiling), Int64(time) > point.rawValue + 1 {
             return Revision(Int64(time))
         }

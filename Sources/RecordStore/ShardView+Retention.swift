@@ -51,6 +51,8 @@ extension ShardView {
             guard time.microseconds > age else { return historyFloor }
             floor = try newestRevision(stampedThrough: time.microseconds - age)
         }
+        // Below a merge, one revision is old for one half of the keys and new for the other.
+        if let merge = try lastMerge(), floor < merge.revision { return historyFloor }
         for hold in holds where !hold.hasEnded(at: time) { floor = min(floor, hold.revision) }
         return max(floor, historyFloor)
     }

@@ -187,14 +187,36 @@ package struct Mirror {
     }
 
     /// Opens a target whose source is lost, without the changes, leases and sessions that it lacks.
-    package static func forceOpen(_ target: any TransferParty) throws {
-        let state = try target.read(.status).state
+    ///
+    /// - Parameter id: as for `start`, in case the target was abandoned.
+    /// - Parameter jump: gives a revision above any that the source can have issued after the target's.
+    package static func forceOpen(
+        _ target: any TransferParty, id: String, jump: (Revision) -> Revision
+    ) throws {
+        var state = try target.read(.status).state
+        if state.phase == .abandoned {
+            state = try target.apply(.begin(cursor: state.cursor), for: id, after: state)
+        }
         guard state.phase == .following else {
             throw TransferFailure(
-                "the target is \(state.phase); only a complete copy that follows can be opened")
+                "the target is \(state.phase); only a complete copy that follows, or was abandoned, can be opened"
+            )
         }
         var transfer = try Transfer(
             sources: [(target, .everything)], target: target, state: state, isMirror: true)
+        var point = try target.read(.status).point
+        let gap = SkippedRevisions.Gap(point: point.revision, resumed: jump(point.revision))
+        guard let skipped = SkippedRevisions(point.skippedRevisions.gaps + [gap]) else {
+            throw TransferFailure("the keyspace cannot skip any more revisions")
+        }
+        (point.revision, point.skippedRevisions) = (gap.resumed, skipped)
+        // No source has this origin, so no mirror continues across the gap.
+        let cursor = TransferCursor(
+            origin: "a lost source", legs: [.init(revision: gap.resumed, floor: .none)])
+        try transfer.apply(.copy(rows: [], cursor: cursor.encoded, point))
+        guard transfer.cursor == cursor else {
+            throw TransferFailure("the target still gets changes from its source")
+        }
         // The source's retention is unknown, so nothing may be erased until an operator sets one.
         var extras = TransferExtras()
         extras.metadata.retention = .all

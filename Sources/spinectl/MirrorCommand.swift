@@ -28,7 +28,7 @@ struct MirrorCommand: AsyncParsableCommand {
             try options.connection.requireNamedCluster()
             try await options.run { [untilCaughtUp] sides in
                 var transfer = try sides.mirror.start(
-                    id: hexadecimal(.random(in: 1 << 60 ... .max)))
+                    id: MirrorOptions.newID())
                 complain(
                     "mirror \(transfer.id): \(transfer.cursor.isCopied ? "following" : "copying") \(sides.origin)"
                 )

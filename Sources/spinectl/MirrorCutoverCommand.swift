@@ -2,6 +2,7 @@ import ArgumentParser
 import Foundation
 import OperatorTools
 import RecordModel
+import RecordStore
 import SpineClient
 import Threading
 import Transfers
@@ -43,7 +44,12 @@ struct MirrorCutoverCommand: AsyncParsableCommand {
         guard !sourceIsLost else {
             return try await options.withTarget { client in
                 let target = SpineParty(client)
-                try await offload { try Mirror.forceOpen(target) }
+                try await offload {
+                    try Mirror.forceOpen(target, id: MirrorOptions.newID()) {
+                        RevisionJump.target(
+                            from: $0, atMicroseconds: UInt64(Date().timeIntervalSince1970 * 1e6))
+                    }
+                }
                 print(
                     "OK  the target takes writes, and keeps all history until you set its retention. Keep the source stopped."
                 )

@@ -40,6 +40,8 @@ struct MirrorOptions: ParsableArguments {
         }
     }
 
+    static func newID() -> String { hexadecimal(.random(in: 1 << 60 ... .max)) }
+
     func validate() throws {
         guard (fromCert == nil) == (fromKey == nil) else {
             throw ValidationError("--from-cert and --from-key must be given together")

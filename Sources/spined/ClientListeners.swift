@@ -89,7 +89,9 @@ struct ClientListeners {
             .merging(TransferService(store: direct).trustedMethods) { $1 }
         let forwarded = RPCServer(
             settings: forwardedSettings,
-            methods: KeyspaceRouter(store: direct, connections: nil).routing(own.merging(trusted) { $1 }).merging(
+            methods: KeyspaceRouter(store: direct, connections: nil).routing(
+                own.merging(trusted) { $1 }
+            ).merging(
                 exports.archiveMethods
             ) { $1 }.merging(FHIRListeners.forwarded.methods) { $1 }
                 .merging(balancing.methods) { $1 },

@@ -13,7 +13,7 @@ from support import PATIENCE, Site, eventually, failure
 
 # isort: split
 import grpc
-from lib import etcd, processes, records
+from lib import backups, etcd, processes, records
 from lib.cluster import free_base_port
 from lib.ledger import Ledger
 
@@ -102,6 +102,12 @@ def cutovers(checks, old, new):
             site.wait_serving()
         source, target = old.connect(old.nodes[0]), new.connect(new.nodes[0])
         assert is_closed(source.put, b"k", b"v") and is_closed(source.get, b"k")
+        assert is_closed(source.call, "LeaseTimeToLive", {"ID": lease}) and is_closed(source.records, "KeepSession", {"session": lease})
+    with checks.check("a cluster with a fenced keyspace can be backed up"):
+        recipient = backups.make_identity(old.folder / "identity.txt")
+        old.ok("backup", "enable", "--repository", old.folder / "repository", "--recipient", recipient, "--archive-interval", "1s")
+        old.spinectl.wait_archived(old, PATIENCE)
+        old.ok("snapshot", "create", old.folder / "point")
     with checks.check("the target has the source's revisions, history, terms, leases and retention"):
         assert stored(target, revision=report["revision"]) == stored(source, serializable=1)
         assert target.records("History", {"key": b"bulk/9"})["versions"] == source.records("History", {"key": b"bulk/9", "serializable": 1})["versions"]
@@ -122,8 +128,13 @@ def cutovers(checks, old, new):
         back.ok("cutover")
         ledger.wait_progress()
         assert is_closed(target.put, b"k", b"v")
+        assert source.call("LeaseTimeToLive", {"ID": lease})["TTL"] > 0
     with checks.check("no acknowledged write was lost or applied twice"):
         ledger.finish()
+    with checks.check("the archive went on while its cluster followed"):
+        old.spinectl.wait_archived(old, PATIENCE)
+        old.ok("snapshot", "verify", old.folder / "repository", "--identity", old.folder / "identity.txt")
+        old.ok("backup", "disable")
 
 
 def attempt(call, *arguments):
@@ -151,8 +162,9 @@ def refusals(checks, old, new):
         for verb in ("start", "cutover", "abort"):
             notes.refuses(verb, "--from-keyspace", "default", saying="the target mirrors keyspace notes")
     with checks.check("a target whose source is lost can be opened, and a source whose target is lost released"):
+        notes.ok("abort")
         new.ok("mirror", "cutover", "--source-is-lost", "--keyspace", "notes")
-        new.ok("put", "a", "2", "--keyspace", "notes")
+        assert new.client(new.nodes[0], "notes").put(b"a", b"2")["header"]["revision"] > 1 << 40
         new.ok("keyspace", "create", "copy")
         copy = Mirror(old, new, "--keyspace", "copy", "--from-keyspace", "notes")
         copy.ok("start", "--until-caught-up")

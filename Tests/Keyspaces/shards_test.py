@@ -228,7 +228,9 @@ def permissions(checks, site):
         for call in (lambda: client.get(b"p/", range_end=b"p0"), lambda: client.put(KEYS[0], b""),
                      lambda: next(client.feed(by_position=1)), lambda: client.records("SetRetention", {"policy": {"revisions": 1}})):
             assert failure(call)[0] == "PERMISSION_DENIED"
-        assert failure(auth.connect(site.nodes[0].endpoint, None, NAME).open_session)[1] == "etcdserver: user name is empty"
+        stranger = auth.connect(site.nodes[0].endpoint, None, NAME)
+        for call in (stranger.open_session, lambda: stranger.delete(b"p/", range_end=b"p0"), lambda: next(stranger.feed())):
+            assert failure(call)[1] == "etcdserver: user name is empty"
         assert failure(lambda: client.raw("/peer.spine.v1.Transfer/Read", b"").result())[0] == "UNIMPLEMENTED"
         client.metadata.append(("spine-shard", str(users.ctl("root").json("shard", "list", NAME, *site.options())["shards"][0]["number"])))
         assert client.get(b"p/t", range_end=b"p/u")["count"] == 5

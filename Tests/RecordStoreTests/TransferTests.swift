@@ -70,7 +70,9 @@ import Testing
         #expect(
             try restarted.refusal(
                 .lease(.expire(LeaseID(7), generation: LogIndex(1), term: Term(1)))) == .closed)
+        #expect(try restarted.store.leases().isEmpty)
         try step(.release, restarted)
+        #expect(try restarted.store.leases().map(\.id) == [LeaseID(7)])
         #expect(try restarted.refusal(put("a", "1")) == nil)
     }
 
@@ -111,6 +113,36 @@ import Testing
         #expect(try shard.store.makeReader().metadata().merge?.microseconds == 100_000_000)
         try shard.run(.retention(.advance), stamp: 120_000_000)
         #expect(try shard.store.makeReader().historyFloor == Revision(9))
+    }
+
+    @Test func retentionByRevisionsWaitsForAMerge() throws {
+        let shard = try following(row("a", at: 2) + row("b", at: 90), at: 90)
+        var extras = TransferExtras()
+        extras.metadata.retention = .revisions(2)
+        extras.metadata.merge = .init(revision: Revision(90), microseconds: 0)
+        try step(.open(extras), shard)
+        for floor in [0, 90] as [Int64] {
+            try shard.run(put("c", "v"))
+            try shard.run(.retention(.advance))
+            #expect(try shard.store.makeReader().historyFloor == Revision(floor))
+        }
+    }
+
+    @Test func aFollowerKeepsWhatItsOwnBackupsHoldAndIsNoRestore() throws {
+        let shard = try following(row("a", at: 2), at: 2)
+        try shard.run(
+            .retention(
+                .hold(name: bytes("spine/backup-archive"), revision: Revision(2), seconds: 60)))
+        let gaps = try #require(
+            SkippedRevisions([.init(point: Revision(2), resumed: Revision(50))]))
+        let point = RestoreCommand.Point(
+            revision: Revision(51), compactRevision: Revision(51), historyFloor: Revision(51),
+            skippedRevisions: gaps)
+        _ = try step(.copy(rows: row("b", at: 51), cursor: [], point), shard).get()
+        let reader = try shard.store.makeReader()
+        #expect(
+            reader.historyFloor == Revision(2) && reader.skippedRevisions == gaps
+                && reader.restoreMark == .none)
     }
 
     @Test func aSplitKeyStartsAPartitionWithKeysOnBothSides() throws {

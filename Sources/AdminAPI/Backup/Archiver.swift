@@ -232,7 +232,7 @@ struct Archiver {
             return try await broke("history was compacted before it was archived")
         }
         // A restore has replaced the records since the scheduler last looked; it is about to pause this archiver.
-        guard cut.readers.map(\.skippedRevisions.end.rawValue).max() == settings.restoreMark else {
+        guard cut.readers.map(\.restoreMark.rawValue).max() == settings.restoreMark else {
             return
         }
         guard

@@ -155,11 +155,12 @@ extension Store {
 
     /// Changes with each restore into this cluster. nil while one is in progress.
     func restoreMark(_ mode: ReadMode, _ context: RequestContext) async throws -> Int64? {
-        var mark: Int64 = 0
+        var (mark, context): (Int64, _) = (0, context)
+        context.readsWhileClosed = true
         for keyspace in RecoveryService.keyspaces {
             let end = try await reading(mode, context.with(keyspace)) { reader in
                 [.none, .active].contains(reader.restoreProgress.phase)
-                    ? reader.skippedRevisions.end : nil
+                    ? reader.restoreMark : nil
             }
             guard let end else { return nil }
             mark = max(mark, end.rawValue)

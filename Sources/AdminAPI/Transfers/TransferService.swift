@@ -66,7 +66,7 @@ package struct TransferService: StoreService {
     private func serve(_ read: TransferRead, _ context: RequestContext, _ call: ServiceCall)
         throws(EtcdError)
     {
-        let context = try store.authorize(reading: read == .status ? [] : [.everything], context)
+        let context = try store.authorize(reading: [.everything], context)
         store.scan(
             mode: .linearizable, context,
             { reader throws(RecordReadFailure) in try reader.page(read).encoded },

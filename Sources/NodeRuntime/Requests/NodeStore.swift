@@ -133,7 +133,7 @@ package final class NodeStore: Store {
         _ lease: LeaseID, _ context: RequestContext,
         completion: @escaping @Sendable (Result<Int64?, NodeError>) -> Void
     ) {
-        node.leases.ask(.keepAlive, lease, in: context.located) { result in
+        ask(.keepAlive, lease, context) { result in
             completion(
                 result.map { outcome -> Int64? in
                     switch outcome {
@@ -150,12 +150,28 @@ package final class NodeStore: Store {
         of lease: LeaseID, _ context: RequestContext,
         completion: @escaping @Sendable (Result<(left: Int64, granted: Int64)?, NodeError>) -> Void
     ) {
-        node.leases.ask(.timeToLive, lease, in: context.located) { result in
+        ask(.timeToLive, lease, context) { result in
             completion(
                 result.map { outcome -> (left: Int64, granted: Int64)? in
                     guard case .left(let seconds, let granted) = outcome else { return nil }
                     return (seconds, granted)
                 })
+        }
+    }
+
+    /// A keyspace that a transfer has closed keeps no time, but its leases live on at the other side.
+    private func ask(
+        _ question: LeaseQuestion.Kind, _ lease: LeaseID, _ context: RequestContext,
+        completion: @escaping @Sendable (Result<LeaseReply.Outcome, NodeError>) -> Void
+    ) {
+        node.leases.ask(question, lease, in: context.located) { [node] result in
+            guard case .success(.notFound) = result else { return completion(result) }
+            node.reads.read(context.located, linearizable: true) { read in
+                completion(
+                    read.flatMap {
+                        $0.transfer.phase == .serving ? result : .failure(.refused(.closed))
+                    })
+            }
         }
     }
 

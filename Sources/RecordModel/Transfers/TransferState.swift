@@ -52,8 +52,7 @@ package struct TransferState: Hashable, Sendable {
         #endif
         guard phase != .serving else { return true }
         switch body {
-        case .transfer, .alarms, .retention(.hold), .retention(.release), .lease(.renew),
-            .lease(.checkpoint),
+        case .transfer, .alarms, .retention(.hold), .retention(.release),
             .derived(.begin), .derived(.step):
             return true
         default: return false

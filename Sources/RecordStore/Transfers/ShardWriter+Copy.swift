@@ -48,7 +48,11 @@ extension ShardWriter {
         guard let point else { return }
         state.revision = point.revision
         state.compactRevision = max(state.compactRevision, point.compactRevision)
-        state.historyFloor = max(state.historyFloor, point.historyFloor ?? .none)
+        // The target's own backups hold its history too.
+        let holds =
+            isFollowing ? try reading { () throws(RecordStoreError) in try shard.holds() } : []
+        let held = holds.filter { !$0.hasEnded(at: timestamp) }.map(\.revision)
+        state.historyFloor = max(state.historyFloor, held.reduce(point.historyFloor ?? .none, min))
         state.skippedRevisions = point.skippedRevisions
     }
 

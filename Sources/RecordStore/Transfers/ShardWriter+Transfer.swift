@@ -61,6 +61,12 @@ extension ShardWriter {
         next.sequence += 1
         if next.phase != before.phase {
             next.id = command.id
+            // Leases age only while the keyspace serves.
+            leaseChanges.append(.cleared)
+            if next.phase == .serving {
+                leaseChanges += try reading { () throws(RecordStoreError) in try shard.leases() }
+                    .map(LeaseChange.begun)
+            }
             auditEvents.append(.transferred(id: command.id, next.phase, revision: state.revision))
         }
         state.transfer = next
@@ -103,7 +109,6 @@ extension ShardWriter {
             let id = try reading { () throws(RecordStoreError) in try layout.id(ofLeaseKey: row) }
             if !ids.contains(id) { pending.delete(row) }
         }
-        leaseChanges += [.cleared] + leases.map(LeaseChange.begun)
     }
 
     private func rows(of sessions: [SessionCopy]) throws(RecordReadFailure) -> [(Bytes, Bytes)] {

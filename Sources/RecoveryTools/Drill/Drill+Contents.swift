@@ -9,7 +9,9 @@ extension Drill {
         let fhir = FHIRInspection(scratch: workspace.scratch)
         var miscounted: [String] = []
         var hasOtherResources = false
-        let shards = try source.shardMaps().flatMap { map in map.shards.map { (map.keyspace.shard($0.number), $0.keys) } }
+        let shards = try source.shardMaps().flatMap { map in
+            map.shards.map { (map.keyspace.shard($0.number), $0.keys) }
+        }
         for keyspace in source.keyspaces {
             let cursor = try RowCursor(source, keyspace.id)
             let base = keyspace.id.isPlaced ? FHIRInspection(scratch: workspace.scratch) : fhir
@@ -27,7 +29,9 @@ extension Drill {
                 options.countOnly = true
                 let keys = shards.first { $0.0 == keyspace.id }?.1 ?? .everything
                 let lower = keys.lower.isEmpty ? [0] : keys.lower
-                return try await client.get(keys.upper.map { .range(lower, upTo: $0) } ?? .from(lower), options).count
+                return try await client.get(
+                    keys.upper.map { .range(lower, upTo: $0) } ?? .from(lower), options
+                ).count
             }
             if served != records {
                 miscounted.append("\(keyspace.id) serves \(served) of \(records) records")

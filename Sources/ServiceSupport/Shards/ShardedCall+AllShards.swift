@@ -16,11 +16,18 @@ extension ShardedCall {
         _ path: String, _ message: ByteBuffer, with instruction: (ShardInstruction, String)? = nil,
         isRepetition: @escaping @Sendable (RPCStatus) -> Bool = { _ in false }
     ) async throws -> ByteBuffer {
-        let (first, response) = try await retrying { map in
-            (
-                map.shards[0].number,
-                try await send(path, message, to: map.shards[0], with: instruction)
-            )
+        // After a repetition's error, the other shards may still lack the change.
+        let (first, response) = try await retrying {
+            map -> (UInt32, Result<ByteBuffer, any Error>) in
+            do {
+                return (
+                    map.shards[0].number,
+                    .success(try await send(path, message, to: map.shards[0], with: instruction))
+                )
+            } catch {
+                guard isRepetition(Self.status(of: error)) else { throw error }
+                return (map.shards[0].number, .failure(error))
+            }
         }
         var done: Set = [first]
         try await retrying { map in
@@ -43,7 +50,7 @@ extension ShardedCall {
             done.formUnion(results.compactMap { try? $0.get() })
             for result in results { _ = try result.get() }
         }
-        return response
+        return try response.get()
     }
 
     func respondFromAll(to path: String, _ message: ByteBuffer) async throws -> ByteBuffer {

@@ -7,7 +7,7 @@ import SwiftProtobuf
 import WireProtocol
 
 /// A client's call for a sharded keyspace, which this member turns into calls for shards (docs/operations/shards.md).
-/// The members that serve those check the credentials, so nothing here may tell where a shard begins.
+/// The members that serve those check the credentials.
 struct ShardedCall: Sendable {
     /// The shard has been replaced, or has no replica that serves. The call had no effect.
     struct Moved: Error {}
@@ -41,7 +41,9 @@ struct ShardedCall: Sendable {
 
     func unary(_ message: ByteBuffer, _ reply: RPCReply) {
         let task = Task {
-            do { reply.succeed(try await respond(to: call.path, message)) } catch {
+            do {
+                reply.succeed(try await admitting { try await respond(to: call.path, message) })
+            } catch {
                 reply.fail(Self.status(of: error))
             }
         }
@@ -50,10 +52,34 @@ struct ShardedCall: Sendable {
 
     func bidirectional(_ writer: RPCStreamWriter) -> any RPCStreamHandler {
         switch call.path {
-        case MethodPath.Records.feed: TaskStream(writer) { try await feed($0, writer) }
-        case MethodPath.Records.pipeline: TaskStream(writer) { try await pipeline($0, writer) }
-        case MethodPath.Watch.watch: TaskStream(writer) { try await watch($0, writer) }
+        case MethodPath.Records.feed:
+            TaskStream(writer) {
+                try await admit(); try await feed($0, writer)
+            }
+        case MethodPath.Records.pipeline:
+            TaskStream(writer) {
+                try await admit(); try await pipeline($0, writer)
+            }
+        case MethodPath.Watch.watch:
+            TaskStream(writer) {
+                try await admit(); try await watch($0, writer)
+            }
         default: RefusedStream(unsupported, writer)
+        }
+    }
+
+    /// Fails unless the caller has some permission in the keyspace.
+    private func admit() async throws {
+        _ = try await retrying {
+            try await send(MethodPath.Records.retention, ByteBuffer(), to: $0.shards[0])
+        }
+    }
+
+    /// This member's own refusals tell where shards begin, so only a user of the keyspace gets them.
+    private func admitting<Value>(_ body: () async throws -> Value) async throws -> Value {
+        do { return try await body() } catch let refusal as EtcdError {
+            try await admit()
+            throw refusal
         }
     }
 

@@ -340,7 +340,9 @@ package enum Simulation {
     package static func run(_ options: SimulationOptions) -> Report {
         var report = World(options).run()
         guard report.failures.isEmpty else { return report }
-        do { _ = try TransferWorld.run(seed: options.seed) } catch { report.failures.append("\(error)") }
+        do { _ = try TransferWorld.run(seed: options.seed) } catch {
+            report.failures.append("\(error)")
+        }
         return report
     }
 }
