@@ -133,7 +133,7 @@ def cutovers(checks, old, new):
         ledger.finish()
     with checks.check("the archive went on while its cluster followed"):
         old.spinectl.wait_archived(old, PATIENCE)
-        old.ok("snapshot", "verify", old.folder / "repository", "--identity", old.folder / "identity.txt")
+        old.spinectl.ok("snapshot", "verify", old.folder / "repository", "--identity", old.folder / "identity.txt")
         old.ok("backup", "disable")
 
 

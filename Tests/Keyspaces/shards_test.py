@@ -203,6 +203,8 @@ def under_load(checks, site):
         site.ok("shard", "set", name, "--split-bytes", 3 << 20)
         eventually("the split", lambda: [shard["state"] for shard in shards(site, name)] == ["serving"] * 3, 0.5)
         assert re.fullmatch(r"z/1[5-8]", bounds(site, name)[2]), bounds(site, name)
+    with checks.check("capacity adds the shards up under their keyspace"):
+        eventually("the measurements", lambda: [row["shards"] for row in site.json("capacity")["keyspaces"] if row["name"] == name] == [3], 1)
     with checks.check("the history is linearizable, and the feed has every write once"):
         ledger.finish()
         feed.finish(ledger)

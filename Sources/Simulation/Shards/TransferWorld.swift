@@ -74,8 +74,7 @@ package final class TransferWorld {
             try coordinate()
         }
         faultRate = 0
-        for (group, request) in late { _ = try? group.serve(request, at: 0) }
-        late = []
+        while !late.isEmpty { try deliverLate(0) }
         try heal()
         try checkEnd()
     }
@@ -89,7 +88,7 @@ package final class TransferWorld {
         func call(_ request: TransferRequest) throws -> TransferPage {
             try world.faulty {
                 guard let group = world.groups[number] else { throw Lost() }
-                if case .apply = request, world.chance.happens(2 * world.faultRate) {
+                if case .apply(let command) = request, world.chance.happens((command.step == .fence ? 20 : 2) * world.faultRate) {
                     world.late.append((group, request))
                     if world.chance.below(2) == 0 { throw Lost() }
                 }
@@ -124,15 +123,24 @@ package final class TransferWorld {
             }
         }
         if !late.isEmpty, chance.below(25) == 0 {
-            let (group, request) = late.remove(at: chance.below(late.count))
-            counts.lateCommands += 1
-            _ = try? noting { try group.serve(request, at: 0) }
+            try deliverLate(chance.below(late.count))
         }
         // Most of all while a source is fenced.
         let isCritical = groups.values.count { $0.replicas[0].transferPhase == .fenced } > 0
         if depth < 2, chance.happens(isCritical ? 2 * faultRate : faultRate / 10) {
             try coordinate()
         }
+    }
+
+    private func deliverLate(_ index: Int) throws {
+        let (group, request) = late.remove(at: index)
+        counts.lateCommands += 1
+        _ = try? noting { try group.serve(request, at: 0) }
+        let state = try group.reader(0).transfer
+        if state.phase == .fenced, abortedMirrors.contains(state.id) {
+            violation = violation ?? Violation("an aborted mirror has fenced its source")
+        }
+        if let violation { throw violation }
     }
 
     // MARK: Coordinators
@@ -203,11 +211,12 @@ package final class TransferWorld {
 
     private func coordinateMirror() throws {
         let mirror = mirror(from: source)
-        guard chance.below(depth > 1 ? 2 : 5) > 0 else {
+        guard chance.below(depth > 1 || !late.isEmpty ? 2 : 5) > 0 else {
             let target = groups[3 - source]
             let id = try target?.reader(0).transfer.id
             try mirror.abort()
             if let id, try target?.reader(0).transfer.id == id { abortedMirrors.insert(id) }
+            if !late.isEmpty { try deliverLate(late.count - 1) }
             return counts.aborts += 1
         }
         mirrors += 1
@@ -223,11 +232,6 @@ package final class TransferWorld {
     /// Without faults, what is in progress must come to an end.
     private func heal() throws {
         guard !isMirror else {
-            for state in try groups.values.map({ try $0.reader(0).transfer }) {
-                guard state.phase != .fenced || !abortedMirrors.contains(state.id) else {
-                    throw Violation("an aborted mirror has left its source fenced")
-                }
-            }
             if groups.values.count(where: \.isServing) == 0 { try mirror(from: source).abort() }
             return
         }
