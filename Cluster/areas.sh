@@ -12,7 +12,7 @@ seeds            test  alone
 simulator        full  alone
 planted-bugs     full  alone
 idle-groups      full  alone
-differential     test  first   Tests/Differential/differential_test.py
+differential     full  first   Tests/Differential/differential_test.py
 etcdctl          test  first   Tests/Clients/etcdctl_test.py
 grpc             test  first   Tests/Clients/grpc_test.py
 records          test  first   Tests/Clients/records_test.py

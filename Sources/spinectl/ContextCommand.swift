@@ -2,6 +2,7 @@ import ArgumentParser
 import FHIRTools
 import Foundation
 import OperatorTools
+import RecordModel
 import SpineClient
 
 /// docs/reference/contexts.md. No verb here contacts a cluster.
@@ -154,8 +155,8 @@ struct ContextSetCommand: AsyncParsableCommand {
         if let fhirURL, !fhirURL.isEmpty, (try? Servers.bases(fhirURL)) == nil {
             throw ValidationError("--fhir-url takes base URLs such as https://HOST:PORT/fhir")
         }
-        guard ["", "default", "fhir", "system"].contains(keyspace ?? "") else {
-            throw ValidationError("--keyspace is default, fhir or system")
+        if let keyspace, !keyspace.isEmpty, KeyspaceID(name: keyspace) == nil {
+            throw ValidationError("--keyspace is default, fhir, system, or \(KeyspaceID.nameRule)")
         }
     }
 

@@ -137,8 +137,8 @@ def wait_balanced(site, load, members):
     groups = len(KEYSPACES) + len(site.json("shard", "list", SHARDED)["shards"])
 
     def is_even(counts):
-        numbers = [counts[name] for name in names]
-        return set(counts) <= names and max(numbers) - min(numbers) <= 1 and sum(numbers) == 3 * groups
+        zones = [[counts[node.name] for node in members if node.zone == zone] for zone in ZONES]
+        return set(counts) <= names and all(max(numbers) - min(numbers) <= 1 and sum(numbers) == groups for numbers in zones)
 
     for keyspace, placement in site.wait_placed(f"balance over {sorted(names)}", is_even).items():
         assert sorted(replica["zone"].decode() for replica in placement.values()) == ZONES, (keyspace, placement)

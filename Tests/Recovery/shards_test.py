@@ -54,7 +54,7 @@ def run(checks, site):
     write(source, b"first")
     ctl("shard", "split", NAME, "--at", "m/")
     ctl("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
-    await_point(1)
+    site.ctl.wait_archived(source, PATIENCE)
     write(source, b"second")
     before_split, two = moment(), state(site, source)
     site.ctl.wait_archived(source, PATIENCE)

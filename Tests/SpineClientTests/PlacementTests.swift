@@ -16,15 +16,22 @@ import WireProtocol
         }
         return RPCServer(
             methods: [
-                MethodPath.KV.range: responding(Etcdserverpb_RangeResponse.with { $0.count = number }),
-                MethodPath.Keyspaces.list: responding(Spine_V1_KeyspacesResponse.with { $0.keyspaces = [.with { $0.servedHere = hasReplica }] }),
-            ], group: MultiThreadedEventLoopGroup.singleton, logger: Logger(label: "placement") { _ in SwiftLogNoOpLogHandler() })
+                MethodPath.KV.range: responding(
+                    Etcdserverpb_RangeResponse.with { $0.count = number }),
+                MethodPath.Keyspaces.list: responding(
+                    Spine_V1_KeyspacesResponse.with {
+                        $0.keyspaces = [.with { $0.servedHere = hasReplica }]
+                    }),
+            ], group: MultiThreadedEventLoopGroup.singleton,
+            logger: Logger(label: "placement") { _ in SwiftLogNoOpLogHandler() })
     }
 
     @Test(.timeLimit(.minutes(1))) func theClientMovesToAnEndpointWithAReplica() async throws {
         let servers = (1...3).map { server($0, hasReplica: $0 == 3) }
         let client = try SpineClient(
-            local: servers.enumerated().map { ("n\($0):1", $1.makeLocalClient(settings: RPCClientSettings())) }, keyspace: "people",
+            local: servers.enumerated().map {
+                ("n\($0):1", $1.makeLocalClient(settings: RPCClientSettings()))
+            }, keyspace: "people",
             settings: .init())
         var used: Set<Int64> = []
         while !used.contains(3) {

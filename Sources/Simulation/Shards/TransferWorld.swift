@@ -88,7 +88,9 @@ package final class TransferWorld {
         func call(_ request: TransferRequest) throws -> TransferPage {
             try world.faulty {
                 guard let group = world.groups[number] else { throw Lost() }
-                if case .apply(let command) = request, world.chance.happens((command.step == .fence ? 20 : 2) * world.faultRate) {
+                if case .apply(let command) = request,
+                    world.chance.happens((command.step == .fence ? 20 : 2) * world.faultRate)
+                {
                     world.late.append((group, request))
                     if world.chance.below(2) == 0 { throw Lost() }
                 }
