@@ -39,6 +39,12 @@ package struct Mirror {
         return transfer
     }
 
+    /// Whether the last cutover from this source has opened the target.
+    package func isCutOver() throws -> Bool {
+        let (opened, fenced) = (try target.read(.status).state, try source.read(.status).state)
+        return opened.phase == .serving && fenced.phase == .fenced && opened.id == fenced.id
+    }
+
     /// Begins a mirror, or continues the one that the target is in.
     ///
     /// - Parameter id: for a new mirror; it must never have been used.
@@ -50,7 +56,8 @@ package struct Mirror {
         let own = try source.read(.status)
         guard own.state.phase == .serving else {
             throw TransferFailure(
-                "the source is \(own.state.phase), and takes no writes; finish or abort its mirror")
+                "the source is \(own.state.phase), and takes no writes; are source and target swapped? See spinectl mirror status"
+            )
         }
         guard status.state.phase == .serving else { return try rejoin(status, id: id) }
         guard status.revision == .initial else {
@@ -151,9 +158,8 @@ package struct Mirror {
         var state = try target.read(.status).state
         let id = state.id
         guard state.phase != .fenced, state.phase != .serving else {
-            let own = try source.read(.status).state
             throw TransferFailure(
-                own.phase == .fenced && own.id == id && state.phase == .serving
+                try isCutOver()
                     ? "the cutover is complete; to roll back, start a mirror in the other direction"
                     : "the target is \(state.phase), and follows no source")
         }
@@ -189,9 +195,10 @@ package struct Mirror {
     /// Opens a target whose source is lost, without the changes, leases and sessions that it lacks.
     ///
     /// - Parameter id: as for `start`, in case the target was abandoned.
-    /// - Parameter jump: gives a revision above any that the source can have issued after the target's.
+    /// - Parameter jump: gives a revision above any that the source can have issued after the target's. With nil, the
+    ///   target keeps its revision and its settings.
     package static func forceOpen(
-        _ target: any TransferParty, id: String, jump: (Revision) -> Revision
+        _ target: any TransferParty, id: String, jump: ((Revision) -> Revision)?
     ) throws {
         var state = try target.read(.status).state
         if state.phase == .abandoned {
@@ -204,6 +211,7 @@ package struct Mirror {
         }
         var transfer = try Transfer(
             sources: [(target, .everything)], target: target, state: state, isMirror: true)
+        guard let jump else { return try transfer.open(nil) }
         var point = try target.read(.status).point
         let gap = SkippedRevisions.Gap(point: point.revision, resumed: jump(point.revision))
         guard let skipped = SkippedRevisions(point.skippedRevisions.gaps + [gap]) else {

@@ -76,14 +76,17 @@ package struct EtcdError: Error, Hashable, Sendable {
 
     /// - Parameter what: the subject of the sentence.
     package static func acrossShards(_ what: String) -> EtcdError {
-        .precondition("\(what) would need a total order across the keyspace's shards")
+        .precondition(
+            "\(what) would need a total order across the keyspace's shards"
+        )
     }
 
     /// `keyspace` metadata that names none.
     package static func unknownKeyspace(_ name: String) -> EtcdError {
-        EtcdError(
-            invalidArgument,
-            "spine: keyspace \(name) does not exist; see spinectl keyspace list")
+        let advice =
+            KeyspaceID(nameOrShard: name)?.isShard == true
+            ? "name a shard's keyspace instead" : "see spinectl keyspace list"
+        return EtcdError(invalidArgument, "spine: keyspace \(name) does not exist; \(advice)")
     }
 
     /// Bytes that are not the request's message: what grpc-go answers, up to the second colon.

@@ -76,7 +76,9 @@ struct MirrorCommand: AsyncParsableCommand {
 
     struct Status: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Shows the state of both sides, and the lag.")
+            abstract: "Shows the state of both sides, and the lag.",
+            discussion: "Without a source, it shows the state of the one keyspace that it is given."
+        )
 
         @OptionGroup var options: MirrorOptions
         @OptionGroup var output: OutputOptions
@@ -94,7 +96,33 @@ struct MirrorCommand: AsyncParsableCommand {
             var lagSeconds: Double?
         }
 
+        private struct Side: Encodable {
+            var state: String
+            var revision: Int64
+            var mirror: String?
+            var source: String?
+        }
+
+        private func showOneSide() async throws {
+            try await options.withTarget { client in
+                let page = try await client.transfer(.read(.status))
+                let side = Side(
+                    state: "\(page.state.phase)", revision: page.revision.rawValue,
+                    mirror: page.state.id.isEmpty ? nil : page.state.id,
+                    source: (try? TransferCursor(decoding: page.state.cursor))?.origin)
+                try output.print(
+                    columns: ["STATE", "REVISION", "LAST MIRROR", "SOURCE"],
+                    rows: [
+                        [
+                            side.state, "\(side.revision)", printable(side.mirror ?? ""),
+                            printable(side.source ?? ""),
+                        ]
+                    ], json: side)
+            }
+        }
+
         func run() async throws {
+            guard options.namesSource else { return try await showOneSide() }
             try await options.run { [output] sides in
                 let (target, source) = (
                     try sides.target.read(.status), try sides.source.read(.status)
@@ -125,6 +153,11 @@ struct MirrorCommand: AsyncParsableCommand {
                     ["source", report.sourceState, "\(report.sourceRevision)"],
                     ["target", report.targetState, "\(report.targetRevision)"],
                 ]
+                if source.state.phase == .loading || source.state.phase == .following {
+                    rows.append([
+                        "the source is itself the target of a mirror; are the sides swapped?"
+                    ])
+                }
                 if let mirror = report.mirror, let lag = report.lagRevisions {
                     let seconds = report.lagSeconds.map { " and \($0) s" } ?? ""
                     rows.append([
@@ -181,18 +214,43 @@ struct MirrorCommand: AsyncParsableCommand {
         @OptionGroup var options: MirrorOptions
         @Flag(
             help:
-                "Contact only the source. Use it only if the target is lost for good: if it was opened, both take writes."
+                "Release the source alone. Use it only if the target is lost for good: if it was opened, both take writes."
         )
         var targetIsLost = false
+        @Flag(
+            help:
+                "Then open the target as an unrelated keyspace, with what it has copied. Both sides take writes."
+        )
+        var openTarget = false
+
+        func validate() throws {
+            guard !targetIsLost || !openTarget else {
+                throw ValidationError("a lost target cannot be opened")
+            }
+        }
 
         func run() async throws {
+            try options.connection.requireNamedCluster()
             guard targetIsLost else {
-                try options.connection.requireNamedCluster()
-                try await options.run { try $0.mirror.abort() }
-                return print("OK  the mirror is aborted")
+                return try await options.run { [openTarget] sides in
+                    try sides.mirror.abort()
+                    let target = try sides.target.read(.status)
+                    guard target.state.phase == .abandoned else {
+                        return print("OK  the mirror is aborted, and the target is empty")
+                    }
+                    guard openTarget else {
+                        return print(
+                            "OK  the mirror is aborted; the target stays closed, unless you repeat this with --open-target"
+                        )
+                    }
+                    try MirrorOptions.forceOpen(
+                        sides.target, skipsRevisions: target.revision > .initial)
+                    print("OK  the mirror is aborted, and both sides take writes")
+                }
             }
-            try await options.withSource { client, _ in
-                let source = SpineParty(client)
+            try await options.withSource { client, target in
+                try await MirrorOptions.requireLost(target, "target")
+                let source = SpineParty(client, isSource: true)
                 try await offload {
                     let state = try source.read(.status).state
                     guard state.phase == .fenced else {

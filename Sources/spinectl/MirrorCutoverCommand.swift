@@ -2,7 +2,6 @@ import ArgumentParser
 import Foundation
 import OperatorTools
 import RecordModel
-import RecordStore
 import SpineClient
 import Threading
 import Transfers
@@ -42,13 +41,15 @@ struct MirrorCutoverCommand: AsyncParsableCommand {
     func run() async throws {
         try options.connection.requireNamedCluster()
         guard !sourceIsLost else {
+            if options.namesSource {
+                try await options.withSource { source, _ in
+                    try await MirrorOptions.requireLost(source, "source")
+                }
+            }
             return try await options.withTarget { client in
-                let target = SpineParty(client)
                 try await offload {
-                    try Mirror.forceOpen(target, id: MirrorOptions.newID()) {
-                        RevisionJump.target(
-                            from: $0, atMicroseconds: UInt64(Date().timeIntervalSince1970 * 1e6))
-                    }
+                    try MirrorOptions.forceOpen(
+                        SpineParty(client, isSource: false), skipsRevisions: true)
                 }
                 print(
                     "OK  the target takes writes, and keeps all history until you set its retention. Keep the source stopped."
@@ -56,6 +57,14 @@ struct MirrorCutoverCommand: AsyncParsableCommand {
             }
         }
         try await options.run { [output] sides in
+            guard try !sides.mirror.isCutOver() else {
+                let report = Report(
+                    revision: try sides.source.read(.status).revision.rawValue, versionsVerified: 0,
+                    pauseMs: 0)
+                return try output.print(
+                    columns: [], rows: [["OK", "the cutover was complete already"]], json: report,
+                    inSnakeCase: true)
+            }
             let report = try Self.cutOver(sides)
             try output.print(
                 columns: [],

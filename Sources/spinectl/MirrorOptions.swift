@@ -2,6 +2,7 @@ import ArgumentParser
 import Foundation
 import OperatorTools
 import RecordModel
+import RecordStore
 import SpineClient
 import Threading
 import Transfers
@@ -51,6 +52,29 @@ struct MirrorOptions: ParsableArguments {
         }
     }
 
+    var namesSource: Bool { from != nil || fromContext != nil }
+
+    /// Refuses to treat a side as lost while it responds.
+    static func requireLost(_ client: SpineClient, _ side: String) async throws {
+        do throws(SpineError) { _ = try await client.transfer(.read(.status)) } catch {
+            guard error.code == .unavailable || error.message.contains("does not exist") else {
+                throw error
+            }
+            return
+        }
+        throw OperatorError("the \(side) responds, so it is not lost; nothing was done")
+    }
+
+    /// Opens a target as it is.
+    ///
+    /// - Parameter skipsRevisions: so that none which the source has issued is issued again.
+    static func forceOpen(_ target: SpineParty, skipsRevisions: Bool) throws {
+        let now = UInt64(Date().timeIntervalSince1970 * 1e6)
+        try Mirror.forceOpen(
+            target, id: newID(),
+            jump: skipsRevisions ? { RevisionJump.target(from: $0, atMicroseconds: now) } : nil)
+    }
+
     private var sourceKeyspace: String {
         fromEtcd ? "default" : fromKeyspace ?? connection.keyspace
     }
@@ -87,14 +111,19 @@ struct MirrorOptions: ParsableArguments {
             throw ValidationError("a FHIR base can be mirrored only to a FHIR base")
         }
         try await withSource { source, target in
-            let (sourceID, targetID) = (try await source.clusterID(), try await target.clusterID())
+            let sourceID = try await SpineParty.naming(isSource: true) {
+                try await source.clusterID()
+            }
+            let targetID = try await SpineParty.naming(isSource: false) {
+                try await target.clusterID()
+            }
             guard sourceID != targetID || sourceKeyspace != connection.keyspace else {
                 throw OperatorError(
                     "source and target are the same keyspace, or clusters with the same ID")
             }
             let sides = Sides(
-                source: fromEtcd ? try await EtcdParty(source) : SpineParty(source),
-                target: SpineParty(target),
+                source: fromEtcd ? try await EtcdParty(source) : SpineParty(source, isSource: true),
+                target: SpineParty(target, isSource: false),
                 origin: fromEtcd
                     ? "etcd \(hexadecimal(sourceID))"
                     : "keyspace \(sourceKeyspace) of cluster \(hexadecimal(sourceID))",

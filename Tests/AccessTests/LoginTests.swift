@@ -103,8 +103,10 @@ import Testing
                 let words = line.split { " ;({".contains($0) }.map(String.init)
                 if words.first == "package" { package = words[1] }
                 if words.first == "service" { service = words[1] }
-                // These two are served to members only, on the peer port.
-                if words.first == "rpc", !["Archive", "FHIRForwarding"].contains(service) {
+                // These are served to members only, on the peer port.
+                if words.first == "rpc",
+                    !["Archive", "Balancing", "FHIRForwarding"].contains(service)
+                {
                     paths.insert("/\(package).\(service)/\(words[1])")
                 }
             }

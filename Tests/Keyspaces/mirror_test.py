@@ -116,6 +116,8 @@ def cutovers(checks, old, new):
         assert target.records("Retention", {})["policy"]["age_seconds"] == 30 * 86400
     with checks.check("a completed cutover cannot be aborted, and the source cannot feed another mirror"):
         forward.refuses("abort", saying="cutover is complete")
+        forward.refuses("abort", "--target-is-lost", saying="is not lost")
+        assert "complete already" in forward.ok("cutover") and old.json("mirror", "status")["state"] == "fenced"
         forward.refuses("start", saying="the source is fenced")
         assert is_closed(source.put, b"k", b"v")
     with checks.check("a mirror in the other direction copies only the new changes, also after an abort, and rolls back"):
@@ -162,6 +164,7 @@ def refusals(checks, old, new):
         for verb in ("start", "cutover", "abort"):
             notes.refuses(verb, "--from-keyspace", "default", saying="the target mirrors keyspace notes")
     with checks.check("a target whose source is lost can be opened, and a source whose target is lost released"):
+        notes.refuses("cutover", "--source-is-lost", saying="is not lost")
         notes.ok("abort")
         new.ok("mirror", "cutover", "--source-is-lost", "--keyspace", "notes")
         assert new.client(new.nodes[0], "notes").put(b"a", b"2")["header"]["revision"] > 1 << 40
@@ -171,8 +174,15 @@ def refusals(checks, old, new):
         copy.ok("cutover")
         # Another keyspace with as many revisions is no copy of the fenced one.
         Mirror(new, old, "--keyspace", "notes", "--from-keyspace", "used").refuses("start", saying="not a copy of the source")
+        new.ok("keyspace", "delete", "copy", "--confirm", "copy")
         copy.ok("abort", "--target-is-lost")
         old.ok("put", "a", "3", "--keyspace", "notes")
+    with checks.check("a mirror that was started by mistake can leave its empty target as it was"):
+        mistake = Mirror(old, new, "--keyspace", "fhir")
+        mistake.ok("start", "--until-caught-up")
+        assert "--open-target" in mistake.ok("abort")
+        mistake.ok("abort", "--open-target")
+        assert new.client(new.nodes[0], "fhir").get(b"k")["header"]["revision"] == 1
 
 
 def fhir(method, url, body=None):

@@ -7,11 +7,35 @@ import WireProtocol
 /// A keyspace of a Spine cluster in a mirror.
 package struct SpineParty: TransferParty, Sendable {
     private let client: SpineClient
+    private let isSource: Bool
 
-    package init(_ client: SpineClient) { self.client = client }
+    package init(_ client: SpineClient, isSource: Bool) {
+        self.client = client
+        self.isSource = isSource
+    }
 
     package func call(_ request: TransferRequest) throws -> TransferPage {
-        try waitFor { try await client.transfer(request) }
+        try waitFor {
+            try await Self.naming(isSource: isSource) { try await client.transfer(request) }
+        }
+    }
+
+    /// Says which side has failed. The usual advice on credentials would name the target's options.
+    package static func naming<Value>(isSource: Bool, _ call: () async throws -> Value) async throws
+        -> Value
+    {
+        do { return try await call() } catch var error as SpineError {
+            guard !error.isRevisionUnavailable else { throw error }
+            if isSource, error.code == .refused, error.remedy != nil {
+                throw OperatorError(
+                    "the source: \(error); its user and certificates are given with the --from-… options"
+                )
+            }
+            if error.remedy == nil {
+                error.message = "the \(isSource ? "source" : "target"): \(error.message)"
+            }
+            throw error
+        }
     }
 }
 

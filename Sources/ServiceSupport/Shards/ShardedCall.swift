@@ -169,7 +169,10 @@ struct ShardedCall: Sendable {
         -> ShardMap.Shard
     {
         let shards = map.shards(of: keys)
-        guard shards.count == 1 else { throw .acrossShards("\(what) of keys in several shards") }
+        guard shards.count == 1 else {
+            let refusal = EtcdError.acrossShards("\(what) of keys in several shards")
+            throw EtcdError(refusal.code, refusal.message + "; send one for each partition")
+        }
         return shards[0]
     }
 
