@@ -51,9 +51,13 @@ struct MirrorCutoverCommand: AsyncParsableCommand {
                     try MirrorOptions.forceOpen(
                         SpineParty(client, isSource: false), skipsRevisions: true)
                 }
-                print(
-                    "OK  the target takes writes, and keeps all history until you set its retention. Keep the source stopped."
-                )
+                let revision = try await client.transfer(.read(.status)).revision.rawValue
+                let note =
+                    "the target takes writes, and keeps all history until you set its retention. Keep the source stopped."
+                try output.print(
+                    columns: [], rows: [["OK", note]],
+                    json: Report(revision: revision, versionsVerified: 0, pauseMs: 0),
+                    inSnakeCase: true)
             }
         }
         try await options.run { [output] sides in

@@ -44,6 +44,10 @@ struct MirrorOptions: ParsableArguments {
     static func newID() -> String { hexadecimal(.random(in: 1 << 60 ... .max)) }
 
     func validate() throws {
+        let details = [fromKeyspace, fromCacert, fromCert, fromKey, fromCredentials]
+        guard namesSource || !fromEtcd && details.allSatisfy({ $0 == nil }) else {
+            throw ValidationError("the other --from-… options need --from or --from-context")
+        }
         guard (fromCert == nil) == (fromKey == nil) else {
             throw ValidationError("--from-cert and --from-key must be given together")
         }

@@ -166,7 +166,8 @@ def refusals(checks, old, new):
     with checks.check("a target whose source is lost can be opened, and a source whose target is lost released"):
         notes.refuses("cutover", "--source-is-lost", saying="is not lost")
         notes.ok("abort")
-        new.ok("mirror", "cutover", "--source-is-lost", "--keyspace", "notes")
+        new.refuses("mirror", "status", "--from-keyspace", "notes", saying="need --from")
+        assert new.json("mirror", "cutover", "--source-is-lost", "--keyspace", "notes")["revision"] > 1 << 40
         assert new.client(new.nodes[0], "notes").put(b"a", b"2")["header"]["revision"] > 1 << 40
         new.ok("keyspace", "create", "copy")
         copy = Mirror(old, new, "--keyspace", "copy", "--from-keyspace", "notes")
