@@ -34,7 +34,8 @@ class ScaledCluster(LocalCluster):
         if node in self.voters:
             return list(super().command(node))
         return [self.server, "--data-dir", node.data, "--listen-client-urls", node.client,
-                "--listen-peer-urls", node.peer, *self.join_flags[node.name], *self.flags]
+                "--listen-peer-urls", node.peer, "--listen-fhir-urls", node.fhir.removesuffix("/fhir"),
+                *self.join_flags[node.name], *self.flags]
 
     def serves(self, node: Node) -> bool:
         if node in self.voters:
