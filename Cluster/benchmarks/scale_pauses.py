@@ -41,7 +41,7 @@ def longest(name: str, clients: list[Any], change: Callable[[int], object], opti
         ledger.finish()
     finally:
         ledger.stopped.set()
-    results.add("pause", change=name, at_rest=pauses[0], seconds=pauses[1:])
+    results.add(name, nodes=3, at_rest=pauses[0], seconds=pauses[1:])
     print()
     table(["slowest operation, ms", "at rest", *(f"{name} {number + 1}" for number in range(CHANGES))],
           [["", *(1000 * pause for pause in pauses)]])

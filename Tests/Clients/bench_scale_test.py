@@ -35,6 +35,8 @@ def check(checks, binaries, folder):
             # A replica has 1,000 random values of 256 bytes.
             assert [each["total"] > each["state"] > 9 // nodes * 256_000 for each in disk["bytes"]] == [True] * nodes, disk
             assert put["operations"] > 0 and put["server_cpu_us"] > 0, put
+        for change in ("split", "cutover"):
+            assert len(lines[change, 3]["seconds"]) == 4 and f"write pause at a {change}" in result.stdout, lines[change, 3]
         assert "total CPU per put, 9 nodes over 3" in result.stdout and "disk per node, 9 nodes over 3" in result.stdout
         assert not list((folder / "data").iterdir())
 
