@@ -1,8 +1,8 @@
-"""Writes the fixtures of stored_data_test.py with the binaries of the release.
+"""Writes the fixtures of stored_data_test.py with the binaries of a release.
 
     /usr/bin/python3 Tests/Compatibility/make_fixtures.py --bin DIR
 
-DIR holds `spined` and `spinectl` built from 998d1de. The fixtures stand for data that users already have:
+DIR holds `spined` and `spinectl` built from 998d1de or 960c5a2. The fixtures stand for data that users already have:
 regenerate them to add content, never to make a failing test pass. All patients are invented.
 """
 
@@ -10,15 +10,19 @@ import argparse
 import io
 import json
 import lzma
+import os
 import sys
 import tarfile
 import time
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
-from lib import fhir, processes, records, recovery
+from lib import auth, backups, fhir, processes, records, recovery
 from lib.cluster import LocalCluster, Node
+from lib.secured import SecuredCluster
+from service_writer import USERS, ServiceWriter
 from stored_data import FIXTURES, SECONDS, Json, read_contents, session_write
+from stored_services import read_audit_log, read_services, restore_offline
 
 YEAR_SECONDS = 365 * 86400
 
@@ -26,15 +30,15 @@ YEAR_SECONDS = 365 * 86400
 class Writer:
     """Writes to one node and lists what it wrote in `plan`."""
 
-    def __init__(self, node: Node) -> None:
-        self.node = node
+    def __init__(self, node: Node, token: str | None = None) -> None:
+        self.node, self.token = node, token
         self.plan: Json = {"keys": [], "resources": [], "versions": [], "session writes": []}
         self.connect()
 
     def connect(self) -> None:
-        self.kv = records.Client(self.node.endpoint)
-        self.clinical = records.Client(self.node.endpoint, "fhir")
-        self.server = fhir.Server(self.node.fhir)
+        self.kv = auth.connect(self.node.endpoint, self.token)
+        self.clinical = auth.connect(self.node.endpoint, self.token, "fhir")
+        self.server = fhir.Server(self.node.fhir, token=self.token)
 
     def note(self, kind: str, name: str) -> None:
         if name not in self.plan[kind]:
@@ -153,12 +157,13 @@ def state_files(node: Node) -> dict[str, int]:
             if path.suffix in (".sst", ".log")}
 
 
-def archive(folder: Path, target: Path, scratch: Path) -> None:
-    """Packs a folder without owners, times, the disk reserve and RocksDB's diagnostic logs."""
+def archive(folder: Path, target: Path, scratch: Path, keeps_times: bool = False) -> None:
+    """Packs a folder without owners, the disk reserve and RocksDB's diagnostic logs. A repository needs its times."""
     def cleaned(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
         if Path(member.name).name == "reserve" or Path(member.name).name.startswith("LOG"):
             return None
-        member.uid = member.gid = member.mtime = 0
+        member.uid = member.gid = 0
+        member.mtime = member.mtime if keeps_times else 0
         member.uname = member.gname = ""
         return member
 
@@ -169,39 +174,82 @@ def archive(folder: Path, target: Path, scratch: Path) -> None:
     target.write_bytes(lzma.compress(packed.getvalue()))
 
 
+def write_in_two_starts(cluster: LocalCluster, writer: Writer, services: ServiceWriter | None = None) -> Json:
+    """Leaves the node running, with some writes in table files and the others only in its log. Returns the plan."""
+    write_flushed(writer)
+    if services:
+        services.write_flushed()
+    assert not cluster.stop(), "the node did not stop cleanly, so it may not have flushed"
+    cluster.start()
+    cluster.wait_serving()
+    flushed = state_files(writer.node)
+    assert any(file.endswith(".sst") for file in flushed), flushed
+    writer.connect()
+    write_logged(writer)
+    if services:
+        services.write_logged()
+    revisions = {"default": revision_of(writer.kv), "fhir": revision_of(writer.clinical)}
+    return writer.plan | {"revisions": revisions, "flushed": flushed}
+
+
+def crash(cluster: LocalCluster, plan: Json) -> None:
+    cluster.kill()
+    assert state_files(cluster.nodes[0]) == plan.pop("flushed"), "the later writes were flushed, so replay is not tested"
+
+
+def make_first(binaries: Path, scratch: Path, fixtures: Path) -> Json:
+    """0.1.0: a data directory and a clear-text recovery point."""
+    cluster = LocalCluster(scratch, binaries / "spined", nodes=1, token="fixture")
+    node = cluster.nodes[0]
+    cluster.start()
+    cluster.wait_serving()
+    plan = write_in_two_starts(cluster, Writer(node))
+    contents = read_contents(node, plan)
+    recovery.spinectl(binaries / "spinectl", "snapshot", "create", scratch / "point", "--endpoints", node.endpoint)
+    crash(cluster, plan)
+    archive(node.data, fixtures / "data-directory.tar.xz", scratch)
+    archive(scratch / "point", fixtures / "recovery-point.tar.xz", scratch)
+    return {"plan": plan, "contents": contents}
+
+
+def make_secured(binaries: Path, scratch: Path, fixtures: Path) -> Json:
+    """0.2.0: an encrypted data directory, its sealed repository, and the release's offline restore of that."""
+    os.chdir(scratch)  # the repository's path is stored, so it is given relative to the server's working directory
+    cluster = SecuredCluster(scratch, binaries, tls=False, nodes=1, token="fixture")
+    node, identity = cluster.nodes[0], cluster.secrets / "identity.txt"
+    cluster.start()
+    cluster.wait_serving()
+    cluster.enable_access_control(USERS, two_person=False)
+    services = ServiceWriter(cluster, "/proc/self/cwd/repository", backups.make_identity(identity))
+    token = cluster.login("root")
+    plan = write_in_two_starts(cluster, Writer(node, token), services) | services.finish()
+    contents = read_contents(node, plan, token) | read_services(cluster, plan)
+    audit = read_audit_log(cluster, scratch / "repository")
+    crash(cluster, plan)
+    restored = scratch / "restored" / "data"
+    restored.parent.mkdir()
+    restore_offline(cluster, scratch / "repository", restored)
+    archive(node.data, fixtures / "data-directory.tar.xz", scratch)
+    archive(scratch / "repository", fixtures / "repository.tar.xz", scratch, keeps_times=True)
+    archive(restored, fixtures / "restored-directory.tar.xz", scratch)
+    archive(cluster.secrets, fixtures / "test-only-keys.tar.xz", scratch)
+    return {"plan": plan, "contents": contents, "audit": audit}
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--bin", type=Path, required=True, help="the binaries of the release")
     binaries = parser.parse_args().bin.resolve()
     processes.exit_on_signals()
-    version = recovery.spinectl(binaries / "spined", "--version")
-    if not version.startswith("spined 0.1.0 "):
-        sys.exit(f"{binaries} holds {version}; build spined 0.1.0 from commit 998d1de")
+    version = recovery.spinectl(binaries / "spined", "--version").split()[1].removesuffix("-dev")
+    if version not in FIXTURES:
+        sys.exit(f"{binaries} holds spined {version}; there are fixtures of {' and '.join(FIXTURES)}")
+    FIXTURES[version].mkdir(exist_ok=True)
     with processes.scratch() as name:
-        scratch = Path(name)
-        cluster = LocalCluster(scratch, binaries / "spined", nodes=1, token="fixture")
-        node = cluster.nodes[0]
-        cluster.start()
-        cluster.wait_serving()
-        writer = Writer(node)
-        write_flushed(writer)
-        assert not cluster.stop(), "the node did not stop cleanly, so it may not have flushed"
-        cluster.start()
-        cluster.wait_serving()
-        flushed = state_files(node)
-        assert any(file.endswith(".sst") for file in flushed), flushed
-        writer.connect()
-        write_logged(writer)
-        plan = writer.plan | {"revisions": {"default": revision_of(writer.kv), "fhir": revision_of(writer.clinical)}}
-        contents = read_contents(node, plan)
-        recovery.spinectl(binaries / "spinectl", "snapshot", "create", scratch / "point", "--endpoints", node.endpoint)
-        cluster.kill()
-        assert state_files(node) == flushed, "the later writes were flushed, so the fixture would not test replay"
-        FIXTURES.mkdir(exist_ok=True)
-        archive(node.data, FIXTURES / "data-directory.tar.xz", scratch)
-        archive(scratch / "point", FIXTURES / "recovery-point.tar.xz", scratch)
-    expected = {"written at": int(time.time()), "plan": plan, "contents": contents}
-    (FIXTURES / "expected.json.xz").write_bytes(lzma.compress(json.dumps(expected, indent=1).encode()))
+        made = (make_first if version == "0.1.0" else make_secured)(binaries, Path(name), FIXTURES[version])
+        expected = json.dumps({"written at": int(time.time())} | made, indent=1)
+        assert Path(name).name not in expected, "the responses contain a path of this machine"
+    (FIXTURES[version] / "expected.json.xz").write_bytes(lzma.compress(expected.encode()))
 
 
 if __name__ == "__main__":

@@ -9,10 +9,11 @@ from typing import Any
 import grpc
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
-from lib import fhir, records
+from lib import auth, fhir, records
 from lib.cluster import Node
 
-FIXTURES = Path(__file__).resolve().parent / "998d1de"
+# The fixtures of each release, in a folder named after its commit.
+FIXTURES = {"0.1.0": Path(__file__).resolve().parent / "998d1de", "0.2.0": Path(__file__).resolve().parent / "960c5a2"}
 SECONDS = 30  # the deadline of one request
 EVERYTHING = {"key": b"\0", "range_end": b"\0"}
 QUERIES = {
@@ -87,9 +88,10 @@ def sort_matches(searches: Json) -> Json:
     return searches
 
 
-def read_contents(node: Node, plan: Json) -> dict[str, Json]:
+def read_contents(node: Node, plan: Json, token: str | None = None) -> dict[str, Json]:
     """Responses by area and request. `plan` lists the keys, resources and revisions of the fixtures."""
-    kv, clinical, server = records.Client(node.endpoint), records.Client(node.endpoint, "fhir"), fhir.Server(node.fhir)
+    kv, clinical = auth.connect(node.endpoint, token), auth.connect(node.endpoint, token, "fhir")
+    server = fhir.Server(node.fhir, token=token)
     keyspaces = {"default": kv, "fhir": clinical}
     revisions = [0, *range(1, plan["revisions"]["default"] + 1)]  # 0 is the newest
     leases = sorted(lease["ID"] for lease in kv.call("LeaseLeases", {}, SECONDS)["leases"])

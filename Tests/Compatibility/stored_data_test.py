@@ -1,6 +1,6 @@
-"""This build opens a data directory and restores a recovery point that release 0.1.0 (998d1de) wrote.
+"""This build opens the data directories and restores the backups that releases 0.1.0 (998d1de) and 0.2.0 (960c5a2) wrote.
 
-make_fixtures.py wrote both, and the release's responses: `xzcat 998d1de/expected.json.xz` shows them.
+make_fixtures.py wrote them, and each release's responses: `xzcat 998d1de/expected.json.xz` shows them.
 """
 
 import argparse
@@ -13,14 +13,16 @@ import time
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
-from lib import fhir, processes, records, recovery, reindexing
+from lib import auth, fhir, processes, records, recovery, reindexing
 from lib.checks import Checks
 from lib.cluster import LocalCluster
+from lib.secured import SecuredCluster
 from stored_data import FIXTURES, SECONDS, fhir_get, outcome, read_contents, session_write, sort_matches
+from stored_services import audit_entries, ctl_json, log_in, national, national_get, read_services, restore_offline
 
 # A recovery point does not carry these, and a restore skips revisions (docs/formats/recovery-point.md).
-NOT_RESTORED = ("identity", "revisions", "leases", "retention and holds")
-# Searches that the release could not run, and their matches. Deleted resources and old versions do not match.
+NOT_RESTORED = ("identity", "revisions", "leases", "retention and holds", "logins")
+# Searches that release 0.1.0 could not run, and their matches. Deleted resources and old versions do not match.
 NEW_SEARCHES = {
     "Observation?patient=ada&code:text=weight": ["Observation/weight"],
     "Observation?patient=bo": [],
@@ -36,16 +38,17 @@ NEW_SEARCHES = {
 
 def set_clock(folder, seconds):
     """The words that start a server with its wall clock at `seconds`. Holds and retention by age depend on the date."""
+    folder.mkdir()
+    source = Path(__file__).resolve().parents[1] / "Durability" / "clockshift.c"
     library, shift = folder / "clockshift.so", folder / "shift"
-    subprocess.run(["gcc", "-shared", "-fPIC", "-o", library, FIXTURES.parents[1] / "Durability" / "clockshift.c"],
-                   check=True, timeout=120)
+    subprocess.run(["gcc", "-shared", "-fPIC", "-o", library, source], check=True, timeout=120)
     shift.write_bytes(struct.pack("q", seconds - int(time.time())))
     return ["env", f"LD_PRELOAD={library}", f"CLOCK_SHIFT_FILE={shift}"]
 
 
-def unpack(name, folder):
+def unpack(archive, folder):
     folder.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["tar", "-xf", FIXTURES / name, "-C", folder], check=True, timeout=120)
+    subprocess.run(["tar", "-xf", archive, "-C", folder], check=True, timeout=120)
 
 
 def without_new_fields(found, expected):
@@ -65,19 +68,33 @@ def expect_same(expected, found):
 class Site:
     """One node, on random ports. A single member never dials the peer URL that its data directory remembers."""
 
-    def __init__(self, title, folder, binaries, clock, plan):
-        self.title, self.plan = title, plan
-        self.cluster = LocalCluster(folder, binaries / "spined", nodes=1, wrap=lambda node: clock,
-                                    flags=["--disk-reserve-bytes", "0"])
+    def __init__(self, title, release, folder, binaries, clock, plan):
+        self.title, self.fixtures, self.plan = f"{release} {title}", FIXTURES[release], plan
+        self.is_secured = release != "0.1.0"
+        options = {"nodes": 1, "wrap": lambda node: clock, "flags": ["--disk-reserve-bytes", "0"]}
+        if self.is_secured:
+            unpack(self.fixtures / "test-only-keys.tar.xz", folder)
+            self.cluster = SecuredCluster(folder, binaries, tls=False, **options)
+        else:
+            self.cluster = LocalCluster(folder, binaries / "spined", **options)
         self.node = self.cluster.nodes[0]
 
     def start(self):
         self.cluster.start()
         self.cluster.wait_serving()
-        self.kv, self.fhir = records.Client(self.node.endpoint), fhir.Server(self.node.fhir)
+        self.token = log_in(self.cluster, "root") if self.is_secured else None
+        self.kv, self.fhir = auth.connect(self.node.endpoint, self.token), fhir.Server(self.node.fhir, token=self.token)
 
     def contents(self):
-        return read_contents(self.node, self.plan)
+        return read_contents(self.node, self.plan, self.token)
+
+    def expect_restored(self, expected):
+        """Of a secured release. A restore creates `root` anew, so it needs its other roles again."""
+        self.start()
+        for role in expected["access control"]["users"]["root"]:
+            self.kv.call("UserGrantRole", {"user": b"root", "role": role.encode()}, SECONDS)
+        services = read_services(self.cluster, self.plan)
+        expect_same(restorable(expected), self.contents() | services)
 
 
 def check_new_searches(checks, site, expected):
@@ -128,9 +145,12 @@ def check_writes(checks, site, expected):
         expect_same(expected["FHIR vreads"], found["FHIR vreads"])
 
 
-def check_data_directory(checks, site, expected):
-    unpack("data-directory.tar.xz", site.node.folder)
+def open_data_directory(site):
+    unpack(site.fixtures / "data-directory.tar.xz", site.node.folder)
     site.start()
+
+
+def check_data_directory(checks, site, expected):
     check_contents(checks, site, expected)
     with checks.check(f"{site.title}: a repeated write of a session gets the release's response"):
         for write in site.plan["session writes"]:
@@ -147,16 +167,86 @@ def check_data_directory(checks, site, expected):
 
 
 def check_recovery_point(checks, site, expected, spinectl):
-    unpack("recovery-point.tar.xz", site.cluster.folder)
+    unpack(site.fixtures / "recovery-point.tar.xz", site.cluster.folder)
     site.start()
     with checks.check(f"{site.title}: restores at the release's revisions"):
         output = recovery.spinectl(spinectl, "snapshot", "restore", site.cluster.folder / "point", "-o", "json",
                                    "--endpoints", site.node.endpoint, "--timeout", SECONDS)
         keyspaces, _ = json.JSONDecoder().raw_decode(output)  # standard error follows
         assert {keyspace["name"]: keyspace["revision"] for keyspace in keyspaces} == expected["revisions"], output
-    restored = {area: responses for area, responses in expected.items() if area not in NOT_RESTORED}
-    check_contents(checks, site, restored)
-    check_writes(checks, site, restored)
+    check_contents(checks, site, restorable(expected))
+    check_writes(checks, site, restorable(expected))
+
+
+def restorable(contents):
+    return {area: responses for area, responses in contents.items() if area not in NOT_RESTORED}
+
+
+def check_audit_log(checks, site, audit, *source):
+    with checks.check(f"{site.title}: the audit log verifies against the old checkpoint, and has the old entries"):
+        trust = ["--signer", audit["signer"], "--checkpoint", audit["checkpoint"], *source]
+        assert ctl_json(site.cluster, "audit", "verify", *trust)["ok"]
+        expect_same(audit["entries"], audit_entries(site.cluster, audit["block"], *source))
+
+
+def check_old_requests(checks, site, expected):
+    with checks.check(f"{site.title}: a repeated PDS or NRL request finds its old receipt, and writes nothing"):
+        for request in site.plan["requests"]:
+            response = national(site.cluster, "POST", request["path"], request["body"], request["id"], site.token)
+            assert response.status == 201 and request["created"] in f"{response.headers}{response.body}", response
+        expect_same(expected, {path: national_get(site.cluster, path, site.token) for path in expected})
+
+
+def check_first_release(checks, site_for, fixture):
+    site = site_for("data directory")
+    open_data_directory(site)
+    check_data_directory(checks, site, fixture["contents"])
+    site.cluster.kill()
+    site = site_for("recovery point")
+    check_recovery_point(checks, site, fixture["contents"], site.cluster.server.with_name("spinectl"))
+    site.cluster.kill()
+
+
+def check_secured_release(checks, site_for, fixture):
+    expected = fixture["contents"]
+    site = site_for("data directory")
+    open_data_directory(site)
+    services = read_services(site.cluster, site.plan)
+    for area, found in services.items():
+        with checks.check(f"{site.title}: {area} as in the release"):
+            expect_same(expected[area], found)
+    check_data_directory(checks, site, {area: responses for area, responses in expected.items() if area not in services})
+    check_audit_log(checks, site, fixture["audit"])
+    check_old_requests(checks, site, expected["PDS and NRL"])
+    site.cluster.kill()
+
+    site = site_for("sealed repository")
+    unpack(site.fixtures / "repository.tar.xz", site.cluster.folder)
+    repository, identity = site.cluster.folder / "repository", ["--identity", site.cluster.secrets / "identity.txt"]
+    with checks.check(f"{site.title}: verifies under the old signer, and restores whole"):
+        site.cluster.ctl("root").ok("snapshot", "verify", repository, *identity, "--signer", site.plan["backup signer"])
+        site.node.folder.mkdir()
+        restore_offline(site.cluster, repository, site.node.data)
+        site.expect_restored(expected)
+    check_audit_log(checks, site, fixture["audit"]["copy"], "--repository", repository, *identity)
+    site.cluster.kill()
+
+    site = site_for("offline restore")
+    with checks.check(f"{site.title}: a directory that the release restored and never started has everything"):
+        unpack(site.fixtures / "restored-directory.tar.xz", site.node.folder)
+        site.expect_restored(expected)
+    site.cluster.kill()
+
+
+def check_release(checks, release, folder, binaries):
+    fixture = json.loads(lzma.decompress((FIXTURES[release] / "expected.json.xz").read_bytes()))
+    sort_matches(fixture["contents"]["FHIR searches"])
+    clock = set_clock(folder, fixture["written at"] + 86400)
+
+    def site_for(title):
+        return Site(title, release, folder / title.replace(" ", "-"), binaries, clock, fixture["plan"])
+
+    (check_first_release if release == "0.1.0" else check_secured_release)(checks, site_for, fixture)
 
 
 def main():
@@ -164,17 +254,10 @@ def main():
     parser.add_argument("--bin", type=Path, required=True)
     binaries = parser.parse_args().bin.resolve()
     processes.exit_on_signals()
-    checks = Checks("stored data of 998d1de")
-    fixture = json.loads(lzma.decompress((FIXTURES / "expected.json.xz").read_bytes()))
-    sort_matches(fixture["contents"]["FHIR searches"])
+    checks = Checks("stored data of the releases")
     with processes.scratch() as scratch:
-        folder = Path(scratch)
-        clock = set_clock(folder, fixture["written at"] + 86400)
-        site = Site("data directory", folder / "opened", binaries, clock, fixture["plan"])
-        check_data_directory(checks, site, fixture["contents"])
-        site.cluster.kill()
-        site = Site("recovery point", folder / "restored", binaries, clock, fixture["plan"])
-        check_recovery_point(checks, site, fixture["contents"], binaries / "spinectl")
+        for release in FIXTURES:
+            check_release(checks, release, Path(scratch) / release, binaries)
     checks.finish()
 
 
