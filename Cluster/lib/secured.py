@@ -40,7 +40,7 @@ class SecuredCluster(LocalCluster):
         self.approver_key = self.secrets / "approver-key.pem"
         self.fhir_key = self.secrets / "fhir" / "signing-key.pem"
         self.flags += ["--encryption-key-file", self.encryption_key, "--fhir-jwks", self.fhir_key.with_name("jwks.json"),
-                       "--fhir-issuer", "urn:spine:local", "--fhir-audience", "urn:spine:fhir"]
+                       "--fhir-issuer", "urn:spine:local", "--fhir-audience", "urn:spine:fhir", "--fhir-handling", "strict"]
 
     def prepare(self) -> None:
         self.secrets.mkdir(parents=True, exist_ok=True, mode=0o700)

@@ -1,5 +1,14 @@
+# Fixed at the first apply: a new cluster rejects unknown FHIR parameters, and an older one keeps ignoring them.
+resource "terraform_data" "fhir_handling" {
+  input = var.bootstrap ? "strict" : "lenient"
+
+  lifecycle {
+    ignore_changes = [input]
+  }
+}
+
 locals {
-  settings = merge({ log-format = "json" }, var.settings)
+  settings = merge({ log-format = "json", fhir-handling = terraform_data.fhir_handling.input }, var.settings)
 
   configuration = {
     for name, member in local.members : name => merge(local.settings, {

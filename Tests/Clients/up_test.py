@@ -127,6 +127,7 @@ def check_secure(checks, binaries, folder):
         assert root.json("auth", "limit", *cluster.connection)[0]["rate"] > 0
         assert b"spine_encryption_enabled 1" in cluster.get(f"{node.client}/metrics", 5)
         assert "spine-peer://" in shell(f"openssl x509 -noout -text -in '{folder}/tls/peer-n2.pem'").stdout
+        assert b"--fhir-handling\0strict" in Path(f"/proc/{(node.folder / 'pid').read_text().strip()}/cmdline").read_bytes()
     with checks.check("the printed key approves a request"):
         change = ["audit", "set", "writes", *cluster.connection]
         request = root.fails(*change).split("--signing-key FILE ")[1].split()[0]

@@ -15,6 +15,7 @@ SHARED = {"image": {**IMAGE, "tag": "sha256:" + "0" * 64, "pullSecrets": ["pull"
           "tolerations": [{"key": "spine", "operator": "Exists"}], "extraEnv": [{"name": "A", "value": "b: 'c'"}],
           "serviceAccount": {"annotations": {"example.org/role": "r"}}, "runAsUser": 1000650000}
 DRILL = {"repository": "s3://backups/spine", "signers": ["ed25519:abc"], "keysSecret": "keys"}
+STRICT, LENIENT = "--fhir-handling=strict", "--fhir-handling=lenient"
 GOOD = {
     "defaults": ("spine", {}),
     "no protection": ("spine", {"tls": {"enabled": False}, "auth": {"enabled": False},
@@ -50,6 +51,11 @@ def of_kind(objects, kind):
     return [item for item in objects if item["kind"] == kind]
 
 
+def handling_flags(stateful_set):
+    return [word for container in stateful_set["spec"]["template"]["spec"]["containers"]
+            for word in container.get("args", []) if word.startswith("--fhir-handling")]
+
+
 def check_rendering(checks, folder):
     for name, (chart, values) in GOOD.items():
         with checks.check(f"helm lint --strict: {name}"):
@@ -69,6 +75,10 @@ def check_rendering(checks, folder):
         for name, text in scripts.items():
             (place / name).write_text(text)
         run("shellcheck", "--external-sources", *place.iterdir(), cwd=folder)
+
+    with checks.check("a new release has strict FHIR handling, unless extraArgs sets it"):
+        assert handling_flags(of_kind(render("spine", {}), "StatefulSet")[0]) == [STRICT]
+        assert handling_flags(of_kind(render("spine", {"extraArgs": [LENIENT]}), "StatefulSet")[0]) == [LENIENT]
 
     with checks.check("only Kubernetes before 1.35 needs a ClusterRole"):
         assert of_kind(render("spine", {}, "--kube-version", "v1.34.2-eks-1"), "ClusterRole")
@@ -133,6 +143,11 @@ def check_server(checks, api):
         for request, allowed in cases.items():
             done = attempt("kubectl", "auth", "can-i", *request.split(), "--as=system:serviceaccount:default:spine")
             assert done.stdout.strip() == allowed, f"{request}: {done.stdout}{done.stderr}"
+
+    with checks.check("an upgrade keeps strict FHIR handling, and does not turn it on"):
+        for extra, expected in (([], [STRICT]), ([LENIENT], [LENIENT]), ([], [])):
+            api.helm_upgrade("spine", "default", {"zones": {"source": "podLabel"}, "extraArgs": extra})
+            assert handling_flags(json.loads(run("kubectl", "get", "statefulset/spine", "-o", "json"))) == expected
 
 
 def main():

@@ -96,6 +96,10 @@ def main():
             assert instance["actions"] == ["delete", "create"], instance["actions"]
             assert instance["after"]["ami"].endswith("2") and "72h" in instance["after"]["user_data"]
 
+        with checks.check("a new cluster has strict FHIR handling, which a later instance keeps"):
+            later = changes(events, "replace")['aws_instance.member["n2"]']["after"]["user_data"]
+            assert '"fhir-handling": "strict"' in later
+
         with checks.check("the volumes, interfaces and bucket refuse to be destroyed"):
             # `tofu test` tries that at its end. It never reaches the KMS key, on which the volumes depend.
             text = json.dumps([event for event in events if event["type"] == "diagnostic"])

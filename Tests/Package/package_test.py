@@ -106,6 +106,8 @@ def check_service(checks, root, folder):
             shell(runbook("One node")[0])
             assert shell(f"stat -c %U /proc/$({MAIN_PID})") == "spine\n"
             assert "Serving clients" in shell("systemctl status spined")
+        with checks.check("a new installation rejects unknown FHIR parameters"):
+            assert "not supported" in shell("curl -s 'http://localhost:8080/fhir/Patient?shoe-size=9'")
         with checks.check("neither a reload nor a package upgrade restarts the member, and the configuration is kept"):
             before = shell(MAIN_PID)
             said = shell("echo 'zone: mine' >>/etc/spine/spined.yaml; systemctl reload spined; dpkg -i dist/*.deb")
@@ -121,6 +123,7 @@ def check_service(checks, root, folder):
                   [ ! -L /etc/systemd/system/multi-user.target.wants/spined.service ]""")
             assert shell(MAIN_PID) == "0\n"
             assert "hello" in shell("dpkg -i dist/*.deb; systemctl start spined; spinectl get greeting")
+            assert "fhir-handling" not in shell("cat /etc/spine/spined.yaml")
 
 
 def check_three_zones(checks, roots, folder):

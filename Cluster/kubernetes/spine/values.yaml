@@ -95,6 +95,7 @@ minReadySeconds: 10
 # text or json.
 logFormat: text
 # More spined flags, such as --auto-compaction-retention=72h.
+# A new release gets --fhir-handling=strict unless that flag is given here.
 extraArgs: []
 extraEnv: []
 extraVolumes: []

@@ -31,6 +31,10 @@ run "properties" {
   command = plan
 
   assert {
+    condition     = local.settings["fhir-handling"] == "lenient"
+    error_message = "A cluster that exists already must keep its FHIR handling."
+  }
+  assert {
     condition = alltrue([for index, name in ["n1", "n2", "n3"] :
       aws_subnet.member[name].availability_zone == var.zones[index] && aws_ebs_volume.data[name].availability_zone == var.zones[index]
     ])

@@ -84,6 +84,9 @@ spec:
             {{- if eq .Values.logFormat "json" }}
             - --log-format=json
             {{- end }}
+            {{- if include "spine.addsStrictHandling" . }}
+            - --fhir-handling=strict
+            {{- end }}
             {{- range .Values.extraArgs }}
             - {{ quote . }}
             {{- end }}
