@@ -73,6 +73,7 @@ bench-scale      full  first   Tests/Clients/bench_scale_test.py
 watches          full  first   Tests/Clients/watch_test.py
 fhir-export      full  first   Tests/FHIR/export_test.py
 fhir-reindex     full  first   Tests/FHIR/reindex_test.py
+fhir-upgrade     full  first   Tests/FHIR/index_upgrade_test.py
 fhir-hooks       full  second  Tests/FHIR/subscriptions_test.py
 nhs-access       full  first   Tests/NHS/access_test.py
 nhs-failover     full  second  Tests/NHS/failover_test.py

@@ -40,7 +40,7 @@ package struct StoreRecordService: RecordService {
         let group = store.status(of: keyspace)
         return RecordServiceStatus(
             isLeader: group?.role == .leader, appliedIndex: group?.appliedIndex ?? .zero,
-            supportsDerivedIndex: store.clusterLevel >= .two)
+            clusterLevel: store.clusterLevel)
     }
 
     package func mayNotify() async -> Bool {

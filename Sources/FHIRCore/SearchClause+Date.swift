@@ -36,8 +36,8 @@ extension SearchClause {
         case .ne: terms.notWithin
         case .gt: [terms.endingAfter]
         case .lt: [terms.startingBefore]
-        case .ge: [terms.endingAfter] + terms.within
-        case .le: [terms.startingBefore] + terms.within
+        case .ge: [terms.notEndingBefore]
+        case .le: [terms.notStartingAfter]
         case .sa: [terms.startingAfter]
         case .eb: [terms.endingBefore]
         }
@@ -84,6 +84,10 @@ private struct DateTerms {
     var endingAfter: SearchTermMatch { ends(from: afterUpper, to: nil) }
     /// Some of the element is before the search.
     var startingBefore: SearchTermMatch { starts(from: nil, to: lower) }
+    /// Some of the element is in or after the search.
+    var notEndingBefore: SearchTermMatch { ends(from: afterLower, to: nil) }
+    /// Some of the element is in or before the search.
+    var notStartingAfter: SearchTermMatch { starts(from: nil, to: upper) }
     /// All of the element is after the search.
     var startingAfter: SearchTermMatch { starts(from: upper, to: nil) }
     /// All of the element is before the search.

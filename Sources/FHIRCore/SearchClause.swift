@@ -92,6 +92,11 @@ extension SearchClause {
         return code == "_id" || SearchParameter.named(code, of: type) != nil
     }
 
+    /// Whether the parameter matches the words of a name, of which record terms have only the first.
+    package static func needsWords(_ name: String, of type: String) -> Bool {
+        SearchParameter.named(name, of: type)?.kind == .string
+    }
+
     private static func split(_ name: String) -> (code: String, modifier: String?) {
         guard let colon = name.firstIndex(of: ":") else { return (name, nil) }
         return (String(name[..<colon]), String(name[name.index(after: colon)...]))

@@ -5,12 +5,18 @@ extension SearchParameter {
     /// resource type, case and surrounding spaces are disregarded: `AllergyIntolerance?subject=x`
     /// and `Patient?birthDate=1970` are mistakes, and must not return every resource.
     package static func isDefinedInR4(_ name: String) -> Bool {
+        lowercasedCodes.contains(code(in: name).lowercased())
+    }
+
+    /// A parameter's name without its modifier or chain.
+    static func code(in name: String) -> String {
         let code = name.unicodeScalars.drop { $0 == " " }.prefix {
             !":. [".unicodeScalars.contains($0)
         }
-        return definedCodes.contains(String(String.UnicodeScalarView(code)).lowercased())
+        return String(String.UnicodeScalarView(code))
     }
 
-    private static let definedCodes = Set(
-        SearchCodeTable.text.split(whereSeparator: \.isWhitespace).map { $0.lowercased() })
+    static let definedCodes = SearchCodeTable.text.split(whereSeparator: \.isWhitespace)
+        .map(String.init)
+    private static let lowercasedCodes = Set(definedCodes.map { $0.lowercased() })
 }

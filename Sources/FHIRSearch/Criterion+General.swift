@@ -14,7 +14,10 @@ extension SearchView {
     {
         let values = escaped.map(SearchValue.unescape)
         switch (code, modifier) {
-        case ("_id", nil): return .keys(Set(values.map { Bytes("\(type)/\($0)".utf8) }))
+        case ("_id", nil):
+            var criterion = Criterion.keys(Set(values.map { Bytes("\(type)/\($0)".utf8) }))
+            criterion.matches = { $0.id.map(values.contains) ?? false }
+            return criterion
         case ("_id", "not"): return try general(code, nil, escaped, of: type).negated
         case ("_lastUpdated", nil):
             let parser = ValueParser(name: code, id: [], base: base, now: now)

@@ -59,9 +59,18 @@ extension SearchView {
         var verdicts: [VersionPosition: Bool] = [:]
         return Criterion(
             matches: { [self] subject in
-                try parameter.values(in: subject.node).contains { value in
-                    if case .embedded(let node) = value {
-                        return try inner[node.type.name]?.matches(Subject(contained: node)) ?? false
+                func matches(embedded node: FHIRNode) throws -> Bool {
+                    try charge(SearchLimits.entryWork)
+                    return try inner[node.type.name]?.matches(Subject(contained: node)) ?? false
+                }
+                let entries = BundleEntries(around: subject.node)
+                return try parameter.values(in: subject.node).contains { value in
+                    if case .embedded(let node) = value { return try matches(embedded: node) }
+                    try charge((entries?.count ?? 0) / 8)
+                    if let entry = entries?.target(of: value) {
+                        if try matches(embedded: entry.node) { return true }
+                        // A stored resource with the same id is another one, unless the entry says so.
+                        guard entry.fullURL?.hasPrefix(base + "/") == true else { return false }
                     }
                     return try resolve(value, among: Array(inner.keys), versioned: false).contains {
                         target in

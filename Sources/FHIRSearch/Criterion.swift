@@ -48,7 +48,7 @@ extension SearchView {
     func parser(_ parameter: Parameter, name: String? = nil) -> ValueParser {
         ValueParser(
             name: name ?? parameter.code, id: parameter.id, base: base, now: now,
-            targets: parameter.targets, isBoolean: parameter.isBoolean)
+            targets: parameter.targets, isBoolean: parameter.isBoolean, names: nameMatching)
     }
 
     func criterion(_ parameter: Parameter, _ test: ValueTest) -> Criterion {
@@ -126,29 +126,7 @@ extension SearchView {
         switch (parameter.kind, modifier) {
         case (.token, "in"): return try codeTest(.valueSet(SearchValue.unescape(value)), parser)
         case (.token, "below"), (.token, "above"):
-            let parts = parser.parts(value)
-            if parts.count == 2, !parts.contains("") {
-                let (system, code) = (parts[0], parts[1])
-                return try codeTest(
-                    modifier == "below"
-                        ? .below(system: system, code: code) : .above(system: system, code: code),
-                    parser)
-            }
-            guard modifier == "below", parts.count == 1 else {
-                throw parser.invalid("it takes system|code")
-            }
-            // A MIME type, with any parameters; or all subtypes of a type.
-            let prefix = parts[0] + (parts[0].contains("/") ? ";" : "/")
-            let extended = ValueTest(
-                matches: {
-                    if case .token(_, let code) = $0 {
-                        code.utf8.starts(with: prefix.utf8)
-                    } else {
-                        false
-                    }
-                },
-                filters: [.prefix(Term.make(parameter.id, .token, prefix.utf8))])
-            return .any(of: [parser.token(system: nil, code: parts[0]), extended])
+            return try subsumption(parameter, value, isBelow: modifier == "below")
         case (.reference, "below"), (.reference, "above"):
             return try hierarchy(parameter, value, isBelow: modifier == "below")
         case (.string, _) where parameter.isPhonetic:
@@ -173,6 +151,42 @@ extension SearchView {
                 }, filters: tests[0].inexact.filters)
         default: return try parser.parse(value, as: parameter.kind, modifier)
         }
+    }
+
+    /// `:below` and `:above` of a token. Subtypes are defined by a code system, so one must be known.
+    private func subsumption(_ parameter: Parameter, _ value: String, isBelow: Bool) throws
+        -> ValueTest
+    {
+        let parser = parser(parameter)
+        let parts = parser.parts(value)
+        func related(_ system: String, _ code: String) throws -> ValueTest {
+            try codeTest(
+                isBelow ? .below(system: system, code: code) : .above(system: system, code: code),
+                parser)
+        }
+        if parts.count == 2, !parts.contains("") { return try related(parts[0], parts[1]) }
+        let missingSystem = parser.invalid(
+            ":\(isBelow ? "below" : "above") takes system|code, because the code system defines "
+                + "which codes are related")
+        guard parts.count == 1 else { throw missingSystem }
+        let (code, binding) = (parts[0], parameter.requiredBinding)
+        let same = parser.token(system: nil, code: code)
+        if let binding, binding.isEnumerated {
+            return .any(of: [same] + (try binding.includes.map { try related($0.system, code) }))
+        }
+        // The element behind a custom expression may be unknown; a slash then marks a MIME type.
+        let isMIMEType =
+            binding?.url == "http://hl7.org/fhir/ValueSet/mimetypes"
+            || parameter.isCustom && binding == nil && code.contains("/")
+        guard isBelow, isMIMEType else { throw missingSystem }
+        // The MIME type with any parameters, or all subtypes of a type.
+        let prefix = code + (code.contains("/") ? ";" : "/")
+        let extended = ValueTest(
+            matches: {
+                guard case .token(_, let found) = $0 else { return false }
+                return found.utf8.starts(with: prefix.utf8)
+            }, filters: [.prefix(Term.make(parameter.id, .token, prefix.utf8))])
+        return .any(of: [same, extended])
     }
 
     private func codeTest(_ set: CodeSet, _ parser: ValueParser) throws -> ValueTest {

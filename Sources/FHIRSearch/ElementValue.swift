@@ -3,6 +3,8 @@ import FHIRPath
 /// A value that a search parameter finds in a resource.
 enum ElementValue {
     case string(String)
+    /// A string that is a name or a part of an address.
+    case name(String)
     /// The system is empty if there is none.
     case token(system: String, code: String)
     /// A display or text beside a code or a reference, for `:text`.
@@ -22,6 +24,13 @@ enum ElementValue {
     case position(latitude: Double, longitude: Double)
     /// The values of each component within one element.
     case composite([[ElementValue]])
+
+    var string: String? {
+        switch self {
+        case .string(let text), .name(let text): text
+        default: nil
+        }
+    }
 }
 
 struct LocalReference: Hashable {
@@ -38,12 +47,24 @@ struct TimeSpan: Hashable {
     var upper: Int64
 }
 
-/// Closed; nil is an open end. A single number has equal ends.
+/// An end that is nil is unbounded. A single number has equal ends.
 struct NumberSpan {
     var low: ExactDecimal?
     var high: ExactDecimal?
+    /// The ends are not part of the span, as in ">60".
+    var excludesEnds = false
 
     var point: ExactDecimal? { low == high ? low : nil }
+
+    /// Whether the span has a number that is at least this one.
+    func reaches(upTo number: ExactDecimal) -> Bool {
+        high.map { excludesEnds ? $0 > number : $0 >= number } ?? true
+    }
+
+    /// Whether the span has a number that is at most this one.
+    func reaches(downTo number: ExactDecimal) -> Bool {
+        low.map { excludesEnds ? $0 < number : $0 <= number } ?? true
+    }
 }
 
 struct QuantityUnit {

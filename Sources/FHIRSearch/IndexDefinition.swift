@@ -10,20 +10,29 @@ import RecordStore
 /// The rules by which a generation of the index computes its terms. It is stored with the index, so every node uses
 /// the same ones.
 package struct IndexDefinition: Sendable {
-    /// Raise it, at a new cluster level, when any resource would get other terms. That starts a reindex.
-    static let extractorVersion = 2
+    /// The extractor versions whose terms this program can write and search. Add one, at a new
+    /// cluster level, when any resource would get other terms. That starts a reindex.
+    ///
+    /// Version 3 adds word terms and changes no others, so searches by the terms of version 2 stay
+    /// complete during its first pass.
+    private static let extractorVersions = 2...3
     /// A resource whose terms take more is not indexed; every search of its type examines it.
     static let termBytesMax = 4 << 20
 
-    private var version = Self.extractorVersion
+    let version: Int
     private(set) var specs: [ParameterSpec] = []
     private var custom: [String: [Parameter]] = [:]
     /// The digests of the custom parameters that were completely indexed when the pass began; nil if not even the
     /// standard parameters were.
     private(set) var inherited: Set<UInt64>?
+    /// Whether every entry had its word terms when the pass began.
+    private let inheritsWords: Bool
     package private(set) var generation: UInt64 = 0
 
-    init(_ specs: [ParameterSpec], inherited: Set<UInt64>?, version: Int = Self.extractorVersion) {
+    static func extractorVersion(at level: ClusterLevel) -> Int { level >= .three ? 3 : 2 }
+
+    init(_ specs: [ParameterSpec], version: Int, inherited: Set<UInt64>?, inheritsWords: Bool) {
+        self.inheritsWords = inheritsWords
         self.specs = specs
         self.version = version
         self.inherited = inherited?.intersection(specs.map(\.digest))
@@ -36,22 +45,39 @@ package struct IndexDefinition: Sendable {
         }
     }
 
-    /// nil for a definition of another extractor version, whose terms this program cannot use.
+    /// nil for a definition of an unknown extractor version, whose terms this program cannot use.
     package init?(decoding bytes: Bytes) {
         guard let json = try? JSONParser.parse(bytes),
-            json["version"] == .number("\(Self.extractorVersion)"),
+            let version = Self.extractorVersions.first(where: {
+                json["version"] == .number("\($0)")
+            }),
             let listed = json["parameters"]?.array
         else { return nil }
         let inherited = json["inherited"]?.array?.compactMap { $0.string.flatMap { UInt64($0) } }
-        self.init(listed.compactMap(ParameterSpec.init), inherited: inherited.map(Set.init))
+        self.init(
+            listed.compactMap(ParameterSpec.init), version: version,
+            inherited: inherited.map(Set.init), inheritsWords: json["inheritsWords"] == true)
     }
 
     var encoded: Bytes {
-        let json: JSONValue = [
+        var json = JSONObject([
             "version": .number("\(version)"), "parameters": .array(specs.map(\.json)),
             "inherited": inherited.map { .array($0.sorted().map { .string("\($0)") }) } ?? .null,
-        ]
-        return json.serialized()
+        ])
+        if inheritsWords { json["inheritsWords"] = true }
+        return JSONValue.object(json).serialized()
+    }
+
+    /// Whether the level allows a later extractor version.
+    package func isOutdated(at level: ClusterLevel) -> Bool {
+        version < Self.extractorVersion(at: level)
+    }
+
+    private var writesWords: Bool { version >= 3 }
+
+    /// Whether every entry has its word terms.
+    func hasWords(in state: DerivedIndexState) -> Bool {
+        writesWords && (state.cursor == nil || inheritsWords)
     }
 
     /// As `inherited`, for the index as it is now.
@@ -70,7 +96,7 @@ package struct IndexDefinition: Sendable {
         var terms = [Term.all(of: type)]
         for parameter in Parameter.standard(of: type) + (custom[type] ?? []) {
             for value in parameter.values(in: node) {
-                Term.add(value, id: parameter.id, to: &terms)
+                Term.add(value, id: parameter.id, withWords: writesWords, to: &terms)
             }
         }
         if type == "Patient" { terms += TraceTerms.terms(of: resource) }

@@ -24,6 +24,11 @@ extension Parameter {
         standard(of: type).first { $0.code == code }
     }
 
+    /// Each code once.
+    package static func standardCodes(of types: [String]) -> [String] {
+        Set(types.flatMap { standard(of: $0).map(\.code) }).sorted()
+    }
+
     /// The parameters that every type has and that the search handles without an expression.
     package static let general: [(code: String, kind: Kind)] = [
         ("_id", .token), ("_lastUpdated", .date), ("_list", .special), ("_text", .string),

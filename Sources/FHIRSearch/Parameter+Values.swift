@@ -26,7 +26,7 @@ extension Parameter {
         }
         guard isPhonetic else { return values }
         return values.flatMap { value -> [ElementValue] in
-            guard case .string(let text) = value else { return [] }
+            guard let text = value.string else { return [] }
             return Soundex.codes(of: text).map { .token(system: "", code: $0) }
         }
     }
@@ -70,7 +70,7 @@ extension Parameter {
     ) {
         let (json, type) = (item.json, item.node?.type.code ?? "")
         switch kind {
-        case .string: addStrings(json, to: &values)
+        case .string: addStrings(item, to: &values)
         case .token: addTokens(item, type, to: &values)
         case .reference: addReferences(item, to: &values, &contained)
         case .uri:
@@ -101,11 +101,25 @@ extension Parameter {
         "postalCode", "country",
     ]
 
-    private static func addStrings(_ json: JSONValue, to values: inout [ElementValue]) {
-        if let text = json.string { return values.append(.string(text)) }
+    private static let nameTypes: Set = ["HumanName", "Address"]
+    private static let nameElements: Set = [
+        "Organization.name", "Organization.alias", "Location.name", "Location.alias",
+        "HealthcareService.name",
+    ]
+
+    private static func isName(_ node: FHIRNode) -> Bool {
+        nameTypes.contains(node.type.name) || nameTypes.contains(node.parent?.type.name ?? "")
+            || nameElements.contains(node.property?.element.path ?? "")
+    }
+
+    private static func addStrings(_ item: FHIRPathValue, to values: inout [ElementValue]) {
+        let json = item.json
+        let isName = item.node.map(Self.isName) ?? false
+        func value(_ text: String) -> ElementValue { isName ? .name(text) : .string(text) }
+        if let text = json.string { return values.append(value(text)) }
         for member in json.object?.members ?? [] where stringParts.contains(member.name) {
             for part in member.value.array ?? [member.value] {
-                if let text = part.string { values.append(.string(text)) }
+                if let text = part.string { values.append(value(text)) }
             }
         }
     }
@@ -224,9 +238,11 @@ extension Parameter {
     /// Of a number, a Quantity, a Money or a Range.
     private static func numberSpan(_ json: JSONValue) -> NumberSpan? {
         if let value = decimal(json) ?? decimal(json["value"]) {
-            let comparator = json["comparator"]?.string?.first
+            let comparator = json["comparator"]?.string ?? ""
             return NumberSpan(
-                low: comparator == "<" ? nil : value, high: comparator == ">" ? nil : value)
+                low: comparator.first == "<" ? nil : value,
+                high: comparator.first == ">" ? nil : value,
+                excludesEnds: comparator == "<" || comparator == ">")
         }
         let span = NumberSpan(
             low: decimal(json["low"]?["value"]), high: decimal(json["high"]?["value"]))

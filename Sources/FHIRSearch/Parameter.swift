@@ -44,6 +44,12 @@ package final class Parameter: Sendable {
         !paths.isEmpty && paths.allSatisfy { $0.elementTypes?.map(\.name) == ["boolean"] }
     }
 
+    /// The value set to which R4 restricts all of its values.
+    var requiredBinding: ValueSetDefinition? {
+        let first = paths.first?.requiredBinding
+        return paths.allSatisfy { $0.requiredBinding === first } ? first : nil
+    }
+
     /// One operand of a parameter's union.
     struct Path: Sendable {
         var expression: FHIRPathExpression
@@ -51,6 +57,8 @@ package final class Parameter: Sendable {
         var referenceType: String?
         /// The types of the element, if the operand is only a path of names: empty if R4 has no such element.
         var elementTypes: [TypeDefinition]?
+        /// The element's, if the operand is only a path of names.
+        var requiredBinding: ValueSetDefinition?
 
         /// R4 has one expression for all types that share a parameter. The operands for other types are dropped.
         static func compile(_ text: String, for type: String) throws(FHIRPathError) -> [Path] {
@@ -68,9 +76,20 @@ package final class Parameter: Sendable {
                 paths.append(
                     Path(
                         expression: try FHIRPathExpression(text), referenceType: referenceType,
-                        elementTypes: elementTypes(at: text, in: type)))
+                        elementTypes: elementTypes(at: text, in: type),
+                        requiredBinding: requiredBinding(at: text, in: type)))
             }
             return paths
+        }
+
+        private static func requiredBinding(at path: String, in type: String) -> ValueSetDefinition?
+        {
+            guard let dot = path.lastIndex(of: ".") else { return nil }
+            let (parent, name) = (String(path[..<dot]), String(path[dot...].dropFirst()))
+            let owner =
+                parent == type
+                ? Schema.r4.resourceType(named: type) : elementTypes(at: parent, in: type)?.first
+            return owner?.element(named: name)?.requiredBinding
         }
 
         private static func elementTypes(at path: String, in type: String) -> [TypeDefinition]? {

@@ -12,9 +12,12 @@ package enum Reindexing {
 
     /// nil if the index is complete.
     ///
-    /// - Parameter restart: begin a new pass even if the definition has not changed.
+    /// - Parameters:
+    ///   - level: decides the extractor version of a new pass.
+    ///   - restart: begin a new pass even if the definition has not changed.
     package static func nextCommand(
-        _ view: SearchView, restart: Bool = false, recordsMax: Int = recordsMax
+        _ view: SearchView, level: ClusterLevel, restart: Bool = false,
+        recordsMax: Int = recordsMax
     ) throws -> DerivedCommand? {
         let (state, current) = (view.indexState, view.definition)
         let complete = state.flatMap { current?.complete(in: $0) }
@@ -24,8 +27,13 @@ package enum Reindexing {
         } catch let error as SearchError where error.kind == .indexing {
             specs = current?.specs ?? []
         }
-        guard let state, let current, specs == current.specs, !restart else {
-            let wanted = IndexDefinition(specs, inherited: complete)
+        guard let state, let current, specs == current.specs, !current.isOutdated(at: level),
+            !restart
+        else {
+            // A new leader may not have learned yet of the level at which the current pass began.
+            let version = max(IndexDefinition.extractorVersion(at: level), current?.version ?? 0)
+            let wanted = IndexDefinition(
+                specs, version: version, inherited: complete, inheritsWords: view.hasWordTerms)
             return .begin(
                 generation: wanted.generation, definition: wanted.encoded,
                 replacing: state?.pass ?? 0)

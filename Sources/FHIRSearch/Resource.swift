@@ -65,6 +65,10 @@ struct Subject {
 
     init(contained node: FHIRNode) { self.node = node }
 
+    /// nil for a contained resource, whose id has no meaning outside its container. An entry of a
+    /// Bundle has one.
+    var id: String? { node.property?.element.name == "contained" ? nil : node.json["id"]?.string }
+
     /// `Type/id`; nil for a contained resource.
     var key: Bytes? {
         guard microseconds != nil, let id = node.json["id"]?.string else { return nil }

@@ -30,6 +30,12 @@ package final class SearchView {
     }
     /// nil shows all resources.
     package var confinement: Confinement?
+    /// Set for the criteria of a conditional interaction, in which one word of a name must not
+    /// select a person.
+    package var matchesWholeNames = false
+    let hasWordTerms: Bool
+    /// Whether every search finds all matches by the words of names: with word terms, or with no index.
+    private let findsWords: Bool
     /// The digests of the custom parameters that are indexed; nil if the index cannot be used at all.
     var indexed: Set<UInt64>?
     package private(set) var work = 0
@@ -55,11 +61,20 @@ package final class SearchView {
         try reader.checkReadable(self.revision)
         let state = try reader.derivedState()
         indexState = state
-        self.definition = try state.flatMap(
+        let current = try state.flatMap(
             definition ?? { _ in
                 try reader.derivedDefinition().flatMap(IndexDefinition.init(decoding:))
             })
-        indexed = state.flatMap { self.definition?.complete(in: $0) }
+        self.definition = current
+        let complete = state.flatMap { current?.complete(in: $0) }
+        let hasWords = state.flatMap { current?.hasWords(in: $0) } ?? false
+        indexed = complete
+        hasWordTerms = hasWords
+        findsWords = hasWords || complete == nil
+    }
+
+    var nameMatching: NameMatching {
+        !findsWords ? .start : matchesWholeNames ? .wholeValue : .words
     }
 
     /// Whether the standard parameters are indexed for all resources.
@@ -199,6 +214,12 @@ package final class SearchView {
 
     package func customParameters() throws -> [Parameter] {
         try customSpecs(code: nil).compactMap { try? Parameter(custom: $0) }
+    }
+
+    /// The codes of the standard and custom parameters of some types.
+    package func parameterCodes(of types: [String]) throws -> [String] {
+        let custom = try customSpecs(code: nil).filter { types.contains($0.type) }
+        return Parameter.standardCodes(of: types) + custom.map(\.code)
     }
 
     /// Of several definitions of one code for a type, the newest counts.

@@ -68,7 +68,7 @@ extension ElementValue {
             return Term.bytes(end ?? (descending ? Double.infinity : -.infinity))
         }
         return switch self {
-        case .string(let text): StringFolding.fold(text)
+        case .string(let text), .name(let text): StringFolding.fold(text)
         case .token(let system, let code): Bytes("\(code)\0\(system)".utf8)
         case .reference(let target): target.key
         case .url(let url, _): Bytes(url.utf8)

@@ -5,10 +5,12 @@ import Primitives
 import RecordModel
 
 /// The bytes of index terms (docs/formats/derived-index.md, "FHIR terms"). A change here or in the extraction of values
-/// needs a new `IndexDefinition.extractorVersion`.
+/// needs a new extractor version in `IndexDefinition`.
 enum Term {
     /// A longer term is cut, and its resource is then checked against the search.
     static let bytesMax = 256
+    /// The letters that a word term keeps.
+    static let wordBytesMax = 32
 
     // The byte after the type.
     static let typeOrdinal: UInt8 = 1
@@ -26,6 +28,8 @@ enum Term {
         case day, year, period
         case number, canonicalNumber, numberRange
         case latitude
+        /// The letters of a name or an address part, from the start of one of its words.
+        case word
     }
 
     static let dateTags: [(tag: Tag, lengthMax: Int64)] = [
@@ -80,9 +84,19 @@ enum Term {
         return TimeSpan(lower: time(term.suffix(16).prefix(8)), upper: time(term.suffix(8)))
     }
 
-    static func add(_ value: ElementValue, id: Bytes, to terms: inout [Bytes]) {
+    static func add(_ value: ElementValue, id: Bytes, withWords: Bool, to terms: inout [Bytes]) {
         switch value {
         case .string(let text): terms.append(make(id, .string, StringFolding.fold(text)))
+        case .name(let text):
+            let folded = StringFolding.fold(text)
+            terms.append(make(id, .string, folded))
+            guard withWords else { return }
+            let name = NameWords(folded: folded)
+            for start in name.starts {
+                let key = name.letters[start...].prefix(wordBytesMax)
+                // Most names are one word, for which the string term serves.
+                if !folded.starts(with: key) { terms.append(make(id, .word, key)) }
+            }
         case .token(let system, let code): terms.append(make(id, .token, code.utf8, system))
         case .reference(let target): terms.append(make(id, .reference, target.id.utf8, target.type))
         case .url(let url, let version): terms.append(make(id, .url, url.utf8, version ?? ""))
@@ -102,7 +116,8 @@ enum Term {
                     ?? make(id, .numberRange))
         case .position(let latitude, _): terms.append(make(id, .latitude, bytes(latitude)))
         // The first component narrows the candidates enough.
-        case .composite(let parts): for value in parts[0] { add(value, id: id, to: &terms) }
+        case .composite(let parts):
+            for value in parts[0] { add(value, id: id, withWords: withWords, to: &terms) }
         case .text, .typedIdentifier: break
         }
     }

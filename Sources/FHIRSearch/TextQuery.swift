@@ -3,7 +3,7 @@ import JSON
 import Primitives
 
 /// The value of `_text` or `_content`: words and "phrases", joined by AND (the default), OR, NOT and parentheses.
-/// Each matches the start of a word, ignoring case and accents.
+/// Each matches the start of a word, ignoring case, accents and the form of apostrophes and dashes.
 indirect enum TextQuery {
     case phrase(Bytes)
     case all([TextQuery])
@@ -15,7 +15,7 @@ indirect enum TextQuery {
     /// nil if the text is malformed or has more than `tokensMax` tokens.
     init?(_ text: String) {
         var tokens: [Bytes] = []
-        let pieces = StringFolding.fold(text).split(
+        let pieces = Self.fold(text).split(
             separator: UInt8(ascii: "\""), omittingEmptySubsequences: false)
         for (number, piece) in pieces.enumerated() {
             if number % 2 == 1 {
@@ -33,6 +33,10 @@ indirect enum TextQuery {
             let query = Self.alternatives(&rest), rest.isEmpty
         else { return nil }
         self = query
+    }
+
+    static func fold(_ text: String) -> Bytes {
+        StringFolding.plainPunctuation(StringFolding.fold(text))
     }
 
     private static func take(_ word: String, _ rest: inout ArraySlice<Bytes>) -> Bool {
@@ -86,7 +90,7 @@ indirect enum TextQuery {
     /// The folded text of all strings and numbers in a value. A narrative loses its markup.
     static func text(of json: JSONValue?, isNarrative: Bool = false) -> Bytes {
         switch json {
-        case .string(let text): StringFolding.fold(isNarrative ? withoutMarkup(text) : text)
+        case .string(let text): fold(isNarrative ? withoutMarkup(text) : text)
         case .number(let text): Bytes(text.utf8)
         case .array(let values): values.flatMap { text(of: $0) + [0] }
         case .object(let object):

@@ -23,8 +23,10 @@ struct DateTest {
         case .ne: !isWithin
         case .gt: value.upper > span.upper
         case .lt: value.lower < span.lower
-        case .ge: value.upper > span.upper || isWithin
-        case .le: value.lower < span.lower || isWithin
+        // R4's wording would miss a period on its first and last days. HAPI and Microsoft's server
+        // also count any overlap.
+        case .ge: value.upper > span.lower
+        case .le: value.lower < span.upper
         case .sa: value.lower >= span.upper
         case .eb: value.upper <= span.lower
         case .ap: value.lower < span.upper && value.upper > span.lower
@@ -73,12 +75,12 @@ private struct NumberTest {
         case .eq: isWithin
         case .ne: !isWithin
         case .gt: value.high.map { $0 > high } ?? true
-        case .ge: value.high.map { $0 >= high } ?? true
+        case .ge: value.reaches(upTo: high)
         case .lt: value.low.map { $0 < low } ?? true
-        case .le: value.low.map { $0 <= low } ?? true
-        case .sa: value.low.map { $0 > high } ?? false
-        case .eb: value.high.map { $0 < low } ?? false
-        case .ap: value.low.map { $0 <= high } != false && value.high.map { $0 >= low } != false
+        case .le: value.reaches(downTo: low)
+        case .sa: !value.reaches(downTo: high)
+        case .eb: !value.reaches(upTo: low)
+        case .ap: value.reaches(downTo: high) && value.reaches(upTo: low)
         }
     }
 
@@ -168,7 +170,8 @@ extension ValueParser {
                 guard let ucum, let from = unit.ucum else { return false }
                 let converted = NumberSpan(
                     low: span.low.flatMap { from.convert($0, to: ucum) },
-                    high: span.high.flatMap { from.convert($0, to: ucum) })
+                    high: span.high.flatMap { from.convert($0, to: ucum) },
+                    excludesEnds: span.excludesEnds)
                 return (converted.low == nil) == (span.low == nil)
                     && (converted.high == nil) == (span.high == nil)
                     && test.matches(converted)

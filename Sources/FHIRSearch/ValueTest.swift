@@ -34,6 +34,7 @@ struct ValueParser {
     var now: Int64
     var targets: [String] = []
     var isBoolean = false
+    var names = NameMatching.start
 
     func invalid(_ reason: String) -> SearchError { .invalid(name, reason) }
 
@@ -70,47 +71,6 @@ struct ValueParser {
 
     func parts(_ text: String) -> [String] {
         SearchValue.split(text, at: "|").map(SearchValue.unescape)
-    }
-
-    // MARK: Strings
-
-    private func folded(_ text: String) throws(SearchError) -> Bytes {
-        let folded = StringFolding.fold(text)
-        guard !folded.isEmpty else { throw invalid("a value has no letters") }
-        return folded
-    }
-
-    private func string(_ text: String, _ modifier: String?) throws(SearchError) -> ValueTest {
-        func test(_ filter: TermFilter, _ matches: @escaping (String) -> Bool) -> ValueTest {
-            ValueTest(
-                matches: { if case .string(let value) = $0 { matches(value) } else { false } },
-                filters: [filter])
-        }
-        if modifier == "exact" {
-            let term = Term.make(id, .string, StringFolding.fold(text))
-            return test(.exact(term, isExact: false)) { $0.utf8.elementsEqual(text.utf8) }
-        }
-        let needle = try folded(text)
-        if modifier == "contains" {
-            return test(.scan(id, .string) { $0.contains(needle) }) {
-                StringFolding.fold($0).contains(needle)
-            }
-        }
-        return test(.prefix(Term.make(id, .string, needle))) {
-            StringFolding.fold($0).starts(with: needle)
-        }
-    }
-
-    /// Matches the start of any word.
-    private func display(_ text: String) throws(SearchError) -> ValueTest {
-        let needle = try folded(text)
-        return ValueTest(matches: {
-            if case .text(let value) = $0 {
-                TextQuery.hasWord(StringFolding.fold(value), startingWith: needle)
-            } else {
-                false
-            }
-        })
     }
 
     // MARK: Tokens

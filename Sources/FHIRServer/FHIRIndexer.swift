@@ -41,9 +41,11 @@ package struct FHIRIndexer: Sendable {
 
     /// - Returns: false if there was nothing to do on this node.
     package func step(recordsMax: Int = Reindexing.recordsMax) async throws(FHIRFailure) -> Bool {
-        let isLeader = service.records.status.isLeader
+        let status = service.records.status
         let command = try await service.withView(linearizable: false) {
-            isLeader ? try Reindexing.nextCommand($0, recordsMax: recordsMax) : nil
+            status.isLeader
+                ? try Reindexing.nextCommand($0, level: status.clusterLevel, recordsMax: recordsMax)
+                : nil
         }
         guard let command else { return false }
         _ = try await service.submit(command)
@@ -67,16 +69,18 @@ extension FHIRService {
                     503, .transient,
                     "The search index needs cluster level 2 (spinectl upgrade status)")
             }
-            if let begin = try await withView({ try Reindexing.nextCommand($0, restart: true) }) {
-                _ = try await submit(begin)
+            let begin = try await withView {
+                try Reindexing.nextCommand($0, level: records.status.clusterLevel, restart: true)
             }
+            if let begin { _ = try await submit(begin) }
         }
         let progress: JSONValue = try await withView { view in
             let pending = try view.reader.unindexedKeys(prefix: [], oversized: false, limit: 1)
+            let isComplete =
+                view.indexState?.cursor == nil && pending.isEmpty
+                && view.definition?.isOutdated(at: records.status.clusterLevel) != true
             let status =
-                view.indexState == nil
-                ? "not-started"
-                : view.indexState?.cursor == nil && pending.isEmpty ? "complete" : "in-progress"
+                view.indexState == nil ? "not-started" : isComplete ? "complete" : "in-progress"
             let total = try view.reader.range(RangeRequest(range: .everything, countOnly: true))
                 .count
             return [

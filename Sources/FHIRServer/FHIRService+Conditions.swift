@@ -35,6 +35,7 @@ extension FHIRService {
             return try await matchesByRecordTerms(type, clauses, identity)
         }
         return try await withView(base: request?.base ?? "") { view in
+            view.matchesWholeNames = true
             var search = Search(view, types: [type])
             for item in items where try !search.addFilter(item.name, item.value) {
                 throw SearchParameterError.unknown(parameter: item.name)

@@ -26,14 +26,17 @@ extension FHIRService {
             (try? clauses(type, others.filter { SearchClause.implements($0.name, of: type) }))
                 != nil,
             let ignored = try? IgnoredParameters(
-                others.filter { !SearchClause.implements($0.name, of: type) }, request.prefer)
+                others.filter { !SearchClause.implements($0.name, of: type) }, request.prefer,
+                type: type)
         {
             fallback = (type, ignored)
         }
         let isTermPage = paging.token.map(PageToken.isOfTermSearch)
-        if !(isTermPage ?? (!settings.caches.isIndexReady && fallback?.ignored.warning == nil))
-            || fallback == nil
-        {
+        // Record terms miss the later words of a name, so they are the last resort for one.
+        let needsWords = others.contains { SearchClause.needsWords($0.name, of: scope.type ?? "") }
+        let prefersTerms =
+            !settings.caches.isIndexReady && fallback?.ignored.warning == nil && !needsWords
+        if !(isTermPage ?? prefersTerms) || fallback == nil {
             do {
                 return try await searchset(path: scope.path, items, request) { view, items in
                     try parse(&items, scope, view)
@@ -61,6 +64,7 @@ extension FHIRService {
             bundle["entry"] = .array((bundle["entry"]?.array ?? []) + [Self.outcomeEntry(warning)])
             answer.body = .object(bundle)
         }
+        if needsWords { answer.warning = answer.warning ?? Self.nameStartsWarning }
         return answer
     }
 
@@ -86,6 +90,8 @@ extension FHIRService {
             // These values are the defaults.
             if item == QueryItem(name: "_contained", value: "false")
                 || item == QueryItem(name: "_containedType", value: "container")
+                // fhirpy's `count()` sends this with `_count=0`, which counts exactly.
+                || item == QueryItem(name: "_totalMethod", value: "count")
             {
                 return false
             }
@@ -138,7 +144,8 @@ extension FHIRService {
             view.now = start?.now ?? view.now
             var unknown = selecting
             let search = try parse(view, &unknown)
-            let warning = try IgnoredParameters(unknown, request.prefer).warning
+            let codes = unknown.isEmpty ? [] : try view.parameterCodes(of: search.types)
+            let warning = try IgnoredParameters(unknown, request.prefer, codes: codes).warning
             let ignored = Set(unknown)
             let shape = try ResultShape(items, types: search.types)
             let query = CRC32C.checksum(

@@ -7,6 +7,9 @@ extension FHIRService {
     /// its bytes and its time can be counted between them.
     private static let piece = 50
 
+    static let nameStartsWarning =
+        "Names match only from their first word until the search index is built"
+
     /// A search by the records' own terms, which cover six parameters. It serves them while the index is being built.
     func termSearch(_ type: String, _ request: FHIRRequest) async throws(FHIRFailure) -> FHIRAnswer
     {

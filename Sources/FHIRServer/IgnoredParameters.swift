@@ -1,8 +1,9 @@
 import FHIRCore
+import FHIRSearch
 
-/// Query parameters that an interaction does not use. Those that R4 defines are always rejected.
-/// Others are rejected with `Prefer: handling=strict` and otherwise ignored with a warning (FHIR R4
-/// "Search", "Handling errors").
+/// Query parameters that an interaction does not use. Those that R4 defines, and near misses of
+/// known ones, are always rejected. Others are rejected with `Prefer: handling=strict` and otherwise
+/// ignored with a warning (FHIR R4 "Search", "Handling errors").
 struct IgnoredParameters: Sendable {
     /// Names, and characters of each name, that a warning shows.
     private static let namesMax = 10
@@ -10,17 +11,27 @@ struct IgnoredParameters: Sendable {
 
     private var names: [String] = []
 
-    /// - Parameter items: parameters that the interaction does not use.
-    init(_ items: [QueryItem], _ prefer: Preferences) throws(FHIRFailure) {
+    /// - Parameters:
+    ///   - items: parameters that the interaction does not use.
+    ///   - codes: the search parameters of the request's types.
+    init(_ items: [QueryItem], _ prefer: Preferences, codes: [String]) throws(FHIRFailure) {
         for item in items {
-            if prefer.isStrict || SearchParameter.isDefinedInR4(item.name) {
+            let meant = SearchParameter.nearMiss(item.name, among: codes)
+            if prefer.isStrict || meant != nil || SearchParameter.isDefinedInR4(item.name) {
                 throw FHIRFailure(
                     400, .notSupported,
                     "Parameter '\(item.name)' is not supported for this request. "
+                        + (meant.map { "Did you mean '\($0)'? " } ?? "")
                         + "GET metadata lists the supported search parameters")
             }
             names.append(item.name)
         }
+    }
+
+    /// For a request on one type, without its custom parameters.
+    init(_ items: [QueryItem], _ prefer: Preferences, type: String) throws(FHIRFailure) {
+        let isKnown = !items.isEmpty && ResourceType.exists(type)
+        try self.init(items, prefer, codes: isKnown ? Parameter.standardCodes(of: [type]) : [])
     }
 
     /// Printable ASCII without quotes, so that it fits an HTTP header. nil if nothing was ignored.
@@ -69,6 +80,7 @@ extension FHIRRequest {
         default: unused = query
         }
         return try IgnoredParameters(
-            unused.filter { !QueryItem.formatNames.contains($0.name) }, prefer)
+            unused.filter { !QueryItem.formatNames.contains($0.name) }, prefer, type: route.typeName
+        )
     }
 }

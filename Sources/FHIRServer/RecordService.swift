@@ -71,13 +71,16 @@ package struct RecordServiceStatus: Equatable, Sendable {
     package var isLeader: Bool
     /// Changes whenever this node applies an entry.
     package var appliedIndex: LogIndex
-    /// Every member runs a release that has the derived index.
-    package var supportsDerivedIndex: Bool
+    /// Formats above this level must not be written.
+    package var clusterLevel: ClusterLevel
 
-    package init(isLeader: Bool, appliedIndex: LogIndex, supportsDerivedIndex: Bool) {
+    /// Every member runs a release that has the derived index.
+    package var supportsDerivedIndex: Bool { clusterLevel >= .two }
+
+    package init(isLeader: Bool, appliedIndex: LogIndex, clusterLevel: ClusterLevel) {
         self.isLeader = isLeader
         self.appliedIndex = appliedIndex
-        self.supportsDerivedIndex = supportsDerivedIndex
+        self.clusterLevel = clusterLevel
     }
 }
 

@@ -11,8 +11,10 @@ package struct ClusterLevel: Hashable, Comparable, Sendable, CustomStringConvert
     package static let one = ClusterLevel(1)
     /// Adds restores that skip a range of revisions, the derived index, actors and expunges.
     package static let two = ClusterLevel(2)
+    /// Adds version 3 of the FHIR index's terms.
+    package static let three = ClusterLevel(3)
     /// The highest level that this program supports.
-    package static let latest = two
+    package static let latest = three
 
     /// The semantics level of a log entry whose command needs this cluster level.
     package var semantics: SemanticsLevel { SemanticsLevel(rawValue) }

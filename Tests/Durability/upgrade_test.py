@@ -109,56 +109,56 @@ def check_rolling_upgrade(checks, cluster):
     n1, n2, n3 = cluster.nodes
     with checks.check("the level stays 1 while a member is old, and finalize names that member"):
         cluster.restart(n3, old=False)
-        cluster.wait_status(1, False, [1, 1, 2])
+        cluster.wait_status(1, False, [1, 1, 3])
         cluster.restart(n2, old=False)
-        cluster.wait_status(1, False, [1, 2, 2])
+        cluster.wait_status(1, False, [1, 3, 3])
         held = cluster.upgrade("hold")
         assert (held.returncode, held.stderr) == (0, ""), held
         refused = cluster.upgrade("finalize")
         assert refused.returncode == 1 and "(n1) supports level 1" in refused.stderr, refused
-        cluster.wait_status(1, True, [1, 2, 2])
+        cluster.wait_status(1, True, [1, 3, 3])
 
     with checks.check("under a hold every member is upgraded and rolled back"):
         cluster.restart(n1, old=False)
-        cluster.wait_status(1, True, [2, 2, 2])
+        cluster.wait_status(1, True, [3, 3, 3])
         assert cluster.directory_versions() == ["version 1"] * 3
         for node in cluster.nodes:
             cluster.restart(node, old=True)
         for node in cluster.nodes:
             cluster.restart(node, old=False)
-        cluster.wait_status(1, True, [2, 2, 2])
+        cluster.wait_status(1, True, [3, 3, 3])
 
     with checks.check("finalize is refused while a member is down"):
         cluster.stop([n3])
-        cluster.wait_status(1, True, [2, 2, None])
+        cluster.wait_status(1, True, [3, 3, None])
         refused = cluster.upgrade("finalize")
         assert refused.returncode == 1 and "(n3) is unreachable" in refused.stderr, refused
         cluster.restart(n3, old=False)
-        cluster.wait_status(1, True, [2, 2, 2])
+        cluster.wait_status(1, True, [3, 3, 3])
 
     with checks.check("finalize raises the level, and every data directory records it"):
         done = cluster.upgrade("finalize")
         assert done.returncode == 0, done
-        cluster.wait_status(2, False, [2, 2, 2])
+        cluster.wait_status(3, False, [3, 3, 3])
         processes.wait_until(
-            "the directories", lambda: cluster.directory_versions() == ["version 2"] * 3, 60)
+            "the directories", lambda: cluster.directory_versions() == ["version 3"] * 3, 60)
 
     with checks.check("a hold that comes too late for a rollback says so"):
-        assert "already at level 2" in cluster.upgrade("hold").stderr
+        assert "already at level 3" in cluster.upgrade("hold").stderr
         assert cluster.upgrade("finalize").returncode == 0
 
 
 def check_old_release_is_refused(checks, cluster):
     node = cluster.nodes[0]
-    with checks.check("the old release refuses a data directory at level 2, and leaves it intact"):
+    with checks.check("the old release refuses a data directory at level 3, and leaves it intact"):
         cluster.stop([node])
         cluster.old.add(node.name)
         cluster.start([node])
         processes.wait_until("its exit", lambda: not node.running(), 60)
-        assert "has format version 2" in node.log_tail(), node.log_tail()
+        assert "has format version 3" in node.log_tail(), node.log_tail()
         cluster.restart(node, old=False)
 
-    with checks.check("the old release cannot join a cluster at level 2; the new one then can"):
+    with checks.check("the old release cannot join a cluster at level 3; the new one then can"):
         joiner = LocalCluster(cluster.folder / "joiner", cluster.released / "spined", nodes=1)
         new = joiner.nodes[0]
         new.name = "n4"
@@ -172,12 +172,12 @@ def check_old_release_is_refused(checks, cluster):
         joiner.command = lambda _: words
         joiner.start()
         processes.wait_until(
-            "the refusal", lambda: "version 11 of the peer protocol" in new.log_tail(1000)
+            "the refusal", lambda: "version 12 of the peer protocol" in new.log_tail(1000)
             and "upgrade that member" in node.log_tail(1000), 60)
         joiner.kill()
         words[0] = cluster.server
         joiner.start()
-        cluster.wait_status(2, False, [2, 2, 2, 2])
+        cluster.wait_status(3, False, [3, 3, 3, 3])
 
 
 def check_level_rises_by_itself(checks, cluster):
@@ -185,9 +185,9 @@ def check_level_rises_by_itself(checks, cluster):
         cluster.old = {"n1"}
         cluster.start()
         cluster.wait_serving()
-        cluster.wait_status(1, False, [1, 2, 2])
+        cluster.wait_status(1, False, [1, 3, 3])
         cluster.restart(cluster.nodes[0], old=False)
-        cluster.wait_status(2, False, [2, 2, 2])
+        cluster.wait_status(3, False, [3, 3, 3])
 
 
 def main():

@@ -158,8 +158,7 @@ def check_search(checks, ward):
         assert set(ada) == {"resourceType", "id", "meta", "active", "name"}, ada
         assert "SUBSETTED" in [tag["code"] for tag in ada["meta"]["tag"]], ada
     with checks.check("GET Observation?patinet=ada"):
-        entries = ward.get("Observation?patinet=ada")["entry"]
-        assert "patinet" in json.dumps([e["resource"] for e in entries if e["search"]["mode"] == "outcome"]), entries
+        assert "Did you mean 'patient'?" in errors(body(ward.reader.get("Observation?patinet=ada"), 400))
 
 
 def check_history_and_operations(checks, ward):

@@ -1,4 +1,4 @@
-"""PyPI's `fhirclient` and `fhirpy`, unchanged, against a cluster of three nodes."""
+"""PyPI's `fhirclient` and `fhirpy`, unchanged, against a cluster of three nodes with strict handling."""
 
 import argparse
 import os
@@ -116,7 +116,13 @@ def check_fhirclient(checks, base):
             Patient.read("nobody", server)
         with raises(HTTPError, "Patient.gender"):
             Patient({"gender": "F"}).create(server)
-        found = list(Patient.where({"family": "nobody", "patinet": "x"}).perform_resources_iter(server))
+        with raises(HTTPError, "Did you mean 'patient'?"):
+            Observation.where({"patinet": "x"}).perform(server)
+        search = Patient.where({"family": "nobody", "shoe-size": "9"})
+        with raises(HTTPError, "shoe-size"):
+            search.perform(server)
+        server.session.headers["Prefer"] = "handling=lenient"
+        found = list(search.perform_resources_iter(server))
         assert [type(resource) for resource in found] == [OperationOutcome]
 
 
@@ -202,7 +208,7 @@ def main():
     sys.path.insert(0, str(PACKAGES))
     os.environ["no_proxy"] = HOST
     with processes.scratch() as folder:
-        cluster = LocalCluster(Path(folder), binaries / "spined")
+        cluster = LocalCluster(Path(folder), binaries / "spined", flags=["--fhir-handling", "strict"])
         cluster.start()
         cluster.wait_serving()
         check_fhirclient(checks, cluster.nodes[0].fhir)

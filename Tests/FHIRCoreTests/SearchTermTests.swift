@@ -140,7 +140,7 @@ import Testing
                 let below = target.lower < search.lower
                 let expected = [
                     "": within, "eq": within, "ne": !within, "gt": above, "lt": below,
-                    "ge": above || within, "le": below || within,
+                    "ge": target.upper > search.lower, "le": target.lower < search.upper,
                     "sa": target.lower >= search.upper, "eb": target.upper <= search.lower,
                 ]
                 for (prefix, isMatch) in expected {

@@ -112,7 +112,9 @@ enum SearchFuzzer {
                 key: Bytes(key.utf8), value: Bytes(value.replacing("'", with: "\"").utf8))
             try apply(.operation(.txn(TxnRequest(success: [.put(put)]))))
         }
-        while let command = try Reindexing.nextCommand(SearchView(store.makeReader())) {
+        while let command = try Reindexing.nextCommand(
+            SearchView(store.makeReader()), level: .latest)
+        {
             try apply(.derived(command))
         }
         return store
@@ -135,6 +137,8 @@ enum SearchFuzzer {
         RiskAssessment/low 'subject':{'reference':'Patient/ben'},'prediction':[{'probabilityDecimal':0.104}]
         Questionnaire/q 'url':'http://q.example/forms/a','version':'1.2','status':'active'
         QuestionnaireResponse/r1 'questionnaire':'http://q.example/forms/a|1.2','status':'completed'
+        Patient/di 'name':[{'family':'Carreño–O’Brien','text':'John Smith'}],'address':[{'line':['1-3 High St'],'postalCode':'LS1 4AB'}]
+        Bundle/doc 'type':'document','entry':[{'fullUrl':'urn:uuid:1','resource':{'resourceType':'Composition','id':'c','subject':{'reference':'urn:uuid:2'}}},{'fullUrl':'urn:uuid:2','resource':{'resourceType':'Patient','identifier':[{'system':'urn:n','value':'7'}]}}]
         List/l 'status':'current','entry':[{'item':{'reference':'Patient/cy'}}]
         """
 }

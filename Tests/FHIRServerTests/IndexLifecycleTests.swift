@@ -160,7 +160,8 @@ import Testing
                     + "\nSearchParameter/s 'url':'urn:s','name':'Label','status':'active','description':'d','code':'label','base':['Observation'],'type':'string','expression':'Observation.code.text'"
             )
             #expect(try await fhir.ids("Observation?label=y") == "503")
-            #expect(try await fhir.ids("Observation?lable=y") == "o0 o1 o2 outcome")
+            #expect(try await fhir.ids("Observation?lable=y") == "400")
+            #expect(try await fhir.ids("Observation?shoe-size=y") == "o0 o1 o2 outcome")
             try fhir.service.apply(
                 TxnRequest(success: [
                     .put(

@@ -23,6 +23,12 @@ import Testing
         mutating func word() -> String {
             pick("a", "ab", "Ab", "áb c", "b", String(repeating: "x", count: 300) + pick("y", "z"))
         }
+        mutating func name() -> String {
+            (0...below(3)).map { _ in
+                pick("a", "ab", "Áb", "b", "1", "a1", "1b", String(repeating: "x", count: 31))
+                    + pick("", "", " ", "-", "’", "–", ". ")
+            }.joined()
+        }
         mutating func prefix() -> String {
             pick("", "eq", "ne", "gt", "lt", "ge", "le", "sa", "eb", "ap")
         }
@@ -34,7 +40,7 @@ import Testing
             let coding =
                 "{" + pick("", "'system':'urn:a',", "'system':'urn:b',") + "'code':'\(word())'}"
             guard below(4) > 0 else {
-                return "Patient/\(patient()) 'name':[{'family':'\(word())','given':['\(word())']}]"
+                return "Patient/\(patient()) 'name':[{'family':'\(name())','given':['\(word())']}]"
                     + pick("", ",'gender':'male'", ",'gender':'other'")
             }
             let time = pick(
@@ -42,7 +48,7 @@ import Testing
                 ",'effectivePeriod':{'end':'\(date())'}",
                 ",'effectivePeriod':{'start':'\(date())','end':'\(date())'}")
             let quantity =
-                "{'value':\(number())\(pick("", "", ",'comparator':'>'")),'system':'http://unitsofmeasure.org','code':'\(unit())'}"
+                "{'value':\(number())\(pick("", ",'comparator':'\(pick(">", "<", ">=", "<="))'")),'system':'http://unitsofmeasure.org','code':'\(unit())'}"
             let reference =
                 pick(
                     "Patient/", "Patient/", "Group/", "http://h/fhir/Patient/", "http://o/Patient/")
@@ -60,6 +66,7 @@ import Testing
                 case 1:
                     let (name, value) = item(of: "Observation")
                     return ("_has:Observation:subject:" + name, value)
+                case 2, 3: return (pick("name", "family", "family:contains"), name())
                 default: return ("name" + pick("", ":exact", ":contains"), word())
                 }
             }
@@ -79,7 +86,7 @@ import Testing
                     pick("subject", "patient"),
                     pick("", "Patient/", "http://o/Patient/") + patient()
                 )
-            case 8: return ("subject:Patient.name", word())
+            case 8: return ("subject:Patient.name", pick(word(), name()))
             case 9: return ("code-value-quantity", token() + "$" + prefix() + number())
             case 10:
                 return ("_lastUpdated", prefix() + "2024-03-01T00:0\(below(3)):\(10 + below(50))Z")
@@ -95,10 +102,12 @@ import Testing
         settings.validation = .off
         try await withFHIR(settings) { fhir in
             var chance = Chance(generator: SeededGenerator(seed: seed))
+            // Even seeds begin with the terms of version 2, and are searched while they are replaced.
+            if seed % 2 == 0 { fhir.service.setClusterLevel(.two) }
             for _ in 0..<30 { try await fhir.store(chance.resource()) }
             try await fhir.index(recordsMax: 7)
             var nonEmpty = 0
-            for _ in 0..<5 {
+            for round in 0..<5 {
                 let past = try fhir.service.reader().revision
                 for _ in 0..<12 {
                     try await fhir.store(chance.resource())
@@ -114,7 +123,12 @@ import Testing
                             TxnRequest(success: [.put(PutRequest(key: key, value: record.value))]))
                     }
                 }
-                if chance.below(2) == 0 { try await fhir.index() }
+                if round == 1 {
+                    fhir.service.setClusterLevel(.three)
+                    try await fhir.index(steps: 3, recordsMax: 7)
+                } else if round == 3 || chance.below(2) == 0 {
+                    try await fhir.index()
+                }
                 let reader = try fhir.service.reader()
                 let revision = chance.below(2) == 0 ? past : nil
                 // Small limits make the search probe, stream, and evaluate chains lazily.
@@ -125,6 +139,8 @@ import Testing
                 let indexed = try SearchView(reader, at: revision, limits: limits)
                 let plain = try SearchView(reader, at: revision)
                 plain.ignoreIndex()
+                indexed.matchesWholeNames = round == 4
+                plain.matchesWholeNames = round == 4
                 try #require(indexed.isIndexed)
                 for _ in 0..<120 {
                     let type = chance.pick("Observation", "Observation", "Observation", "Patient")

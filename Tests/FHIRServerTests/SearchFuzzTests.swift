@@ -9,14 +9,15 @@ import Testing
     }
 
     @Test func theIndexAgreesWithAScanOnMutatedQueries() throws {
-        let queries = SearchRuleTests.rules.split(separator: "\n").map {
+        let rules = [SearchRuleTests.rules, NameSearchTests.rules, BundleChainTests.rules]
+        let queries = rules.flatMap { $0.split(separator: "\n") }.map {
             Array($0.split(separator: " ->")[0].utf8)
         }
-        let symbols = Array("|,$\\:.&=-e019 (\"/\0é".utf8)
+        let symbols = Array("|,$\\:.&=-e019 (\"/\0é'’".utf8)
         var generator = SeededGenerator(seed: 1)
         func below(_ count: Int) -> Int { Int(generator.next() % UInt64(count)) }
         var (matching, rejected) = (0, 0)
-        for _ in 0..<1_500 {
+        for _ in 0..<2_000 {
             var query = queries[below(queries.count)]
             for _ in 0...below(2) {
                 // Most changes are near the end, in the value, so that the parameter is still known.

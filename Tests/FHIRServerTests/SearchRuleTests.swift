@@ -73,7 +73,8 @@ import Testing
         Patient?_content=(a -> 400
         Patient?_filter=x -> 400
         Patient?subject=x -> 400
-        Patient?nmae=x&active=true -> ada outcome
+        Patient?nmae=x&active=true -> 400
+        Patient?shoe-size=x&active=true -> ada outcome
         Observation?status=http://hl7.org/fhir/observation-status|corrected -> k2
         Observation?code=K&status=final,amended -> k1
         Observation?code:text=pressure -> bp
@@ -84,7 +85,14 @@ import Testing
         Observation?code:below=urn:lab|chem -> k1 k2
         Observation?code:above=urn:lab|chem ->
         Observation?code:below=http://snomed.info/sct|1 -> 400
+        Observation?code:below=chem -> 400
+        Observation?code:below=|chem -> 400
+        Observation?code:below=text/xml -> 400
+        Observation?code:above=K -> 400
+        Observation?status:below=amended -> k2
+        Observation?status:above=corrected -> k2
         DocumentReference?contenttype:below=text/xml -> d
+        DocumentReference?contenttype:below=text -> d
         Observation?date=2024 -> k2 bp
         Observation?date=2024-06-01T10:00:00+01:00 -> k2
         Observation?date=2024-02 ->
@@ -97,6 +105,16 @@ import Testing
         Observation?date=ap2024-01-02 -> k1
         Observation?date=yesterday -> 400
         Encounter?date=gt2099 -> open
+        Encounter?date=ge2023-05-12 -> closed open
+        Encounter?date=ge2023-05-13 -> open
+        Encounter?date=le2023-05-10 -> closed
+        Encounter?date=le2023-05-09 ->
+        Encounter?date=le2024-01-01 -> closed open
+        Observation?date=ge2024-02-01&date=le2024-02-29 -> bp
+        Observation?date=ge2024-03&date=le2024-03 -> bp
+        Patient?birthdate=ge1951-12-31&gender=male -> ben
+        Patient?birthdate=le1951-01-01 -> ben
+        Patient?_has:Encounter:patient:date=le2023-05-10 -> ada
         Encounter?date=lt2023-05-11 -> closed
         RiskAssessment?probability=0.10 -> low
         RiskAssessment?probability=0.100 ->
@@ -181,14 +199,33 @@ import Testing
         try await withFHIR(FHIRServerSettings()) { fhir in
             if isIndexed { try await fhir.index() }
             try await fhir.store(Self.ward)
-            for rule in Self.rules.split(separator: "\n") {
-                let arrow = try #require(rule.firstRange(of: " ->"))
-                let query = String(rule[..<arrow.lowerBound]).replacing("\"", with: "%22")
-                    .replacing("[", with: "%5B").replacing("]", with: "%5D")
-                #expect(
-                    try await fhir.ids(query) == rule[arrow.upperBound...].drop { $0 == " " },
-                    "\(rule)")
+            try await fhir.expect(rules: Self.rules)
+        }
+    }
+
+    @Test(arguments: [true, false]) func aComparatorBoundsAQuantity(isIndexed: Bool) async throws {
+        try await withFHIR { fhir in
+            if isIndexed { try await fhir.index() }
+            for (id, comparator) in [("gt", ">"), ("ge", ">="), ("lt", "<"), ("le", "<=")] {
+                try await fhir.store(
+                    "Observation/\(id) 'code':{'coding':[{'code':'c'}]},'valueQuantity':"
+                        + "{'value':60,'comparator':'\(comparator)',\(Self.ucum),'code':'g'}")
             }
+            try await fhir.expect(
+                rules: """
+                    Observation?value-quantity=60 ->
+                    Observation?value-quantity=ne60 -> gt ge lt le
+                    Observation?value-quantity=le60 -> ge lt le
+                    Observation?value-quantity=ge60 -> gt ge le
+                    Observation?value-quantity=lt60 -> lt le
+                    Observation?value-quantity=gt60 -> gt ge
+                    Observation?value-quantity=sa60 -> gt
+                    Observation?value-quantity=eb60 -> lt
+                    Observation?value-quantity=le61 -> gt ge lt le
+                    Observation?value-quantity=ap100 -> gt ge
+                    Observation?value-quantity=le60000|http://unitsofmeasure.org|mg -> ge lt le
+                    Observation?code-value-quantity=c$le60 -> ge lt le
+                    """)
         }
     }
 
@@ -218,10 +255,11 @@ import Testing
 
     @Test func unknownParametersAreRejectedIfTheOperatorSaysSo() async throws {
         try await withIndexedFHIR({ $0.isStrictByDefault = true }) { fhir in
-            let reply = try await fhir.get("Patient?nmae=x")
+            let reply = try await fhir.get("Patient?shoe=x")
             #expect(reply.status == 400)
+            #expect(try await fhir.get("Patient?_count=0&_totalMethod=count").body["total"] == 0)
             #expect(
-                try await fhir.get("Patient?nmae=x", ["Prefer": "handling=lenient"]).status == 200)
+                try await fhir.get("Patient?shoe=x", ["Prefer": "handling=lenient"]).status == 200)
         }
     }
 }

@@ -41,7 +41,7 @@ import Testing
         ("family=muller", ["a", "b"]),
         ("family=M%C3%9CLL", ["a", "b"]),
         ("family=u", []),
-        ("family=smith", ["d"]),
+        ("family=smith", ["b", "d"]),
         ("family=lukasz", ["e"]),
         ("family=muller&given=jorg", ["a"]),
         ("given=pet", ["a", "c"]),
@@ -258,7 +258,7 @@ import Testing
             for id in ["a", "b", "c"] { _ = try await fhir.put("Patient/\(id)", patient(id)) }
             fhir.service.limitQueries(toPlaces: 1)
             var found: [[String]] = []
-            var next: String? = "Patient?family=chalmers"
+            var next: String? = "Patient?family:exact=Chalmers"
             while let path = next {
                 let page = try await fhir.get(path)
                 try #require(page.status == 200 && found.count < 9)

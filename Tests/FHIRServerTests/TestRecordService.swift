@@ -24,6 +24,7 @@ final class TestRecordService: RecordService {
         /// The operations that each command applied, for `expunge`.
         var journal: [[Operation]] = []
         var ticketless = 0
+        var level = ClusterLevel.latest
     }
 
     private let current: Mutex<RecordStore>
@@ -113,8 +114,10 @@ final class TestRecordService: RecordService {
 
     var status: RecordServiceStatus {
         RecordServiceStatus(
-            isLeader: true, appliedIndex: store.appliedIndex, supportsDerivedIndex: true)
+            isLeader: true, appliedIndex: store.appliedIndex, clusterLevel: state.withLock(\.level))
     }
+
+    func setClusterLevel(_ level: ClusterLevel) { state.withLock { $0.level = level } }
 
     func submit(_ command: DerivedCommand) async throws(RecordServiceError) -> AppliedTxn? {
         guard case .txn(let txn, _, _, _) = command else {

@@ -18,6 +18,7 @@ import Testing
         "_summary=some", "_total=some", "_elements=nothing", "_contained=true",
         "_containedType=contained", "_since=soon",
         "_at=soon", "_count:x=1", "patient=", "subject=other", "Patient=other", "%20patient=other",
+        "patinet=other", "patinet.name=x", "clinicalStatus=active", "_cuont=1", "_sumary=true",
     ])
     func isRejectedByEveryInteraction(parameter: String) async throws {
         try await withFHIR { fhir in
@@ -100,6 +101,31 @@ import Testing
                 $0["response"]?["outcome"]?["issue"]?.array?.first?["severity"]?.string
             }
             #expect(severities == ["warning", "warning"])
+        }
+    }
+
+    @Test(arguments: [
+        ("Observation?patinet=ada", "patient"), ("Observation?patients:missing=true", "patient"),
+        ("Patient?birthDate=1970", "birthdate"), ("Patient?birth_date=1970", "birthdate"),
+        ("Patient?idnetifer=1", "identifier"), ("Patient?id=1", "_id"),
+        ("Patient?_Count=1", "_count"), ("Patient?_cout=1", "_count"),
+        ("Patient?lastUpdated=2024", "_lastUpdated"), ("Patient?patinet=ada", "patient"),
+        ("Patient/ada/Observation?cdoe=1", "code"), ("?_tpye=Patient", "_type"),
+        ("Patient/_history?_snice=2024", "_since"),
+    ])
+    func aNearMissIsRejectedWithASuggestion(query: String, meant: String) async throws {
+        try await withFHIR { fhir in
+            let reply = try await fhir.get(query, ["Prefer": "handling=lenient"])
+            #expect(reply.status == 400)
+            #expect(reply.issue.diagnostics?.contains("Did you mean '\(meant)'?") == true)
+        }
+    }
+
+    @Test(arguments: ["_", "page", "limit", "nocache", "_offset", "utm_source", "api-key"])
+    func anUnrelatedNameIsNoNearMiss(name: String) async throws {
+        try await withFHIR { fhir in
+            let found = try await fhir.ids("Observation?\(name)=1")
+            #expect(found == "outcome")
         }
     }
 

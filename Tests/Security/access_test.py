@@ -51,7 +51,7 @@ def enabling(checks, cluster, binaries):
         anonymous.put(b"a/before", b"1")
         watch = Watch(anonymous)
         watch.create(b"a/")
-        processes.wait_until("level 2", lambda: Spinectl(binaries).json("upgrade", "status", *endpoints(cluster))["level"] == 2, 60)
+        processes.wait_until("level 2", lambda: Spinectl(binaries).json("upgrade", "status", *endpoints(cluster))["level"] >= 2, 60)
         spy = auth.connect(cluster.nodes[1].endpoint, None, "system")
         spy_watch, spy_feed = Watch(spy), spy.feed(key=b"auth/policy", timeout=120)
         spy_watch.create(b"auth/")
