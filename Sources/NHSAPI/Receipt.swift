@@ -32,8 +32,11 @@ struct Receipt: Sendable {
         return (id, record.modRevision)
     }
 
-    func add(to changes: inout ResourceStore.Changes, id: String) {
-        changes.require(key, at: nil)
+    /// - Parameter version: that of the outcome that it replaces; nil if there is none.
+    func add(
+        to changes: inout ResourceStore.Changes, id: String, replacing version: Revision? = nil
+    ) {
+        changes.require(key, at: version)
         changes.put(record: key, ["digest": .string(digest), "id": .string(id)])
     }
 

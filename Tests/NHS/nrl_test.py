@@ -34,6 +34,14 @@ def check_reads(checks, ours, theirs, consumer, fhir):
             bundle = search(about(number, _summary="count")).ok().json
             assert bundle["total"] == 3 and "entry" not in bundle, bundle
 
+    with checks.check("a search has a self link with its parameters"):
+        filters = {"custodian:identifier": f"{p.ODS}|{n.OURS}", "type": f"{SNOMED}|{n.CRISIS_PLAN}",
+                   "category": f"{SNOMED}|{n.OBSERVATIONS},{SNOMED}|{n.CARE_PLAN}", "_summary": "count"}
+        for nrl, parameters in ((ours, about(number)), (consumer, about(p.number())), (consumer, about(number, **filters))):
+            url = f"{nrl.base}/DocumentReference?" + "&".join(f"{name}={value}" for name, value in parameters.items())
+            for search in (nrl.search, nrl.search_by_post):
+                assert search(parameters).ok().json.get("link") == [{"relation": "self", "url": url}]
+
     with checks.check("invalid search parameters are rejected"):
         for parameters in ({}, about(p.INVALID_NUMBER), {"subject:identifier": number}, about(number, pets="cat"),
                            about(number, type="plan"), about(number, category=f"{SNOMED}|1"),

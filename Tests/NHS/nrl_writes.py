@@ -59,13 +59,50 @@ def check_changes(checks, ours, theirs, fhir):
         ours.create(pointer(number), {"Content-Type": "application/fhir+xml"}).error(400, "BAD_REQUEST", "Content-Type")
         assert ours.search(about(number)).ids == [target] and fhir.versions(f"DocumentReference/{target}") == 1
 
-    with checks.check("a repeated create writes nothing, even after the pointer is deleted"):
+    with checks.check("a repeated create writes nothing"):
         number = p.number()
         for headers in ({"X-Correlation-ID": new_id()}, {"X-Request-ID": new_id()}):
             created, = set(together([lambda headers=headers: ours.add(pointer(number), headers)] * 4))
             assert ours.search(about(number)).ids == [created]
             ours.delete(created).ok()
-            assert ours.add(pointer(number), headers) == created and ours.search(about(number)).ids == []
+
+    with checks.check("a repeated X-Request-ID neither restores a deleted pointer nor reports success"):
+        for more in ({}, {"X-Correlation-ID": new_id()}):
+            number, headers = p.number(), {"X-Request-ID": new_id()} | more
+            created = ours.add(pointer(number), headers)
+            ours.delete(created).ok()
+            ours.create(pointer(number), headers).error(404, "RESOURCE_NOT_FOUND", "new X-Request-ID")
+            assert ours.search(about(number)).ids == []
+
+    for event, undo in (("deleted", lambda number, target: ours.delete(target).ok()),
+                        ("superseded", lambda number, target: ours.add(pointer(number, replaces=[target]))),
+                        ("changed", lambda number, target: ours.update(target, pointer(number, id=target, docStatus="final")).ok())):
+        with checks.check(f"the same X-Correlation-ID creates a pointer again, once, after the first was {event}"):
+            number, headers = p.number(), {"X-Correlation-ID": new_id()}
+            first = ours.add(pointer(number), headers)
+            undo(number, first)
+            others = ours.search(about(number)).ids
+            second, = set(together([lambda number=number, headers=headers: ours.add(pointer(number), headers)] * 4))
+            assert second != first and ours.search(about(number)).ids == [second, *others]
+
+    with checks.check("an update keeps the stored security labels and tags"):
+        number, headers = p.number(), {"X-Correlation-ID": new_id()}
+        old, new = ({"system": "https://example.org/tags", "code": code} for code in ("old", "new"))
+        body = pointer(number, meta=p.security("R") | {"tag": [old]})
+        target = ours.add(body, headers)
+        for sent, tags in (({}, [old]), ({"meta": {"tag": [new]}}, [new, old]), ({"meta": body["meta"]}, [old, new])):
+            ours.update(target, pointer(number, id=target) | sent).ok()
+            meta = ours.read(target).json["meta"]
+            assert (meta.get("security"), meta.get("tag")) == (body["meta"]["security"], tags), meta
+        assert ours.add(body, headers) == target
+
+    with checks.check("a pointer that is tagged SUBSETTED is neither created nor updated"):
+        number = p.number()
+        target = ours.add(pointer(number, description="Crisis plan"))
+        partial = fhir.get(f"DocumentReference/{target}?_elements=subject,custodian,author,type,category,context")
+        for response in (ours.create(partial), ours.update(target, partial)):
+            response.error(*UNPROCESSABLE, naming="SUBSETTED")
+        assert [found["description"] for found in ours.search(about(number)).resources] == ["Crisis plan"]
 
     with checks.check("different pointers may share an X-Correlation-ID"):
         number, headers = p.number(), {"X-Correlation-ID": "one admission"}
@@ -117,7 +154,9 @@ def check_supersede(checks, ours, consumer):
         kept, *old = [ours.add(pointer(number)) for _ in range(3)]
         new = ours.add(pointer(number, replaces=old), headers)
         assert ours.add(pointer(number, replaces=old), headers) == new
+        assert ours.create(pointer(number, replaces=old), headers).code == "RESOURCE_SUPERSEDED"
         assert consumer.search(about(number)).ids == [new, kept]
+        assert ours.create(pointer(number, replaces=[kept])).ok(201).code == "RESOURCE_SUPERSEDED"
         consumer.read(old[0]).error(404, "RESOURCE_NOT_FOUND")
         ours.update(new, ours.read(new).json | {"docStatus": "final"}).ok()
 

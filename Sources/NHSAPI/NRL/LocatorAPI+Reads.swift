@@ -42,8 +42,13 @@ extension LocatorAPI {
                     "resource": pointer.shown,
                 ]
             }
+            let link: JSONValue = [
+                "relation": "self",
+                "url": .string("\(request.base)/DocumentReference?\(query.text)"),
+            ]
             let bundle: JSONValue = [
                 "resourceType": "Bundle", "type": "searchset", "total": .number("\(found.count)"),
+                "link": [link],
             ]
             return FacadeResponse(
                 200, bundle.with("entry", items: query.isCountOnly ? [] : entries))

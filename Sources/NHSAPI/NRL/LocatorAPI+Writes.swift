@@ -15,29 +15,24 @@ extension LocatorAPI {
                 guard ResourceID.isValid(id) else { throw Self.notFound(id) }
                 try call.requireOwn(id)
             }
-            // The body is part of the identity, because one correlation ID can span several requests.
-            let repeatable = call.request.header("X-Correlation-ID") ?? call.requestID
-            let receipt = try Receipt(
-                identity: [
-                    "nrl", call.request.owner, repeatable,
-                    String(decoding: body.serialized(), as: UTF8.self),
-                ],
-                content: [])
+            let receipts = try PointerReceipts(call, body: body)
             let id = "\(call.organisation)-\(store.newID())"
             let resource = pointer.created(id: id, date: Moment.instant(microseconds: store.now))
             for _ in 0..<ServiceError.attemptsMax {
-                let (earlier, removals) = try await store.read { view in
-                    let earlier = try receipt.outcome(in: view)?.id
-                    return (
-                        earlier, earlier == nil ? try Self.superseding(pointer, in: view) : .init()
-                    )
+                let (earlier, prepared) = try await store.read {
+                    view -> (String?, ResourceStore.Changes) in
+                    if let earlier = try receipts.earlierID(of: pointer, in: view) {
+                        return (earlier, .init())
+                    }
+                    var changes = try Self.superseding(pointer, in: view)
+                    try receipts.add(to: &changes, id: id, in: view)
+                    return (nil, changes)
                 }
-                if let earlier { return Self.created(earlier, call) }
-                var changes = removals
+                if let earlier { return Self.created(earlier, pointer, call) }
+                var changes = prepared
                 changes.require(Self.key(id), at: nil)
                 try changes.put(resource, type: "DocumentReference", id: id, method: "POST")
-                receipt.add(to: &changes, id: id)
-                if try await store.commit(changes) != nil { return Self.created(id, call) }
+                if try await store.commit(changes) != nil { return Self.created(id, pointer, call) }
             }
             throw ServiceError.contended
         }
@@ -120,9 +115,13 @@ extension LocatorAPI {
         return changes
     }
 
-    private static func created(_ id: String, _ call: Call) -> FacadeResponse {
-        FacadeResponse(
-            201, outcome("NRLF-ResponseCode", "RESOURCE_CREATED", "Resource created"),
+    private static func created(_ id: String, _ pointer: Pointer, _ call: Call) -> FacadeResponse {
+        let (code, display) =
+            pointer.superseded.isEmpty
+            ? ("RESOURCE_CREATED", "Resource created")
+            : ("RESOURCE_SUPERSEDED", "Resource created and resource(s) deleted")
+        return FacadeResponse(
+            201, outcome("NRLF-ResponseCode", code, display),
             headers: ["Location": "\(call.request.base)/DocumentReference/\(id)"])
     }
 

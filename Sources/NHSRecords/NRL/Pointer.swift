@@ -51,7 +51,8 @@ package struct Pointer: Sendable {
         Self.tagged(resource.withID(id).with("date", .string(date)))
     }
 
-    /// The resource to store in place of `previous`. A missing `date` keeps its value.
+    /// The resource to store in place of `previous`. A missing `date` keeps its value, and the stored security
+    /// labels and tags stay.
     package func replacing(_ previous: Pointer) throws(ServiceError) -> JSONValue {
         let updated =
             resource["date"] == nil ? resource.with("date", previous.resource["date"]) : resource
@@ -69,7 +70,24 @@ package struct Pointer: Sendable {
                 .unprocessable, "An update cannot supersede a pointer. Create a new pointer instead"
             )
         }
-        return Self.tagged(updated)
+        var meta = updated["meta"] ?? [:]
+        for list in ["security", "tag"] {
+            let sent = Set(meta.items(list).map(Self.identity))
+            // The new body is whole, so a stored SUBSETTED is no longer true.
+            let kept = (previous.resource["meta"]?.items(list) ?? []).filter {
+                !sent.contains(Self.identity($0)) && !Self.isSubsetted($0)
+            }
+            meta = meta.with(list, items: meta.items(list) + kept)
+        }
+        return Self.tagged(updated.with("meta", meta))
+    }
+
+    /// Whether they are equal apart from `id`, `date` and `meta`, which a producer does not control.
+    package func hasSameContent(as other: Pointer) -> Bool {
+        func content(_ pointer: Pointer) -> JSONValue {
+            pointer.resource.with("id", nil).with("date", nil).with("meta", nil)
+        }
+        return content(self).isEquivalent(to: content(other))
     }
 
     /// The pointer as the APIs return it.
@@ -84,6 +102,13 @@ package struct Pointer: Sendable {
         let own: JSONValue = ["system": .string(tag.system), "code": .string(tag.code)]
         return resource.with(
             "meta", meta.with("tag", items: meta.items("tag").filter { !isTag($0) } + [own]))
+    }
+
+    /// The mark of a resource from which `_summary` or `_elements` has removed elements.
+    static func isSubsetted(_ coding: JSONValue) -> Bool { coding["code"] == "SUBSETTED" }
+
+    private static func identity(_ coding: JSONValue) -> [String?] {
+        [coding["system"]?.string, coding["code"]?.string]
     }
 
     private static func isTag(_ coding: JSONValue) -> Bool {

@@ -91,6 +91,22 @@ package struct PointerQuery: Sendable {
         return pairs
     }
 
+    /// The parameters for a `self` link, in the national service's order. Like that service's, they are not
+    /// percent-encoded; every value has been checked.
+    package var text: String {
+        var parts = ["subject:identifier=\(NHSNumber.system)|\(subject)"]
+        let filters = [
+            ("custodian:identifier", PatientShapes.odsSystem, custodians),
+            ("type", PointerRules.snomed, types), ("category", PointerRules.snomed, categories),
+        ]
+        for case (let name, let system, let codes?) in filters {
+            let tokens = codes.sorted().map { "\(system)|\($0)" }
+            parts.append("\(name)=\(tokens.joined(separator: ","))")
+        }
+        if isCountOnly { parts.append("_summary=count") }
+        return parts.joined(separator: "&")
+    }
+
     package func matches(_ pointer: Pointer) -> Bool {
         pointer.subject == subject && types?.contains(pointer.type) != false
             && categories?.contains(pointer.category) != false

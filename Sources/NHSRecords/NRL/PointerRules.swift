@@ -28,6 +28,7 @@ enum PointerRules {
     private static let mechanism =
         england + "StructureDefinition/Extension-England-NRLRetrievalMechanism"
     private static let text = Shape.text(2_000)
+    private static let labels = Shape.list(.any, 0...Int.max)
 
     private static let concept = Shape.object(
         [
@@ -63,7 +64,7 @@ enum PointerRules {
     static let shape = Shape.object(
         [
             "resourceType": .code(["DocumentReference"]), "id": text,
-            "meta": .object([:], isOpen: true),
+            "meta": .object(["security": labels, "tag": labels], isOpen: true),
             "implicitRules": .any, "language": .any, "masterIdentifier": .any, "identifier": .any,
             "status": .code(["current"]), "docStatus": .any, "type": concept,
             "category": .list(concept, 1...1),
@@ -87,6 +88,10 @@ enum PointerRules {
             if !holds { throw ServiceError(.unprocessable, rule()) }
         }
         let resource = pointer.resource
+        let meta = resource["meta"] ?? [:]
+        try require(
+            !(meta.items("tag") + meta.items("security")).contains(where: Pointer.isSubsetted),
+            "The pointer is tagged SUBSETTED, so it lacks elements. Send the whole pointer")
         let author = resource.items("author").first?["identifier"]?["value"]?.string ?? ""
         try require(
             NHSNumber.isValid(pointer.subject),
