@@ -11,6 +11,8 @@ package struct ServiceError: Error, Equatable, Sendable {
         case badRequest = "BAD_REQUEST"
         case forbiddenUpdate = "FORBIDDEN_UPDATE"
         case internalError = "INTERNAL_SERVER_ERROR"
+        case invalidCreate = "INVALID_CREATE"
+        case invalidMethod = "INVALID_METHOD"
         case invalidParameter = "INVALID_PARAMETER"
         case invalidResourceID = "INVALID_RESOURCE_ID"
         case invalidSearchData = "INVALID_SEARCH_DATA"
@@ -72,6 +74,8 @@ extension ServiceError.Code {
         case .badRequest: (400, "invalid", "Bad request")
         case .forbiddenUpdate: (403, "forbidden", "Update is forbidden")
         case .internalError: (500, "exception", "Internal server error")
+        case .invalidCreate: (400, "value", "Patient create data is invalid")
+        case .invalidMethod: (403, "structure", "The access mode does not allow this method")
         case .invalidParameter: (400, "invalid", "Invalid search parameter")
         case .invalidResourceID: (400, "value", "Resource Id is invalid")
         case .invalidSearchData: (400, "value", "Search data is invalid")

@@ -42,7 +42,7 @@ func fuzzNHS(_ bytes: [UInt8]) -> (broken: String?, isAccepted: Bool) {
     if let created = try? PatientUpdate.create(pair[0], context) {
         let patient = PatientUpdate.numbered(created.patient, "9990000018")
         guard let check = DuplicateCheck(patient), let tree = patient.object,
-            check.isDuplicate(Demographics(tree))
+            check.isDuplicate(Demographics(tree), survivor: Demographics(tree))
         else { return ("a new patient is a duplicate of itself", true) }
         return (isValid(patient) ? nil : "a new patient is valid", true)
     }
@@ -51,7 +51,7 @@ func fuzzNHS(_ bytes: [UInt8]) -> (broken: String?, isAccepted: Bool) {
             return (nil, true)
         }
         guard let query = try? PatientQuery(parameters) else { return (nil, false) }
-        let score = query.trace.score(of: Demographics(stored)) ?? 1
+        let score = query.trace.score(of: Demographics(stored), at: context.now) ?? 1
         return (score > 0 && score <= 1 ? nil : "a score is above 0 and at most 1", true)
     }
     guard let pointer = try? Pointer(submitted: pair[0]) else { return (nil, false) }

@@ -113,7 +113,7 @@ import Testing
             let long = String(repeating: "Ab", count: 60)
             let names = [
                 "Smith", "Smyth", "Smith-Hale", "Ada", "Adam", "Thomas", "O’Neil", "ONeill", "Ó",
-                "李", "Åda", long,
+                "李", "Åda", "OʼNeil", "Smith–Hale", long,
             ]
             let (dates, postcodes) = (
                 ["1984-01-31", "1984-02-01", "1984", "1969-12-31"], ["LS1 6AE", "ls16ab", "M1 1AA"]
@@ -124,7 +124,7 @@ import Testing
                 let name = (0..<2).map { index -> JSONValue in
                     [
                         "use": index == 0 ? "usual" : "old", "family": .string(pick(names)),
-                        "given": [.string(pick(names))],
+                        "given": [.string(pick(names)), .string(pick(names))],
                     ]
                 }
                 let patient: JSONValue = [
@@ -150,7 +150,8 @@ import Testing
                 let isFuzzy = Bool.random(using: &random)
                 let wanted =
                     names.dropLast()
-                    + (isFuzzy ? ["Smiht", "Tomas"] : ["Sm*", "Sm*th", "ad*", "Ab*b", "o'neil"])
+                    + (isFuzzy
+                        ? ["Smiht", "Tomas"] : ["Sm*", "Sm*th", "ad*", "Ab*b", "o'neil", "o‘n*"])
                 var items = [("family", pick(Array(wanted))), ("_fuzzy-match", "\(isFuzzy)")]
                 items.append(("birthdate", pick(["eq1984-01-31", "ge1984-01-01", "le1984-01-01"])))
                 let optional = [
@@ -161,13 +162,18 @@ import Testing
                 items += optional.filter {
                     $0.0 == "given" && isFuzzy || Int.random(in: 0..<4, using: &random) == 0
                 }
+                if isFuzzy, items.contains(where: { $0.0 == "address-postalcode" }),
+                    Bool.random(using: &random)
+                {
+                    items[0] = ("gender", "female")
+                }
                 let trace = try PatientQuery(items).trace
                 let results = try await fhir.service.read(linearizable: true) { reader in
                     let found = [true, false].map { usesIndex -> [String: Double]? in
                         guard let view = try? SearchView(reader), view.isIndexed else { return nil }
                         if !usesIndex { view.ignoreIndex() }
                         var scores: [String: Double] = [:]
-                        let done: Void? = try? view.trace(trace) { patient, _, score in
+                        let done: Void? = try? view.trace(trace, at: 0) { patient, _, score in
                             scores[patient.key.id] = score
                             return true
                         }

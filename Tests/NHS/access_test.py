@@ -115,8 +115,8 @@ def check_pds_modes(checks, site):
         assert pds.search(f"{both}&given=Ada").ids == pds.search(f"{both}&given=Ada&_max-results=1").ids == [own]
         pds.search(both).error(200, "TOO_MANY_MATCHES")
         pds.search(f"{both}&_max-results=2").error(403, "INVALID_VALUE")
-        pds.update(own, MALE).error(401, "ACCESS_DENIED")
-        pds.create(p.registration()).error(401, "ACCESS_DENIED")
+        pds.update(own, MALE).error(403, "INVALID_METHOD", WORKER)
+        pds.create(p.registration()).error(403, "INVALID_METHOD", WORKER)
         assert len(site.pds(f"{APPLICATION} {WORKER}").search(both).ids) == 2
 
     pds = site.pds(PATIENT, patient=own)
@@ -128,7 +128,7 @@ def check_pds_modes(checks, site):
                 response.error(403, "ACCESS_DENIED")
             assert pds.related(other).status in (401, 403)
         assert pds.search(both).status in (401, 403)
-        pds.create(p.registration()).error(403, "ACCESS_DENIED")
+        pds.create(p.registration()).error(403, "INVALID_METHOD")
         assert PDS(site.node, site.unchecked_token(PATIENT)).read(own).status in (401, 403)
 
     with checks.check("a patient updates only the listed fields"):
@@ -143,7 +143,7 @@ def check_pds_modes(checks, site):
                         [p.replace("/generalPractitioner/0", p.practice("Y54321") | {"id": "g1"})],
                         [p.add("/deceasedDateTime", "2020-01-01T00:00:00+00:00"), p.add("/extension/-", p.death_notice())],
                         [p.test("/telecom/0/id", "t1"), p.remove("/telecom/0")]):
-            pds.update(own, patches).error(403)
+            pds.update(own, patches).error(400, "INVALID_UPDATE", "patient access")
         partial = [p.replace("/telecom/1/id", "t2"), p.replace("/telecom/1/value", "ada@example.org")]
         assert pds.update(own, partial).status in (400, 403)
         assert site.fhir.versions(f"Patient/{own}") == 2
@@ -210,7 +210,7 @@ def check_operations(checks, site):
             assert not [name for name in interactions.split() if f"FHIR/{name}" not in events.replace("\\/", "/")], events
 
     with checks.check("a denial is audited"):
-        site.pds(APPLICATION, subject="denied").create(p.registration()).error(401)
+        site.pds(APPLICATION, subject="denied").create(p.registration()).error(403)
         assert "pds-create" in site.root("audit", "search", "--actor", "jwt:denied", "--kind", "denied")
 
     with checks.check("metrics count each interaction by status"):

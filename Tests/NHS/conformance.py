@@ -7,13 +7,20 @@ import descriptions
 
 # docs/reference/nrl.md: "A search that finds nothing returns an empty bundle, never 404."
 NEVER_RETURNED = {("producer", "searchDocumentReference", 404, "RESOURCE_NOT_FOUND"),
-                  ("producer", "searchPostDocumentReference", 404, "RESOURCE_NOT_FOUND")}
+                  ("producer", "searchPostDocumentReference", 404, "RESOURCE_NOT_FOUND"),
+                  # The national service's tests expect INVALID_METHOD instead.
+                  ("pds", "create-patient", 403, "ACCESS_DENIED")}
 # Any operation can be oversized, time out, be throttled or find the server not ready.
 ALWAYS_ALLOWED = (408, 413, 429, 503)
 # Errors that the operation's own table lacks.
 ADDED = {
     # The example under that table has it.
     ("pds", "create-patient", 400, "INVALID_UPDATE"),
+    # The national service's tests expect these.
+    ("pds", "create-patient", 400, "INVALID_CREATE"), ("pds", "create-patient", 403, "INVALID_METHOD"),
+    ("pds", "update-patient-partial", 403, "INVALID_METHOD"),
+    # docs/reference/pds.md: a repeated create whose patient has been deleted.
+    ("pds", "create-patient", 404, "RESOURCE_NOT_FOUND"),
     # "Patient cannot perform this action", as for the other operations.
     ("pds", "search-patient", 403, "ACCESS_DENIED"), ("pds", "get-related-people", 403, "ACCESS_DENIED"),
     # docs/reference/nrl.md: another organisation's ODS code, or a pointer type that the credentials do not cover.

@@ -57,6 +57,77 @@ def check_blocks(checks, pds, fhir, ctl):
         assert pds.create(body, headers).ok(201).json["id"] == next(p.numbers(*BLOCK.split("-")))
 
 
+def check_twins(checks, pds, fhir):
+    for first, second in (("Jayden", "Kayden"), ("Daniel", "Daniela"), ("Mohammed,Ali", "Mohammed,Hassan"),
+                          ("Maria", "Maria,Jose"), ("Anna,Maria", "Maria,Anna"), ("Mary Jane", "Mary Anne")):
+        with checks.check(f"the twins {first} and {second} each get a number, and are each found again"):
+            born = p.birthday()
+            bodies = [p.registration("Reid", given, born) for given in (first, second)]
+            numbers = [pds.create(body).ok(201).json["id"] for body in bodies]
+            for body, number in zip(bodies, numbers, strict=True):
+                pds.create(body).error(200, "SINGLE_MATCH", number)
+
+    with checks.check("given names agree regardless of case, accents, spaces and punctuation"):
+        born = p.birthday()
+        number = fhir.put(p.patient("Reid", "Zoë\u2011Anne,D\u2019Arcy", born, address=[p.address()]))
+        for given in ("zoe-anne,D'Arcy", "Zoe,Anne,Darcy"):
+            pds.create(p.registration("Reid", given, born)).error(200, "SINGLE_MATCH", number)
+
+    with checks.check("a former given name, an alias or a superseded record does not make a twin a duplicate"):
+        born = p.birthday()
+        number = fhir.put(p.full_patient("Reid", "Kayden", born))
+        pds.update(number, [p.replace("/name/0", p.name("Reid", "Jayden", id="n1")),
+                            p.add("/name/-", p.name("Reid", "Baby", "temp"))]).ok()
+        fhir.put(p.full_patient("Reid", "Hayden", born, link=p.replaced_by(number)))
+        for given in ("Kayden", "Baby", "Hayden"):
+            pds.create(p.registration("Reid", given, born)).ok(201)
+
+    with checks.check("a former family name still makes a duplicate"):
+        born = p.birthday()
+        number = fhir.put(p.full_patient(born=born, name=[p.name("Garnett"), p.name("Reid", use="maiden")]))
+        pds.create(p.registration("Reid", born=born)).error(200, "SINGLE_MATCH", number)
+
+    with checks.check("a twin without a given name is not given the other's number"):
+        body = p.registration(name=[{"use": "usual", "family": "Reid"}])
+        number = pds.create(body).ok(201).json["id"]
+        assert number not in pds.create(body).error(200, "MULTIPLE_MATCHES", "given name").text
+
+    with checks.check("without a postcode to compare, a similar family name is another person"):
+        born = p.birthday()
+        fhir.put(p.patient("Schmidt", born=born))
+        pds.create(p.registration("Smith", born=born)).ok(201)
+
+
+def check_allocation(checks, pds, fhir):
+    with checks.check("a created patient's number is verified"):
+        number = pds.create(p.registration()).ok(201).json["id"]
+        for found in (pds.read(number).json, fhir.get(f"Patient/{number}")):
+            status, = found["identifier"][0]["extension"]
+            assert status["url"] == p.UK_CORE + "NHSNumberVerificationStatus", status
+            assert status["valueCodeableConcept"]["coding"][0]["code"] == "01", status
+
+    with checks.check("a create drops a blank prefix or suffix"):
+        name, = pds.create(p.registration(name=[p.name(prefix=[""], suffix=[" ", "MBE"])])).ok(201).json["name"]
+        assert "prefix" not in name and name["suffix"] == ["MBE"], name
+
+    for cause, change in (("name/0", {"name": [p.name(period={"start": "2020-01-01", "end": "2021-01-01"})]}),
+                          ("address/0/line", {"address": [p.address(line=["", "23 Mill Lane", " "])]}),
+                          ("email", {"telecom": [p.telecom("ada.example.org", "email")]})):
+        with checks.check(f"a create with an unusable {cause} is INVALID_CREATE"):
+            pds.create(p.registration(**change)).error(400, "INVALID_CREATE", cause)
+
+    with checks.check("one address line is enough to find a duplicate, and no fixed abode needs none"):
+        body = p.registration()
+        number = pds.create(body).ok(201).json["id"]
+        pds.create(body | {"address": [p.address(line=["23 Mill Lane"])]}).error(200, "SINGLE_MATCH", number)
+        pds.create(p.registration(address=[{"use": "home", "postalCode": "ZZ99 3VZ"}])).ok(201)
+
+    with checks.check("a create reports a missing field before any other fault, and the gender 'other' as invalid"):
+        pds.create({"pets": "cat"}).error(400, "MISSING_VALUE", "name")
+        pds.create({"name": {"family": "Reid"}}).error(400, "MISSING_VALUE", "address")
+        pds.create(p.registration(gender="other")).error(400, "INVALID_VALUE", "gender")
+
+
 def check(checks, pds, fhir):
     with checks.check("a created patient can be read, found and updated, and is at /fhir"):
         body = p.registration("Lindqvist", telecom=[p.telecom()])
@@ -73,7 +144,7 @@ def check(checks, pds, fhir):
     with checks.check("a create finds duplicates by the documented rule"):
         born = p.birthday()
         number = pds.create(p.registration("Smith", "Jane", born)).ok(201).json["id"]
-        for same in (p.registration("Smith", "Jane", born), p.registration("SMYTH", "jane,Anne", born, "ls16ae"),
+        for same in (p.registration("Smith", "Jane", born), p.registration("SMYTH", "jane", born, "ls16ae"),
                      p.registration("Smith", "Jane", born, gender="unknown")):
             pds.create(same).error(200, "SINGLE_MATCH", number)
         for other in (p.registration("Smith", "Jane"), p.registration("Smith", "Joan", born),
@@ -83,6 +154,17 @@ def check(checks, pds, fhir):
         homeless = fhir.put(p.patient("Smith", "Jane", born))
         pds.create(p.registration("Smith", "Jane", born, "M1 1AE")).error(200, "SINGLE_MATCH", homeless)
         pds.create(p.registration("Smith", "Jane", born)).error(200, "MULTIPLE_MATCHES")
+
+    check_twins(checks, pds, fhir)
+    check_allocation(checks, pds, fhir)
+
+    with checks.check("a create is not repeated from its receipt once the number is another record's"):
+        body, headers = p.registration(), {"X-Request-ID": new_id()}
+        number = pds.create(body, headers).ok(201).json["id"]
+        assert fhir.request("DELETE", f"Patient/{number}").status in (200, 204)
+        pds.create(body, headers).error(404, "RESOURCE_NOT_FOUND")
+        fhir.put(p.patient("Garnett", id=number))
+        pds.create(body, headers).error(404, "RESOURCE_NOT_FOUND", "deleted")
 
     with checks.check("a repeated create returns the first response"):
         body, headers = p.registration(), {"X-Request-ID": new_id()}

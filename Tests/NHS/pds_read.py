@@ -40,6 +40,24 @@ def check(checks, pds, fhir):
         assert [(a["use"], a["line"]) for a in found["address"]] == [("home", ["1 Quay", "Whitby", "Yorkshire"])], found
         assert "contact" not in found and "generalPractitioner" not in found, found
 
+    with checks.check("the usual name and the home address are first"):
+        ended = {"start": "2000-01-01", "end": "2010-01-01"}
+        names = [p.name("Irwin", use="temp"), p.name("Parker", use="official", period=ended), p.name(use="official")]
+        found = pds.read(fhir.put(p.patient(name=names, address=[p.address(use="billing"), p.address()]))).ok().json
+        assert [name["family"] for name in found["name"]] == ["Okafor", "Irwin"], found
+        assert [address["use"] for address in found["address"]] == ["home", "billing"], found
+
+    with checks.check("a confidential removal reason is shown as ORR, and an update keeps the stored one"):
+        for code, shown in (("AFN", "ORR"), ("SDN", "ORR"), ("SCT", "SCT")):
+            coding = {"system": "https://fhir.nhs.uk/CodeSystem/PDS-RemovalReasonExitCode", "code": code, "display": code}
+            removal = {"url": "https://fhir.nhs.uk/StructureDefinition/Extension-PDS-RemovalFromRegistration",
+                       "extension": [{"url": "removalFromRegistrationCode", "valueCodeableConcept": {"coding": [coding]}}]}
+            number = fhir.put(p.patient(extension=[removal]))
+            for response in (pds.read(number), pds.update(number, [p.add("/extension/-", p.pharmacy())])):
+                reason, = response.ok().json["extension"][0]["extension"][0]["valueCodeableConcept"]["coding"]
+                assert reason["code"] == shown and (code in response.text) == (code == shown), response
+            assert removal in fhir.get(f"Patient/{number}")["extension"]
+
     with checks.check("an invalid, unknown, deleted or missing NHS number is an error"):
         deleted = fhir.put(p.patient())
         assert fhir.request("DELETE", f"Patient/{deleted}").status in (200, 204)

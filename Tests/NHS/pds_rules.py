@@ -44,6 +44,12 @@ REJECTED = [
      [test("/telecom/0/id", "t1"), test("/gender", "female"), remove("/telecom/0")]),
     ("a removal that tests another item", ANY, [test("/telecom/1/id", "t2"), remove("/telecom/0")]),
     ("a removal that tests another property", ANY, drop("/telecom/0", "use", "home")),
+    ("the removal of a given name without the name's id", (400, "INVALID_UPDATE"), [remove("/name/0/given/0")]),
+    ("the removal of a missing suffix", (400, "INVALID_UPDATE"), [test("/name/0/id", "n1"), remove("/name/0/suffix/0")]),
+    ("the removal of a family name", (400, "INVALID_UPDATE"), [test("/name/0/id", "n1"), remove("/name/0/family")]),
+    ("an unknown operation", (400, "INVALID_VALUE"), [{"op": "rename", "path": "/gender"}]),
+    ("a value that only FHIR forbids", (400, "VALIDATION_ERROR"),
+     [add("/contact/-", p.contact() | {"relationship": [p.concept("not a URI", "C")]})]),
     ("the removal of a whole list", ANY, [remove("/telecom")]),
     ("a period without a start", ANY, [alias(period={"end": day()})]),
     ("a period that starts in the future", ANY, [alias(period={"start": day(2)})]),
@@ -69,7 +75,7 @@ REJECTED = [
     ("a contact time of 41 characters", ANY, [add("/extension/-", p.preference("x" * 41))]),
     ("a contact time without a method", ANY, [add("/extension/-", p.preference(method=None))]),
     ("an unknown contact method", ANY, [add("/extension/-", p.preference(method="9"))]),
-    ("the removal of the birth date", EITHER, [remove("/birthDate")]),
+    ("the removal of the birth date", FORBIDDEN, [remove("/birthDate")]),
     ("a birth in the future", ANY, [replace("/birthDate", day(2))]),
     ("an impossible birth date", (400, "INVALID_VALUE"), [replace("/birthDate", "2001-02-29")]),
     ("a partial birth date", ANY, [replace("/birthDate", "2001-02")]),
@@ -102,8 +108,8 @@ REJECTED = [
     ("the removal of the practice", FORBIDDEN, drop("/generalPractitioner/0", "id", "g1")),
     ("a malformed managing organisation", ANY, [add("/managingOrganization", p.practice("y 1"))]),
     *[(f"the birth order {order!r}", ANY, [add("/multipleBirthInteger", order)]) for order in (0, 10, 1.5, "2")],
-    ("a second usual name", ANY, [add("/name/-", p.name("Irwin"))]),
-    ("the removal of the usual name", EITHER, drop("/name/0", "id", "n1")),
+    ("a second usual name", FORBIDDEN, [add("/name/-", p.name("Irwin"))]),
+    ("the removal of the usual name", FORBIDDEN, drop("/name/0", "id", "n1")),
     ("two nicknames", ANY, [alias(use="nickname")] * 2),
     ("another use for a name", EITHER, [replace("/name/0", p.name(use="temp", id="n1"))]),
     ("an official name", ANY, [alias(use="official")]),
@@ -154,6 +160,9 @@ ACCEPTED = [
      "address/0/postalCode", "ZZ99 3VZ"),
     ("a new home after a removal", [*drop("/address/0", "id", "a1"), add("/address/-", p.address("HU1 1AA"))],
      "address/0/postalCode", "HU1 1AA"),
+    ("a new home stays before a holiday home",
+     [add("/address/-", stay(text="Holiday Home")), *drop("/address/0", "id", "a1"), add("/address/-", p.address("HU1 1AA"))],
+     "address/0/postalCode", "HU1 1AA"),
     ("sign language", [add("/extension/-", p.language("q4"))], "extension/2", p.language("q4")),
     ("a contact preference", [add("/extension/-", p.preference("x" * 40))], "extension/2", p.preference("x" * 40)),
     ("a birth date", [replace("/birthDate", "2000-02-29")], "birthDate", "2000-02-29"),
@@ -201,6 +210,12 @@ def check(checks, pds, fhir):
             assert pds.read(number).json == whole
             for field in ("name", "address", "telecom", "contact"):
                 assert len({item["id"] for item in whole[field]}) == len(whole[field]), whole[field]
+
+    with checks.check("one suffix of a name, or all of them, can be removed"):
+        number = fhir.put(p.patient(name=[p.name(id="n1", suffix=["PhD", "MBE"])]))
+        for path, left in (("suffix/0", {"suffix": ["MBE"]}), ("suffix", {})):
+            found = pds.update(number, [test("/name/0/id", "n1"), remove(f"/name/0/{path}")]).ok().json
+            assert found["name"] == [p.name(id="n1") | left], found
 
     with checks.check("a legacy work address can be removed but not replaced"):
         number = fhir.put(p.patient(address=[p.address(use="work", id="w")]))

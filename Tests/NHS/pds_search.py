@@ -61,6 +61,10 @@ MATCHES = {
         f"family=Smyth&{BORN}&gender=female&address-postalcode=LS1 6AE&{FUZZY}": "jane",
         f"given=Jayne&{BORN}&gender=female&address-postalcode=LS11 6AD&{FUZZY}": "smythe",
         f"family=Smyth&given=Jane&birthdate=ge2010-10-19&birthdate=le2010-10-21&{FUZZY}": "older"},
+    "middle names": {
+        f"family=Smith&given=Anne&{BORN}&{FUZZY}": "jane", f"family=Smyth&given=Ann&{BORN}&{FUZZY}": "jane",
+        f"given=Anne&{BORN}&gender=female&address-postalcode=LS1 6AE&{FUZZY}": "jane",
+        f"family=Smith&given=Anne&{BORN}&{FUZZY}&_exact-match=true": "", f"family=Smith&given=Ruth&{BORN}&{FUZZY}": ""},
     "exact matching": {
         f"family=Smith&given=Jane&{BORN}&_exact-match=true": "jane", f"family=Sm*&{BORN}&_exact-match=true": "",
         f"family=Smythe&given=Jane&{BORN}&{FUZZY}&_exact-match=true": "smythe"},
@@ -69,8 +73,9 @@ INCOMPLETE = ("MISSING_VALUE", "INVALID_SEARCH_DATA")
 INVALID = ("INVALID_VALUE", "INVALID_SEARCH_DATA")
 REJECTED = {
     "": ("UNSUPPORTED_SERVICE",),
-    "family=Smith": INCOMPLETE, BORN: INCOMPLETE, f"given=Jane&{BORN}": INCOMPLETE,
-    "email=j.smith@example.com&phone=0163": INCOMPLETE, f"family=Smith&{BORN}&{FUZZY}": INCOMPLETE,
+    "family=Smith": ("MISSING_VALUE",), "gender=female": ("MISSING_VALUE",),
+    BORN: ("INVALID_SEARCH_DATA",), f"given=Jane&{BORN}": INCOMPLETE,
+    "email=j.smith@example.com&phone=0163": ("MISSING_VALUE",), f"family=Smith&{BORN}&{FUZZY}": INCOMPLETE,
     f"family=Smith&{BORN}&gender=male&{FUZZY}": INCOMPLETE, f"family=Smith&given=Jane&{FUZZY}": INCOMPLETE,
     f"given=Jane&{BORN}&address-postalcode=LS1 6AE&{FUZZY}": INCOMPLETE,
     f"family=Smith&{BORN}&address-postcode=LS1 6AE&address-postalcode=LS1 6AE": ("INVALID_SEARCH_DATA",),
@@ -156,3 +161,44 @@ def check(checks, pds, fhir):
                 assert response.ids == [number], query
                 assert not any(old in response.text for old in ("Whitlock", "LS1 6AE", "01632960587", "ada@")), response
         assert "Whitlock" not in pds.read(number).text
+
+    with checks.check("search: a value whose period has ended matches only with history, and is not returned"):
+        born = p.birthday()
+        ended, ending = ({"start": "2000-01-01", "end": p.day(offset)} for offset in (-1, 1))
+        number = fhir.put(p.patient(born=born, name=[
+            p.name(), p.name("Whitlock", use="temp", period=ended), p.name("Garnett", use="temp", period=ending)],
+            address=[p.address(), p.address("YO21 3AA", "temp", period=ended)], telecom=[p.telecom(period=ended)]))
+        assert pds.search(f"family=Garnett&birthdate=eq{born}").ids == [number]
+        for former in ("family=Whitlock", "family=Okafor&address-postalcode=YO21 3AA", "family=Okafor&phone=01632960587"):
+            query = f"{former}&given=Ada&birthdate=eq{born}"
+            assert pds.search(query).ids == [], query
+            for option in ("_history=true", FUZZY):
+                response = pds.search(f"{query}&{option}")
+                assert response.ids == [number] and response.scores[number] < 1, query
+                assert "Whitlock" not in response.text and "01632960587" not in response.text, response
+
+    with checks.check("search: an official name is current once the usual name has ended"):
+        born = p.birthday()
+        names = [p.name("Whitlock", period={"start": "2000-01-01", "end": "2010"}), p.name("Garnett", use="official")]
+        number = fhir.put(p.patient(born=born, name=names))
+        assert [pds.search(f"family={name['family']}&birthdate=eq{born}").ids for name in names] == [[], [number]]
+
+    with checks.check("search: a former gender matches only with history, and is not returned"):
+        born = p.birthday()
+        number, query = fhir.put(p.patient(born=born)), f"family=Okafor&given=Ada&birthdate=eq{born}&gender="
+        pds.update(number, [p.replace("/gender", "male")]).ok()
+        assert pds.search(f"{query}female").ids == pds.search(f"{query}unknown&{FUZZY}").ids == []
+        for option in ("_history=true", FUZZY):
+            response = pds.search(f"{query}female&{option}")
+            assert response.ids == [number] and response.scores[number] < 1 and "female" not in response.text, response
+        assert "female" not in pds.read(number).ok().text
+
+    with checks.check("search: every kind of apostrophe or hyphen matches every other"):
+        for marks, family, given in (("'`\u00b4\u02bb\u02bc\u2018\u2019\u2032", "O{}Brien", "D{}Arcy"),
+                                     ("-\u2010\u2011\u2012\u2013\u2014\u2212", "Lloyd{}Hale", "Jo{}Anne")):
+            born = p.birthday()
+            numbers = [fhir.put(p.patient(family.format(mark), given.format(mark), born)) for mark in marks]
+            for mark in marks:
+                query = f"given={given.format(mark)}&birthdate=eq{born}&family={family.format(mark)}"
+                for variant in (f"{query}&_exact-match=true", f"{query}&{FUZZY}&_exact-match=true", f"{query[:-3]}*"):
+                    assert pds.search(variant).ids == numbers, variant

@@ -1,6 +1,7 @@
 """PDS: versions, JSON Patch, atomicity and repetition of updates. The business rules are in pds_rules.py."""
 
 import people as p
+from clients import new_id
 from harness import together
 
 MALE = [p.replace("/gender", "male")]
@@ -12,7 +13,7 @@ def check(checks, pds, fhir):
         before = pds.read(number).ok()
         for version in (None, "2", '"2"', "*", 'W/"two"'):
             pds.update(number, MALE, {"If-Match": version}).error(412, "PRECONDITION_FAILED", "If-Match")
-        pds.update(number, MALE, {"Content-Type": "application/json"}).error(400, naming="Content-Type")
+        pds.update(number, MALE, {"Content-Type": "application/json"}).error(400, "UNSUPPORTED_SERVICE", "Content-Type")
         after = pds.update(number, MALE, {"If-Match": before.headers["etag"]}).ok()
         assert after.json == before.json | {"gender": "male", "meta": after.json["meta"]} == pds.read(number).json
         assert int(after.json["meta"]["versionId"]) > int(before.json["meta"]["versionId"])
@@ -68,10 +69,11 @@ def check(checks, pds, fhir):
                 "address": [p.address(use="work", country="GB"), p.address(), p.address("HU1 1AA")],
                 "name": [{"use": "official", "family": "Okafor", "text": "Ada Okafor"}, {"use": "anonymous", "text": "X"}]}
         tag = [{"system": "https://example.org/tags", "code": "migrated"}]
-        number = fhir.put(p.patient(extension=[foreign], telecom=[sms], meta={"tag": tag}, **kept))
+        number = fhir.put(p.patient(extension=[foreign], telecom=[sms], meta={"tag": tag} | p.security("N"), **kept))
         pds.update(number, [p.add("/extension/-", p.pharmacy()), p.add("/telecom/-", p.telecom())]).ok()
         stored = fhir.get(f"Patient/{number}")
         assert {key: stored.get(key) for key in kept} == kept and stored["meta"]["tag"] == tag, stored
+        assert stored["meta"]["security"] == p.security("N")["security"], stored
         assert len(stored["extension"]) == 2 and foreign in stored["extension"], stored
         assert sorted(item["value"] for item in stored["telecom"]) == ["01632960587", "07700900001"], stored
 
@@ -85,6 +87,15 @@ def check(checks, pds, fhir):
         others.append(pds.update(number, alias, headers | {"X-Request-ID": headers["X-Request-ID"].upper()}).ok())
         assert all((other.json, other.headers["etag"]) == (first.json, first.headers["etag"]) for other in others), others
         assert fhir.versions(f"Patient/{number}") == 4
+
+    with checks.check("an applied X-Request-ID does not claim to have updated a later version"):
+        number = fhir.put(p.patient())
+        same_id = {"X-Request-ID": new_id()}
+        first = pds.update(number, MALE, same_id).ok()
+        assert pds.update(number, MALE, same_id).ok().json == first.json
+        pds.update(number, [p.replace("/gender", "female")]).ok()
+        pds.update(number, MALE, same_id).error(400, "INVALID_VALUE", "X-Request-ID")
+        assert pds.read(number).json["gender"] == "female"
 
     with checks.check("an X-Request-ID cannot be used for another write, unless its request was rejected"):
         number, other = fhir.put(p.patient()), fhir.put(p.patient())

@@ -22,21 +22,28 @@ package struct Demographics: Sendable {
         }
     }
 
+    /// The URL of an extension of a Patient whose `valueCode` is a gender that an update replaced.
+    package static let formerGender = "urn:spine:pds:former-gender"
+
     package struct Name: Sendable {
         package var family: Bytes
         package var given: [Bytes]
-        package var isCurrent: Bool
+        package var isUsual: Bool
+        /// The time from which it is a former name, in microseconds since 1970.
+        package var currentUntil: Int64
     }
 
     /// A postcode, a telephone number or an email address.
     package struct Detail: Sendable {
         package var value: Bytes
-        package var isCurrent: Bool
+        /// The time from which it is a former value, in microseconds since 1970.
+        package var currentUntil: Int64
     }
 
     package var confidentiality: Confidentiality
     package var names: [Name] = []
     package var gender: String?
+    package var formerGenders: [String]
     /// Days since 1970. A partial date counts as its first day.
     package var birth: Int?
     package var death: Int?
@@ -49,28 +56,33 @@ package struct Demographics: Sendable {
     package init(_ patient: JSONObject) {
         confidentiality = Confidentiality(patient)
         gender = patient["gender"]?.string
+        formerGenders = (patient["extension"]?.array ?? []).compactMap {
+            $0["url"]?.string == Self.formerGender ? $0["valueCode"]?.string : nil
+        }
         birth = patient["birthDate"]?.string.flatMap(Self.day)
         death = patient["deceasedDateTime"]?.string.flatMap(Self.day)
         let listed = patient["name"]?.array ?? []
         let usual = Self.usualName(among: listed)
+        // Differs if the usual name has an end and, say, the official name has none.
+        let lasting = Self.usualName(among: listed.map { Self.end(of: $0) == .max ? $0 : .null })
         for (index, name) in listed.enumerated() where name["use"] != "anonymous" {
+            let isUsual = index == usual || index == lasting
+            let isInUse = isUsual || ["usual", "temp", "nickname"].contains(name["use"])
             names.append(
                 Name(
                     family: Self.name(name["family"]?.string ?? ""),
                     given: (name["given"]?.array ?? []).compactMap(\.string).map(Self.name),
-                    isCurrent: index == usual
-                        || ["usual", "temp", "nickname"].contains(name["use"])
-                ))
+                    isUsual: isUsual, currentUntil: isInUse ? Self.end(of: name) : .min))
         }
         // An invalidated record still leads to its successor, but it may have been restricted before.
         guard confidentiality == .unrestricted else { return }
         for address in patient["address"]?.array ?? [] {
             guard let postcode = address["postalCode"]?.string else { continue }
-            postcodes.append(Detail(value: Self.code(postcode), isCurrent: address["use"] != "old"))
+            postcodes.append(Self.detail(postcode, of: address))
         }
         for point in patient["telecom"]?.array ?? [] {
             guard let value = point["value"]?.string else { continue }
-            let detail = Detail(value: Self.code(value), isCurrent: point["use"] != "old")
+            let detail = Self.detail(value, of: point)
             if point["system"] == "phone" { phones.append(detail) }
             if point["system"] == "email" { emails.append(detail) }
         }
@@ -80,13 +92,26 @@ package struct Demographics: Sendable {
     }
 
     /// The index of the usual name, or else of the official one, or else of one without a use.
+    /// Among names with the same use, it is the first of those that end last.
     package static func usualName(among names: [JSONValue]) -> Int? {
         for use: JSONValue? in ["usual", "official", nil] {
-            if let index = names.firstIndex(where: { $0["use"] == use && $0["family"] != nil }) {
+            let found = names.indices.filter {
+                names[$0]["use"] == use && names[$0]["family"] != nil
+            }
+            if let index = found.min(by: { end(of: names[$0]) > end(of: names[$1]) }) {
                 return index
             }
         }
         return nil
+    }
+
+    /// The first microsecond after the `period` of a name, address or telecom; `.max` if it has no end.
+    package static func end(of item: JSONValue) -> Int64 {
+        item["period"]?["end"]?.string.flatMap { DateInterval($0) }?.upper ?? .max
+    }
+
+    private static func detail(_ text: String, of item: JSONValue) -> Detail {
+        Detail(value: code(text), currentUntil: item["use"] == "old" ? .min : end(of: item))
     }
 
     /// Without case and accents, and with one kind of apostrophe.

@@ -6,6 +6,7 @@ package enum NameLikeness {
 
     /// 1 for the same name, less for one that sounds or is spelt alike, and nil for any other.
     package static func score(_ wanted: Bytes, _ stored: Bytes) -> Double? {
+        let (wanted, stored) = (NamePunctuation.plain(wanted), NamePunctuation.plain(stored))
         if wanted == stored { return 1 }
         let (first, second) = (spellings(wanted), spellings(stored))
         var best: Double?
@@ -17,6 +18,11 @@ package enum NameLikeness {
             }
         }
         return best
+    }
+
+    /// The names in order, without spaces and punctuation.
+    package static func letters(of names: [Bytes]) -> Bytes {
+        NamePunctuation.plain(Bytes(names.joined())).filter { !" '-.".utf8.contains($0) }
     }
 
     /// The Soundex codes of a name as a whole and of each of its parts.

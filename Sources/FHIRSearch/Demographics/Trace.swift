@@ -2,7 +2,7 @@ import Primitives
 
 /// A search for a patient by demographic details. Its texts are normalised as in `Demographics`.
 ///
-/// `score(of:)` defines the matches; the index only says where to look.
+/// `score(of:at:)` defines the matches; the index only says where to look.
 package struct Trace: Sendable {
     /// A trace that is not fuzzy needs one, with any wildcard after its second byte. A fuzzy one needs either name.
     package var family: Bytes?
@@ -16,7 +16,7 @@ package struct Trace: Sendable {
     package var phone: Bytes?
     package var email: Bytes?
     package var isFuzzy = false
-    /// Match former names, postcodes, telephone numbers and email addresses too.
+    /// Match former names, genders, postcodes, telephone numbers and email addresses too.
     package var includesHistory = false
 
     /// The days from the year 1 to the year 9999.
@@ -33,14 +33,21 @@ package struct Trace: Sendable {
     private static let wildcardFactor = 0.8
     private static let formerFactor = 0.9
     private static let transposedFactor = 0.9
+    private static let middleNameFactor = 0.8
 
     /// 1 for an exact match, less for a partial one, and nil for none. It is the weighted mean of the details' scores.
-    package func score(of patient: Demographics) -> Double? {
+    ///
+    /// - Parameter now: microseconds since 1970. A value whose period has ended by then is a former one.
+    package func score(of patient: Demographics, at now: Int64) -> Double? {
         guard let born = patient.birth, birth.contains(born),
-            gender == nil || gender == patient.gender,
             patient.confidentiality == .unrestricted || !usesLocation,
-            let name = patient.names.compactMap(score(of:)).max()
+            var name = patient.names.compactMap({ score(of: $0, at: now) }).max()
         else { return nil }
+        if let gender, gender != patient.gender {
+            guard patient.formerGenders.contains(gender), let lower = aged(name, isCurrent: false)
+            else { return nil }
+            name = lower
+        }
         var parts: [(score: Double, weight: Double)] = [(name, 5), (1, 2)]
         let details = [
             (postcode, patient.postcodes), (phone, patient.phones), (email, patient.emails),
@@ -49,7 +56,7 @@ package struct Trace: Sendable {
             guard let wanted else { continue }
             let scores = stored.compactMap { detail in
                 Self.literalScore(wanted, detail.value, allowsWildcards: index == 0)
-                    .flatMap { aged($0, isCurrent: detail.isCurrent) }
+                    .flatMap { aged($0, isCurrent: now < detail.currentUntil) }
             }
             guard let best = scores.max() else { return nil }
             parts.append((best, 1))
@@ -62,34 +69,48 @@ package struct Trace: Sendable {
         return parts.reduce(0) { $0 + $1.score * $1.weight } / parts.reduce(0) { $0 + $1.weight }
     }
 
-    /// The score of the family name and the first given name, which are all that an index term holds.
-    func score(family stored: Bytes, given first: Bytes) -> Double? {
-        guard isFuzzy else {
-            return mean(family: stored, given: first) { Self.literalScore($0, $1) }
-        }
+    /// Whether a name can match, judged by the two parts that an index term holds.
+    func mayMatch(family stored: Bytes, given first: Bytes) -> Bool {
+        // The given name of a fuzzy search can be a middle name, which is not in the term.
+        if isFuzzy, let family, NameLikeness.score(family, stored) != nil { return true }
+        return score(family: stored, given: first) != nil
+    }
+
+    /// The score of the family name and the first given name.
+    private func score(family stored: Bytes, given first: Bytes) -> Double? {
+        guard isFuzzy else { return mean(family: stored, given: first, by: Self.literalNameScore) }
         let straight = mean(family: stored, given: first, by: NameLikeness.score)
         let transposed = mean(family: first, given: stored, by: NameLikeness.score)
         return [straight, transposed.map { $0 * Self.transposedFactor }].compactMap { $0 }.max()
     }
 
-    /// A fuzzy match has one of these in its family name or first given name.
+    /// Without a family name, the index finds the candidates by their postcode, so that a middle name can match.
+    var isFoundByName: Bool { family != nil || postcode == nil }
+
+    /// A fuzzy match that is found by name has one of these in its family name or first given name.
     var sounds: Set<Bytes> {
-        Set([family, given.first].compactMap { $0 }.flatMap(NameLikeness.sounds))
+        let names = [family, given.first].compactMap { $0 }
+        return Set(Set(names + names.map(NamePunctuation.plain)).flatMap(NameLikeness.sounds))
     }
 
-    private func score(of name: Demographics.Name) -> Double? {
-        guard var score = score(family: name.family, given: name.given.first ?? []),
-            !isFuzzy || !sounds.isDisjoint(with: name.sounds)
+    private func score(of name: Demographics.Name, at now: Int64) -> Double? {
+        var best = score(family: name.family, given: name.given.first ?? [])
+        for middle in name.given.dropFirst() where isFuzzy {
+            if let found = mean(family: name.family, given: middle, by: NameLikeness.score) {
+                best = max(best ?? 0, found * Self.middleNameFactor)
+            }
+        }
+        guard var score = best, !isFuzzy || !isFoundByName || !sounds.isDisjoint(with: name.sounds)
         else { return nil }
         for (index, wanted) in given.enumerated().dropFirst() {
             let middle =
                 isFuzzy
                 ? name.given.dropFirst().compactMap { NameLikeness.score(wanted, $0) }.max() ?? 0
-                : name.given.dropFirst(index).first.flatMap { Self.literalScore(wanted, $0) }
+                : name.given.dropFirst(index).first.flatMap { Self.literalNameScore(wanted, $0) }
             guard let middle else { return nil }
             score *= 0.9 + 0.1 * middle
         }
-        return aged(score, isCurrent: name.isCurrent)
+        return aged(score, isCurrent: now < name.currentUntil)
     }
 
     private func mean(family stored: Bytes, given first: Bytes, by test: (Bytes, Bytes) -> Double?)
@@ -106,6 +127,10 @@ package struct Trace: Sendable {
 
     private func aged(_ score: Double, isCurrent: Bool) -> Double? {
         isCurrent ? score : isFuzzy || includesHistory ? score * Self.formerFactor : nil
+    }
+
+    private static func literalNameScore(_ wanted: Bytes, _ stored: Bytes) -> Double? {
+        literalScore(NamePunctuation.plain(wanted), NamePunctuation.plain(stored))
     }
 
     private static func literalScore(_ wanted: Bytes, _ stored: Bytes, allowsWildcards: Bool = true)

@@ -39,12 +39,13 @@ enum TraceTerms {
         let starts =
             if trace.isFuzzy {
                 trace.sounds.map { start(.sound, Bytes($0.prefix(8))) }
-            } else if family.contains(NameLikeness.wildcard) {
-                [start(.initials, Bytes(family.prefix(2)))]
+            } else if family.contains(NameLikeness.wildcard) || NamePunctuation.hasVariants(family)
+            {
+                NamePunctuation.initials(family).map { start(.initials, $0) }
             } else {
                 [start(.family, family)]
             }
-        var filters = [starts.map { nameFilter($0, trace) }]
+        var filters = trace.isFoundByName ? [starts.map { nameFilter($0, trace) }] : []
         if let postcode = trace.postcode {
             let known = postcode.prefix { $0 != NameLikeness.wildcard }
             filters.append([
@@ -69,7 +70,7 @@ enum TraceTerms {
             let names = term.dropFirst(start.count + 3).split(
                 separator: 0, omittingEmptySubsequences: false)
             return names.contains { $0.count == textBytesMax }
-                || trace.score(family: Bytes(names[0]), given: Bytes(names[1])) != nil
+                || trace.mayMatch(family: Bytes(names[0]), given: Bytes(names[1]))
         }
         return filter
     }
@@ -92,8 +93,11 @@ enum TraceTerms {
 extension SearchView {
     /// Calls `body` with each Patient that matches, and its score, until it returns false.
     ///
+    /// - Parameter now: microseconds since 1970.
     /// - Throws: `SearchError.tooCostly` if there are too many candidates.
-    package func trace(_ trace: Trace, _ body: (Resource, Demographics, Double) throws -> Bool)
+    package func trace(
+        _ trace: Trace, at now: Int64, _ body: (Resource, Demographics, Double) throws -> Bool
+    )
         throws
     {
         let criteria = TraceTerms.filters(for: trace).map {
@@ -103,7 +107,8 @@ extension SearchView {
             let patient = try hit.resource(in: self)
             guard NHSNumber.isValid(patient.key.id) else { return true }
             let details = Demographics(patient.tree)
-            return try trace.score(of: details).map { try body(patient, details, $0) } ?? true
+            return try trace.score(of: details, at: now).map { try body(patient, details, $0) }
+                ?? true
         }
         guard stoppedAt == nil else { throw SearchError.tooCostly("it examines too many patients") }
     }

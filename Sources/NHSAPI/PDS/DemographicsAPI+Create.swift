@@ -50,6 +50,7 @@ extension DemographicsAPI {
                     return .repeated(response)
                 }
                 try checkNew(patient, in: view, store)
+                try PatientUpdate.checkAllocation(for: patient, at: Int64(clamping: store.now))
                 return .new(try NumberBlocks(in: view).allocate(in: view))
             }
             switch found {
@@ -77,11 +78,12 @@ extension DemographicsAPI {
         guard let check = DuplicateCheck(patient) else { return }
         var matches: [String: PatientRecord] = [:]
         var isSecret = false
-        try view.trace(check.trace) { candidate, details, _ in
+        try view.trace(check.trace, at: Int64(clamping: store.now)) { candidate, details, _ in
             guard let record = try PatientRecord.surviving(candidate, in: view) else { return true }
             var details = details
             if record.confidentiality != .unrestricted { details.postcodes = [] }
-            guard check.isDuplicate(details) else { return true }
+            let survivor = Demographics(record.resource.tree)
+            guard check.isDuplicate(details, survivor: survivor) else { return true }
             matches[record.number] = record
             // Naming the match would make a create a search for a very restricted patient.
             if [details.confidentiality, record.confidentiality].contains(.veryRestricted) {
@@ -94,6 +96,13 @@ extension DemographicsAPI {
         guard matches.count == 1, !isSecret else {
             throw ServiceError(
                 .multipleMatches, prefix + "Multiple matches found for supplied demographic data.")
+        }
+        guard check.identifiesPerson else {
+            throw ServiceError(
+                .multipleMatches,
+                prefix
+                    + "A patient without a given name matches, and may be a twin. Supply a given name."
+            )
         }
         store.noteRead(record.resource)
         throw ServiceError(

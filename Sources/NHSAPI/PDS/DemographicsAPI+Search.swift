@@ -16,7 +16,10 @@ extension DemographicsAPI {
                 status: 403)
         }
         return { store, _ in
-            let matches = try await store.read { try Self.matches(query, most: most, in: $0) }
+            let now = Int64(clamping: store.now)
+            let matches = try await store.read {
+                try Self.matches(query, most: most, at: now, in: $0)
+            }
             let entries = matches.map { record, score -> JSONValue in
                 store.noteRead(record.resource)
                 return [
@@ -25,7 +28,7 @@ extension DemographicsAPI {
                     "resource": PatientView.resource(
                         record.resource.tree, version: record.version.rawValue,
                         confidentiality: record.confidentiality,
-                        for: .search),
+                        for: .search(at: now)),
                 ]
             }
             return FacadeResponse(200, Self.bundle(entries, store))
@@ -33,12 +36,14 @@ extension DemographicsAPI {
     }
 
     /// The surviving records of the matches, the best first.
-    private static func matches(_ query: PatientQuery, most: Int, in view: SearchView) throws -> [(
+    private static func matches(
+        _ query: PatientQuery, most: Int, at now: Int64, in view: SearchView
+    ) throws -> [(
         record: PatientRecord, score: Double
     )] {
         var best: [String: (record: PatientRecord, score: Double)] = [:]
         do {
-            try view.trace(query.trace) { patient, details, score in
+            try view.trace(query.trace, at: now) { patient, details, score in
                 guard score == 1 || !query.isExact, details.confidentiality != .veryRestricted,
                     let record = try PatientRecord.surviving(patient, in: view),
                     // A superseded record must not give away the address of its restricted successor.

@@ -15,7 +15,7 @@ extension DemographicsAPI {
     func update(_ number: String, _ call: Call) throws -> FacadeOperation.Handler {
         let request = call.request
         let expected = try Self.version(request.header("If-Match"))
-        try request.requireMediaType(["application/json-patch+json"], .validationError)
+        try request.requireMediaType(["application/json-patch+json"], .unsupportedService)
         return { store, bytes in
             let body = try JSONValue(body: bytes, .invalidUpdate)
             let patch = try PatientPatch(body)
@@ -24,7 +24,8 @@ extension DemographicsAPI {
                 identity: ["pds", request.owner, call.requestID], content: [.string(number), body])
             for _ in 0..<ServiceError.attemptsMax {
                 let found: Found<PatientRecord> = try await store.read { view in
-                    try PatientRecord.repeated(200, receipt, in: view, store).map(Found.repeated)
+                    try PatientRecord.repeated(200, receipt, ifMatch: expected, in: view, store)
+                        .map(Found.repeated)
                         ?? .new(try PatientRecord(number: number, in: view))
                 }
                 switch found {

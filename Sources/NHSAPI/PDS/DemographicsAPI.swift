@@ -31,7 +31,7 @@ struct DemographicsAPI: FHIRFacade {
         ) -> FacadeOperation {
             let resource = number.flatMap { NHSNumber.isValid($0) ? "Patient/\($0)" : nil }
             return FacadeOperation("pds-" + name, isWrite: isWrite, resource: resource) {
-                try prepare(try Self.call(request, modes: modes, number: number))
+                try prepare(try Self.call(request, modes: modes, number: number, isWrite: isWrite))
             }
         }
         switch (request.method, path.first, number, Array(path.dropFirst(2))) {
@@ -62,15 +62,17 @@ struct DemographicsAPI: FHIRFacade {
     }
 
     /// - Parameter modes: those that allow the operation, the widest first.
-    private static func call(_ request: FacadeRequest, modes: [Mode], number: String?)
+    private static func call(
+        _ request: FacadeRequest, modes: [Mode], number: String?, isWrite: Bool
+    )
         throws(ServiceError) -> Call
     {
         let held = request.grant.isUnrestricted ? [.worker] : request.grant.services.demographics
         guard let mode = modes.first(where: held.contains) else {
             let scopes = modes.map { "spine/pds.\($0)" }.joined(separator: " or ")
-            throw ServiceError(
-                .accessDenied, "This operation needs the scope or role \(scopes)",
-                status: held.contains(.patient) ? 403 : 401)
+            let cause = "This operation needs the scope or role \(scopes)"
+            if isWrite, !held.isEmpty { throw ServiceError(.invalidMethod, cause) }
+            throw ServiceError(.accessDenied, cause, status: held.contains(.patient) ? 403 : 401)
         }
         let requestID = try request.requestID(missing: .missingValue, invalid: .invalidValue)
         if mode == .worker, let role = request.header("NHSD-Session-URID"),

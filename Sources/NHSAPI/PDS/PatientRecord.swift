@@ -71,13 +71,27 @@ struct PatientRecord: Sendable {
 
     /// The response that a request got when it was applied; nil if it has not been. A restriction or invalidation since
     /// then applies to it too.
+    ///
+    /// - Parameter ifMatch: the version that an update names. If that is later than the one that the request wrote, the
+    ///   client means to change the later version, and the old response would claim that it had.
     static func repeated(
-        _ status: Int, _ receipt: Receipt, in view: SearchView, _ store: ResourceStore
+        _ status: Int, _ receipt: Receipt, ifMatch: Revision? = nil, in view: SearchView,
+        _ store: ResourceStore
     ) throws
         -> FacadeResponse?
     {
         guard let (number, version) = try receipt.outcome(in: view) else { return nil }
         let present = try PatientRecord(number: number, in: view)
+        guard (present.superseded.first ?? present.resource).record.createRevision <= version else {
+            throw ServiceError(
+                .notFound, "The request was applied, but the patient has been deleted since")
+        }
+        if let ifMatch, ifMatch > version {
+            throw ServiceError(
+                .invalidValue,
+                "The request with this X-Request-ID was applied as version \(version). To update a later version, use a new X-Request-ID"
+            )
+        }
         guard let written = try view.resource(key(number), at: version) else {
             throw ServiceError(
                 .notFound, "The request was applied, but the version that it wrote has been erased")

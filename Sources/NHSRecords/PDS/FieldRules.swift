@@ -18,6 +18,9 @@ struct FieldRules {
         var changes: [(field: String, value: JSONValue?)] = []
         for (name, shape, isRemovable) in fields where isChanged(name) {
             guard var value = after[name] else {
+                guard name != "birthDate" else {
+                    throw ServiceError(.forbiddenUpdate, "birthDate cannot be removed")
+                }
                 guard isRemovable else { throw PatientPatch.invalid("\(name) cannot be removed") }
                 changes.append((name, nil))
                 continue

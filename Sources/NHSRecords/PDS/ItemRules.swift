@@ -56,7 +56,8 @@ struct ItemRules {
         try Shape.list(.any, 0...most).check(.array(items), at: list.rawValue)
         let removed = before.filter { old in !items.contains { $0[list.key] == old[list.key] } }
         if list == .name, removed.contains(where: { $0["use"] == "usual" }) {
-            throw PatientPatch.invalid("the usual name cannot be removed; replace it instead")
+            throw ServiceError(
+                .forbiddenUpdate, "The usual name cannot be removed. Replace it instead")
         }
         if list == .generalPractitioner && items.isEmpty
             || removed.contains(where: { $0["url"]?.string == PatientShapes.removal })
@@ -72,6 +73,10 @@ struct ItemRules {
                 kinds.count(where: { $0 == kind })
                     <= max(1, before.count { exclusiveKind($0) == kind })
             else {
+                if list == .name, kind == "usual" {
+                    throw ServiceError(
+                        .forbiddenUpdate, "A second usual name cannot be added. Replace the first")
+                }
                 throw PatientPatch.invalid(
                     "a patient can have only one \(list.rawValue) of the kind '\(kind)'")
             }
@@ -104,7 +109,9 @@ struct ItemRules {
             }
             item = item.with(name, items: edited)
         }
-        if list == .address { edit("line") { $1.allSatisfy(\.isWhitespace) ? [] : [$1] } }
+        for name in list == .address ? ["line"] : list == .name ? ["prefix", "suffix"] : [] {
+            edit(name) { $1.allSatisfy(\.isWhitespace) ? [] : [$1] }
+        }
         if list == .name {
             edit("prefix") { [String($1.reversed().drop { $0 == "." }.reversed())] }
             edit("given") { $0 == 0 ? [$1] : $1.split(separator: " ").map(String.init) }
@@ -164,6 +171,11 @@ struct ItemRules {
         }
     }
 
+    /// Pseudo postcodes, such as that for no fixed abode, start with ZZ99.
+    static func hasPseudoPostcode(_ address: JSONValue) -> Bool {
+        Demographics.code(address["postalCode"]?.string ?? "").starts(with: "zz99".utf8)
+    }
+
     private func checkedAddress(_ address: JSONValue, _ path: String) throws(ServiceError)
         -> JSONValue
     {
@@ -173,8 +185,7 @@ struct ItemRules {
             throw Self.invalid(
                 postcode, "\(path)/postalCode", "have only letters, digits and spaces")
         }
-        // Pseudo postcodes, such as that for no fixed abode, start with ZZ99.
-        guard address["line"] != nil || Demographics.code(postcode).starts(with: "zz99".utf8) else {
+        guard address["line"] != nil || Self.hasPseudoPostcode(address) else {
             throw ServiceError(.missingValue, "Missing value - '\(path)/line'")
         }
         if let use = address["use"]?.string, let daysMax = ["temp": 90, "billing": 366][use] {
@@ -221,7 +232,10 @@ struct ItemRules {
             !labels.contains(""),
             !text.contains(where: \.isWhitespace)
         else {
-            throw Self.invalid(text, "\(path)/value", "be an email address of 7 to 89 characters")
+            var error = Self.invalid(
+                text, "\(path)/value", "be an email address of 7 to 89 characters")
+            if context.isCreate { error.code = .invalidCreate }
+            throw error
         }
     }
 

@@ -47,6 +47,7 @@ enum PatientList: String, CaseIterable {
     }
 
     /// The items that are in use, with the FHIR elements that PDS lacks expressed in those that it has.
+    /// The usual name and the home address come first, because clients take the first item for them.
     func adapted(_ stored: [JSONValue]) -> [(index: Int, item: JSONValue)] {
         let standIn: Int? =
             switch self {
@@ -55,7 +56,8 @@ enum PatientList: String, CaseIterable {
                 stored.firstIndex { $0["use"] == nil }
             default: nil
             }
-        return stored.enumerated().compactMap { index, item in
+        let items = stored.enumerated().compactMap {
+            index, item -> (index: Int, item: JSONValue)? in
             switch self {
             case .name:
                 guard item.part(Self.formerMark) == nil else { return nil }
@@ -66,9 +68,30 @@ enum PatientList: String, CaseIterable {
                     places.isEmpty ? item : item.with("line", items: item.items("line") + places)
                 return (index, index == standIn ? lined.with("use", "home") : lined)
             case .telecom: return item["use"] == "old" ? nil : (index, item)
-            case .contact, .generalPractitioner, .extension: return (index, item)
+            case .extension: return (index, Self.withoutConfidentialReason(item))
+            case .contact, .generalPractitioner: return (index, item)
             }
         }
+        guard self == .name || self == .address else { return items }
+        let main: JSONValue = self == .name ? "usual" : "home"
+        return items.filter { $0.item["use"] == main } + items.filter { $0.item["use"] != main }
+    }
+
+    /// A removal reason that the description does not list, such as joining the armed forces, is
+    /// confidential. PDS shows it as "other reason".
+    private static func withoutConfidentialReason(_ item: JSONValue) -> JSONValue {
+        guard item["url"]?.string == PatientShapes.removal else { return item }
+        let other: JSONValue = [
+            "system": "https://fhir.nhs.uk/CodeSystem/PDS-RemovalReasonExitCode", "code": "ORR",
+            "display": "Other Reason",
+        ]
+        let parts = item.items("extension").map { part -> JSONValue in
+            guard part["url"] == "removalFromRegistrationCode",
+                part["valueCodeableConcept"].flatMap(PatientShapes.removalReason.pruned) == nil
+            else { return part }
+            return part.with("valueCodeableConcept", ["coding": [other]])
+        }
+        return item.with("extension", items: parts)
     }
 
     /// The list to store once the shown items have become `updated`. Items that PDS does not show stay, and unchanged

@@ -25,12 +25,12 @@ package struct PatientPatch: Sendable {
         guard let items = body["patches"]?.array, !items.isEmpty else {
             throw Self.invalid("the body must be an object with a list of operations in 'patches'")
         }
-        let operation = Shape.object(["op": .any, "path": .any, "value": .any])
+        let operation = Shape.object([
+            "op": .code(["add", "replace", "remove", "test"]), "path": .any, "value": .any,
+        ])
         try Shape.object(["patches": .list(.any, 1...Self.operationsMax)]).check(body, at: "")
         for (index, item) in items.enumerated() {
-            guard let op = item["op"]?.string, ["add", "replace", "remove", "test"].contains(op),
-                let path = item["path"]?.string
-            else {
+            guard let op = item["op"]?.string, let path = item["path"]?.string else {
                 throw Self.invalid(
                     "patch \(index) needs a path, and the op add, replace, remove or test")
             }
@@ -119,7 +119,8 @@ package struct PatientPatch: Sendable {
             }
             return try checkWhole(index, part, key: key)
         }
-        guard operation.op != "remove" else {
+        let isOptionalNamePart = list == .name && ["given", "prefix", "suffix"].contains(steps[2])
+        guard operation.op != "remove" || isOptionalNamePart else {
             throw Self.invalid("only a whole item can be removed; replace \(itemPath) instead")
         }
         let naming = steps[2] == key ? [operation] : operations
@@ -166,8 +167,7 @@ package struct PatientPatch: Sendable {
             default: false
             }
         guard isAllowed else {
-            throw ServiceError(
-                .forbiddenUpdate, "Patient access cannot update \(quoted(operation.path))")
+            throw Self.invalid("patient access cannot update \(quoted(operation.path))")
         }
         guard operation.steps.count == 2 else {
             throw Self.invalid(

@@ -133,6 +133,7 @@ package struct PatientQuery: Sendable {
     }
 
     private func checkCombination(hasBirth: Bool) throws(ServiceError) {
+        guard hasBirth else { throw ServiceError(.missingValue, "Missing value - 'birthdate'") }
         let (hasFamily, hasGiven) = (trace.family != nil, !trace.given.isEmpty)
         let isLocated = trace.gender != nil && trace.postcode != nil
         guard
@@ -144,7 +145,6 @@ package struct PatientQuery: Sendable {
                     ? "a fuzzy search needs birthdate with family and given, or with either name, gender and address-postalcode"
                     : "a search needs at least family and birthdate")
         }
-        guard hasBirth else { throw ServiceError(.missingValue, "Missing value - 'birthdate'") }
     }
 
     private static func invalid(_ cause: String) -> ServiceError {

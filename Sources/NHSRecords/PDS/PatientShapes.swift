@@ -11,6 +11,7 @@ enum PatientShapes {
     static let communication = ukCore + "NHSCommunication"
     static let contactPreference = ukCore + "ContactPreference"
     static let registeringAuthority = ukCore + "RegisteringAuthority"
+    static let verificationStatus = ukCore + "NHSNumberVerificationStatus"
     static let birthPlace = "http://hl7.org/fhir/StructureDefinition/patient-birthPlace"
     static let removal =
         "https://fhir.nhs.uk/StructureDefinition/Extension-PDS-RemovalFromRegistration"
@@ -113,11 +114,11 @@ enum PatientShapes {
             "systemEffectiveDate": ("valueDateTime", .dateTime),
         ]), 1...2)
 
+    static let removalReason = concept(.code(["DEA", "EMB", "SCT", "NIT", "TRA", "ORR"]))
+
     private static let removalParts = Shape.list(
         .extensions([
-            "removalFromRegistrationCode": (
-                "valueCodeableConcept", concept(.code(["DEA", "EMB", "SCT", "NIT", "TRA", "ORR"]))
-            ),
+            "removalFromRegistrationCode": ("valueCodeableConcept", removalReason),
             "effectiveTime": (
                 "valuePeriod", .object(["start": .dateTime, "end": .dateTime], required: ["start"])
             ),
@@ -151,18 +152,19 @@ enum PatientShapes {
     ])
 
     static let identifierExtensions = Shape.list(
-        .extensions([
-            ukCore + "NHSNumberVerificationStatus": ("valueCodeableConcept", concept(text))
-        ]),
-        1...1)
+        .extensions([verificationStatus: ("valueCodeableConcept", concept(text))]), 1...1)
+
+    /// In the order in which the national service reports a missing one.
+    static let requiredForCreation = ["name", "address", "gender", "birthDate", "extension"]
 
     /// The items are checked one by one, after they have been tidied.
     static let creation = Shape.object(
         [
-            "resourceType": .code(["Patient"]), "name": .list(.any, 1...1), "gender": gender,
+            "resourceType": .code(["Patient"]), "name": .list(.any, 1...1),
+            "gender": .code(["male", "female", "unknown"]),
             "birthDate": .date, "address": .list(.any, 1...3), "telecom": .list(.any, 0...itemsMax),
             "extension": .list(.any, 1...itemsMax),
-        ], required: ["name", "gender", "birthDate", "address", "extension"])
+        ])
 
     private static let personRole = "https://fhir.nhs.uk/R4/StructureDefinition/Extension-UKCore-"
 

@@ -8,6 +8,7 @@ package struct UpdateContext {
     /// Microseconds since 1970.
     package var now: Int64
     package var isByPatient: Bool
+    var isCreate = false
     /// An id for a new list item.
     package var newID: () -> String
 
@@ -47,6 +48,10 @@ package enum PatientUpdate {
             patient: JSONValue, dropped: [String]
         )
     {
+        var context = context
+        context.isCreate = true
+        try Shape.object([:], required: PatientShapes.requiredForCreation, isOpen: true)
+            .check(body, at: "")
         try PatientShapes.creation.check(body, at: "")
         var (extensions, authorities, dropped) = ([JSONValue](), [JSONValue](), [String]())
         for (index, item) in body.items("extension").enumerated() {
@@ -82,12 +87,40 @@ package enum PatientUpdate {
         return (patient, dropped)
     }
 
+    /// The rules for allocating a number. A request that matches an existing patient need not meet them.
+    ///
+    /// - Parameter now: microseconds since 1970.
+    package static func checkAllocation(for patient: JSONValue, at now: Int64) throws(ServiceError)
+    {
+        guard patient.items("name").allSatisfy({ now < Demographics.end(of: $0) }) else {
+            throw ServiceError(
+                .invalidCreate,
+                "The period of 'name/0' has ended. A new patient needs a current usual name")
+        }
+        for (index, address) in patient.items("address").enumerated()
+        where address.items("line").count < 2 && !ItemRules.hasPseudoPostcode(address) {
+            throw ServiceError(
+                .invalidCreate,
+                "Field 'address/\(index)/line' needs at least two lines: the premises or street, and the post town"
+            )
+        }
+    }
+
     package static func numbered(_ patient: JSONValue, _ number: String) -> JSONValue {
         guard var object = patient.object else { return patient }
         object.set("id", to: .string(number), after: "resourceType")
-        object.set(
-            "identifier", to: [["system": .string(NHSNumber.system), "value": .string(number)]],
-            after: "id")
+        let verified: JSONValue = [
+            "system": "https://fhir.hl7.org.uk/CodeSystem/UKCore-NHSNumberVerificationStatus",
+            "version": "1.0.0", "code": "01", "display": "Number present and verified",
+        ]
+        let status: JSONValue = [
+            "url": .string(PatientShapes.verificationStatus),
+            "valueCodeableConcept": ["coding": [verified]],
+        ]
+        let identifier: JSONValue = [
+            "extension": [status], "system": .string(NHSNumber.system), "value": .string(number),
+        ]
+        object.set("identifier", to: [identifier], after: "id")
         return .object(object)
     }
 
@@ -121,11 +154,23 @@ package enum PatientUpdate {
             .changes()
         {
             result = result.with(field, value)
+            if field == "gender", let former = before[field] {
+                result = keeping(formerGender: former, in: result)
+            }
             // FHIR allows one type for each choice element.
             if field == "deceasedDateTime" { result = result.with("deceasedBoolean", nil) }
             if field == "multipleBirthInteger" { result = result.with("multipleBirthBoolean", nil) }
         }
         return result
+    }
+
+    /// A search with history finds the patient by it.
+    private static func keeping(formerGender: JSONValue, in patient: JSONValue) -> JSONValue {
+        let item: JSONValue = [
+            "url": .string(Demographics.formerGender), "valueCode": formerGender,
+        ]
+        let others = patient.items("extension").filter { !item.isEquivalent(to: $0) }
+        return patient.with("extension", items: others + [item])
     }
 
     /// A patch can set an element to null, which removes it.

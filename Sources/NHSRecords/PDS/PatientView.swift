@@ -5,7 +5,11 @@ import JSON
 
 /// A stored Patient as PDS returns it.
 package enum PatientView {
-    package enum Detail { case retrieval, search }
+    package enum Detail: Equatable {
+        case retrieval
+        /// Leaves out the aliases and telecoms that have ended by a time, in microseconds since 1970.
+        case search(at: Int64)
+    }
 
     /// The extensions that say nothing about where a patient is.
     private static let unlocated = [
@@ -33,7 +37,14 @@ package enum PatientView {
             let shown = list.items(shownOf: items).map(\.shown).filter(isShown)
             if !shown.isEmpty { view[list.rawValue] = .array(shown) }
         }
-        add(.name) { detail == .retrieval || ["usual", "nickname", "temp"].contains($0["use"]) }
+        func isCurrent(_ item: JSONValue) -> Bool {
+            guard case .search(let now) = detail else { return true }
+            return now < Demographics.end(of: item)
+        }
+        add(.name) {
+            detail == .retrieval || $0["use"] == "usual"
+                || ["nickname", "temp"].contains($0["use"]) && isCurrent($0)
+        }
         view["gender"] = stored["gender"].flatMap(PatientShapes.gender.pruned)
         view["birthDate"] = stored["birthDate"]?.string.map(JSONValue.string)
         view["multipleBirthInteger"] = stored["multipleBirthInteger"].flatMap(
@@ -42,7 +53,7 @@ package enum PatientView {
             JSONValue.string)
         if isOpen {
             add(.address) { detail == .retrieval || $0["use"] == "home" }
-            add(.telecom)
+            add(.telecom, where: isCurrent)
             add(.contact)
             add(.generalPractitioner)
         }
@@ -52,7 +63,7 @@ package enum PatientView {
         }
         add(.extension) {
             let url = $0["url"]?.string ?? ""
-            return detail == .search
+            return detail != .retrieval
                 ? url == PatientShapes.deathNotification : isOpen || unlocated.contains(url)
         }
         return .object(view)
