@@ -1,13 +1,22 @@
+import FHIRCore
 import Primitives
 
 /// The characters that keyboards and word processors produce for an apostrophe or a hyphen.
 ///
 /// Index terms hold a name's own punctuation, so names are made plain when they are compared.
 enum NamePunctuation {
-    private static let variants: [(plain: UInt8, others: [Bytes])] = [
-        (UInt8(ascii: "'"), encoded("`\u{B4}\u{2BB}\u{2BC}\u{2018}\u{2019}\u{2032}")),
-        (UInt8(ascii: "-"), encoded("\u{2010}\u{2011}\u{2012}\u{2013}\u{2014}\u{2212}")),
-    ]
+    /// The characters that `/fhir` searches take for each mark. All are below U+10000.
+    private static let variants: [UInt8: [Bytes]] = {
+        var variants: [UInt8: [Bytes]] = [:]
+        for scalar in (UInt32(0)..<0x10000).compactMap({ Unicode.Scalar($0) }) {
+            let other = Bytes(String(scalar).utf8)
+            let plain = StringFolding.plainPunctuation(other)
+            if plain != other, plain.count == 1, "'-".utf8.contains(plain[0]) {
+                variants[plain[0], default: []].append(other)
+            }
+        }
+        return variants
+    }()
 
     /// The name with ASCII apostrophes and hyphens.
     static func plain(_ name: Bytes) -> Bytes {
@@ -34,10 +43,6 @@ enum NamePunctuation {
     }
 
     private static func forms(of byte: UInt8) -> [Bytes] {
-        [[byte]] + (variants.first { $0.plain == byte }?.others ?? [])
-    }
-
-    private static func encoded(_ characters: String) -> [Bytes] {
-        characters.unicodeScalars.map { Bytes(String($0).utf8) }
+        [[byte]] + (variants[byte] ?? [])
     }
 }
