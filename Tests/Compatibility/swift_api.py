@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-# In 998d1de no other module of the package has a public declaration, so these two expose none.
+# In the releases no other module of the package has a public declaration, so these two expose none.
 PRODUCTS = ("SpineClient", "SpineTesting")
-BASELINE = Path(__file__).resolve().parent / "998d1de" / "swift-api.txt"
+BASELINES = {commit: Path(__file__).resolve().parent / commit / "swift-api.txt" for commit in ("998d1de", "960c5a2")}
 TOOL_SECONDS = 600
 
 Json = dict[str, Any]

@@ -1,10 +1,11 @@
-"""The public Swift API of release 0.1.0 (998d1de) is still in the modules of the build in --bin.
+"""The public Swift API of releases 0.1.0 (998d1de) and 0.2.0 (960c5a2) is still in the modules of the build in --bin.
 
-make_api_baseline.py regenerates the baseline. The comparison is by declaration, so it also rejects a new
+make_api_baseline.py regenerates a baseline. The comparison is by declaration, so it also rejects a new
 parameter with a default value: add an overload instead.
 """
 
 import argparse
+import itertools
 import sys
 import tempfile
 from pathlib import Path
@@ -19,12 +20,12 @@ def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--bin", type=Path, required=True)
     options = parser.parse_args()
-    checks = Checks("Swift API of 998d1de")
-    released = set(swift_api.BASELINE.read_text().splitlines())
+    checks = Checks("Swift API of the releases")
     with tempfile.TemporaryDirectory() as scratch:
         current = swift_api.extract(swift_api.import_flags(options.bin.resolve()), Path(scratch))
-    for module in swift_api.PRODUCTS:
-        with checks.check(f"{module} keeps its released API"):
+    for (commit, baseline), module in itertools.product(swift_api.BASELINES.items(), swift_api.PRODUCTS):
+        with checks.check(f"{module} keeps its API of {commit}"):
+            released = set(baseline.read_text().splitlines())
             before, after = ({fact for fact in facts if fact.startswith(f"{module}.")} for facts in (released, current))
             assert before, f"the baseline has no declaration of {module}"
             breaks = swift_api.breaks(before, after)
