@@ -29,6 +29,7 @@ FLAGS = ["--log-bytes-kept", str(8 << 20), "--disk-reserve-bytes", str(1 << 20),
 KEY_MARK, VALUE_MARK = b"nhs-number", b"diagnosis"
 # RocksDB's LOG quotes keys in hexadecimal.
 MARKS = [KEY_MARK, VALUE_MARK, KEY_MARK.hex().encode(), KEY_MARK.hex().upper().encode()]
+BOUND = f"{KEY_MARK.decode()}/5"  # of a shard
 SNAPSHOTS = "etcd_network_snapshot_receive_total_duration_seconds_count"
 
 
@@ -267,6 +268,8 @@ def check_one_member(checks, folder, options):
         assert key_ids(node.data) == {3}
         check_records(node, expected)
     expected |= write(node, range(3000, 3010))
+    for words in (["keyspace", "create", "people", "--sharded", "--replicas", 1], ["shard", "split", "people", "--at", BOUND]):
+        Spinectl(options.bin).ok(*words, "--endpoints", node.endpoint, "--timeout", SECONDS)
     cluster.kill()
     with checks.check("the member's log output holds no key"):
         cluster.check_secrets((node.folder / "log").read_text())
@@ -295,7 +298,10 @@ def check_tools(checks, source, key, expected, binaries):
         cluster.wait_serving()
         for node in cluster.nodes:
             check_records(node, expected)
+        shards = ctl.json("shard", "list", "people", "--endpoints", cluster.nodes[0].endpoint)["shards"]
+        assert [shard["first_key"] for shard in shards] == ["", BOUND], shards
         cluster.stop()
+        assert not readable(cluster.folder), readable(cluster.folder)
     with checks.check("a restore in clear text is not continued with a key"):
         clear = ["snapshot", "restore", point, "--data-dir", source.folder / "clear"]
         ctl.ok(*clear)

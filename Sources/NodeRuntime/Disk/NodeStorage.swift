@@ -58,7 +58,7 @@ struct NodeStorage: Sendable {
         let hasPeers = members.contains { $0.node != origin.node }
         if restoreID != nil, !directory.identity.isInitialized {
             let entries = try RestoredKeyspaces.read(
-                in: directory.path, founders: origin.founders
+                in: directory.path, keys: directory.keys, founders: origin.founders
             )
             .placements.compactMap { ReplicaList.Entry(of: $0, on: origin.node, isLive: true) }
             if !entries.isEmpty { try ReplicaList(entries: entries).write(in: directory.path) }

@@ -116,7 +116,10 @@ final class KeyRotation: NodeComponent {
         }
         guard segments == 0 else { return "the truncation of \(segments) log segments" }
 
-        for name in [ScrubPlace.fileName, Dispute.fileName, RestoredPolicy.fileName] {
+        for name in [
+            ScrubPlace.fileName, Dispute.fileName, RestoredPolicy.fileName,
+            RestoredKeyspaces.fileName,
+        ] {
             try SensitiveFile(name, in: storage.directory.path, keys: keys).reencrypt()
         }
         guard try keys.retireKeys(before: keyring.current) else { return "the next round" }

@@ -85,7 +85,7 @@ final class RestoreActivator: NodeComponent {
     /// Returns when this member has applied the placements of the restore's created keyspaces, or after `giveUp`.
     private func storePlacements() async throws(ConfigurationError) {
         let (placements, maps) = try RestoredKeyspaces.read(
-            in: directory.path, founders: context.origin.founders)
+            in: directory.path, keys: directory.keys, founders: context.origin.founders)
         guard !placements.isEmpty else { return }
         while has(RestoredKeyspaces.recordKey) != true {
             if isGivenUp.load(ordering: .relaxed) { return }
@@ -95,7 +95,8 @@ final class RestoreActivator: NodeComponent {
             }
             try? await Task.sleep(for: .milliseconds(10))
         }
-        try SensitiveFile(RestoredKeyspaces.fileName, in: directory.path, keys: nil).write(nil)
+        try SensitiveFile(RestoredKeyspaces.fileName, in: directory.path, keys: directory.keys)
+            .write(nil)
     }
 
     func giveUp() { isGivenUp.store(true, ordering: .relaxed) }

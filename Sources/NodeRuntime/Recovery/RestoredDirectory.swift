@@ -122,7 +122,9 @@ package final class RestoredDirectory {
     package func complete(created: [KeyspaceID: Int] = [:], shardMaps: [ShardMap] = [])
         throws(ConfigurationError)
     {
-        if !created.isEmpty { try RestoredKeyspaces.write(created, shardMaps, in: path) }
+        if !created.isEmpty {
+            try RestoredKeyspaces.write(created, shardMaps, in: path, keys: keys)
+        }
         record.isComplete = true
         try DataDirectory.replace(Self.fileName, in: path, with: record.body)
         for keyspace in KeyspaceID.all + created.keys {

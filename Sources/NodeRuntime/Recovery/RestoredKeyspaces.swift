@@ -10,17 +10,21 @@ enum RestoredKeyspaces {
     /// In the `system` keyspace, once it has the placements.
     static let recordKey = Bytes("keyspaces-restored".utf8)
 
-    static func write(_ replicas: [KeyspaceID: Int], _ maps: [ShardMap], in path: String)
-        throws(ConfigurationError)
-    {
-        try DataDirectory.replace(fileName, in: path, with: body(replicas, maps))
+    /// The bounds of shards are record keys.
+    static func write(
+        _ replicas: [KeyspaceID: Int], _ maps: [ShardMap], in path: String, keys: DataKeys?
+    ) throws(ConfigurationError) {
+        try SensitiveFile(fileName, in: path, keys: keys).write(body(replicas, maps))
     }
 
     /// The same on every founding member; empty without the file.
-    static func read(in path: String, founders: [NodeID]) throws(ConfigurationError)
+    static func read(in path: String, keys: DataKeys?, founders: [NodeID])
+        throws(ConfigurationError)
         -> (placements: [Placement], maps: [ShardMap])
     {
-        guard let text = try DataDirectory.readFile("\(path)/\(fileName)") else { return ([], []) }
+        guard let text = try SensitiveFile(fileName, in: path, keys: keys).read() else {
+            return ([], [])
+        }
         var (replicas, maps) = ([KeyspaceID: Int](), [ShardMap]())
         for words in text.split(separator: "\n").map({ $0.split(separator: " ").map(String.init) })
         {
