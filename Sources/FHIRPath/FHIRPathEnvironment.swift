@@ -10,6 +10,8 @@ package struct FHIRPathEnvironment {
     /// The date-time for `now()`, `today()` and `timeOfDay()`.
     package var now: Temporal?
     package var stepLimit = FHIRPathLimits.stepsDefault
+    /// Receives the steps that an evaluation has taken, also after a failure.
+    package var reportSteps: ((Int) -> Void)?
     /// Makes `|` keep equal items. Search indexing needs both 1 g and 1000 mg, which are equal.
     package var unionKeepsDuplicates = false
 

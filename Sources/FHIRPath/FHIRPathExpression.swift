@@ -18,6 +18,7 @@ package struct FHIRPathExpression: Sendable {
         on context: FHIRNode?, in environment: FHIRPathEnvironment = FHIRPathEnvironment()
     ) throws(FHIRPathError) -> FHIRPathCollection {
         var evaluator = Evaluator(context: context, environment: environment)
+        defer { environment.reportSteps?(evaluator.budget.used) }
         return try evaluator.run(steps)
     }
 

@@ -53,6 +53,7 @@ extension Checker {
         var environment = FHIRPathEnvironment(now: now)
         environment.variables = variables
         environment.stepLimit = ProfileLimits.constraintStepsMax
+        environment.reportSteps = budget.charge
         environment.memberOf = { item, url in
             answer(url) { Verdict(try self.membership(of: item.json, in: url)) }
         }

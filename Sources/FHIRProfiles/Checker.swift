@@ -47,6 +47,7 @@ final class Checker {
     let profiles: Profiles
     let terminology: Terminology
     let now: Temporal?
+    let budget: ValidationBudget
     var findings = Findings()
     /// The entries of each Bundle by `fullUrl`, and the contained resources of each resource.
     var referenceIndexes: [String: [String: FHIRNode]] = [:]
@@ -56,13 +57,22 @@ final class Checker {
     private var depth = 0
     private var steps = 0
 
-    init(profiles: Profiles, terminology: Terminology, now: Temporal?) {
+    init(profiles: Profiles, terminology: Terminology, now: Temporal?, budget: ValidationBudget) {
+        var metered = terminology
+        metered.charge = { try Checker.charge($0, to: budget) }
         self.profiles = profiles
-        self.terminology = terminology
+        self.terminology = metered
         self.now = now
+        self.budget = budget
+    }
+
+    private static func charge(_ count: Int, to budget: ValidationBudget) throws {
+        budget.charge(count)
+        if budget.isExhausted { throw Stop(message: budget.exhaustedMessage) }
     }
 
     func charge(_ count: Int = 1) throws {
+        try Self.charge(count, to: budget)
         steps += count
         if steps > ProfileLimits.stepsMax {
             throw Stop(

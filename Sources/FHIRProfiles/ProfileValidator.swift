@@ -26,14 +26,17 @@ package struct ProfileValidator {
     ///
     /// - Parameter requested: further profiles for the outermost resource. It is an error if one
     ///   of these is not loaded, whereas an unknown `meta.profile` is a warning.
+    /// - Parameter budget: once it is exhausted, validation stops with a `tooCostly` error.
     package func validate(
-        _ resource: JSONValue, profiles requested: [String] = []
+        _ resource: JSONValue, profiles requested: [String] = [],
+        budget: ValidationBudget = ValidationBudget()
     ) throws -> ValidationResult {
         guard let root = FHIRNode(resource: resource) else {
             let message = "Profiles cannot be checked: resourceType is not a type of R4."
             return ValidationResult([ValidationIssue(.error, .structure, at: "Resource", message)])
         }
-        let checker = Checker(profiles: profiles, terminology: terminology, now: now)
+        let checker = Checker(
+            profiles: profiles, terminology: terminology, now: now, budget: budget)
         do {
             try walk(root, requested: requested, with: checker)
         } catch let stop as Checker.Stop {

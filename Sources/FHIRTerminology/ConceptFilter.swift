@@ -18,9 +18,11 @@ struct ConceptFilter: Sendable {
     ///
     /// - Parameter only: the one concept that will be tested, if known. Its ancestors are usually
     ///   far fewer than the descendants of the filter's code.
+    /// - Parameter steps: increased by the concepts and the text that are examined.
     func predicate(
-        in system: CodeSystem, only: CodeSystem.Concept? = nil
+        in system: CodeSystem, only: CodeSystem.Concept? = nil, steps: inout Int
     ) throws(TerminologyError) -> (CodeSystem.Concept) -> Bool {
+        steps += 1 + value.utf8.count / 16
         switch operation {
         case "is-a", "descendent-of", "is-not-a", "generalizes":
             guard isOnCode else { throw unsupported(in: system) }
@@ -32,10 +34,13 @@ struct ConceptFilter: Sendable {
             if operation == "generalizes" {
                 codes = system.ancestors(of: root)
             } else if let only {
-                codes = system.ancestors(of: only.code).contains(root) ? [only.code] : []
+                let ancestors = system.ancestors(of: only.code)
+                steps += ancestors.count
+                codes = ancestors.contains(root) ? [only.code] : []
             } else {
                 codes = system.descendants(of: root)
             }
+            steps += codes.count
             if operation == "descendent-of" { codes.remove(root) }
             return { codes.contains($0.code) != (operation == "is-not-a") }
         case "=":

@@ -119,12 +119,15 @@ private struct Expander {
         let system = try terminology.requireCodeSystem(canonical)
         guard system.isComplete else { throw TerminologyError.incomplete(canonical) }
         try charge(system.concepts.count * (1 + rule.filters.count))
-        let predicates = try rule.filters.map { try $0.predicate(in: system) }
+        var examined = 0
+        let predicates = try rule.filters.map { try $0.predicate(in: system, steps: &examined) }
+        try terminology.charge(examined)
         return system.concepts.filter { concept in predicates.allSatisfy { $0(concept) } }
             .map { ValueSetMember(system: canonical.url, concept: $0) }
     }
 
-    private mutating func charge(_ count: Int) throws(TerminologyError) {
+    private mutating func charge(_ count: Int) throws {
+        try terminology.charge(count)
         steps += count
         guard steps <= TerminologyLimits.expansionStepsMax else {
             throw TerminologyError(

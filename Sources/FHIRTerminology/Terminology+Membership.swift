@@ -44,6 +44,7 @@ struct MemberSearch {
         let stored = (valueSet.expansion?.byCode[code] ?? []).filter {
             system == nil || $0.system == system
         }
+        try terminology.charge(1 + stored.count)
         if valueSet.includes.isEmpty {
             if !stored.isEmpty || valueSet.expansion != nil && valueSet.isExpansionComplete {
                 return stored
@@ -83,6 +84,7 @@ struct MemberSearch {
     private mutating func members(
         of rule: ValueSet.Rule, in valueSet: ValueSet
     ) throws -> [ValueSetMember] {
+        try terminology.charge(1)
         var found: [ValueSetMember]?
         var failure: TerminologyError?
         do {
@@ -122,10 +124,13 @@ struct MemberSearch {
         guard codeSystem.isComplete || concept != nil && rule.filters.isEmpty else {
             throw TerminologyError.incomplete(canonical)
         }
-        guard let concept,
-            try rule.filters.allSatisfy({ try $0.predicate(in: codeSystem, only: concept)(concept) }
-            )
-        else { return nil }
+        guard let concept else { return nil }
+        for filter in rule.filters {
+            var steps = 0
+            let passes = try filter.predicate(in: codeSystem, only: concept, steps: &steps)
+            try terminology.charge(steps)
+            guard passes(concept) else { return nil }
+        }
         return ValueSetMember(system: named.url, concept: concept)
     }
 }

@@ -10,6 +10,10 @@ package struct Terminology {
     private let source: any DefinitionSource
     private let cache: TerminologyCache
 
+    /// Receives the number of rules and concepts that are examined. It ends the work by throwing an error other than
+    /// `TerminologyError`, which is passed on unchanged.
+    package var charge: (Int) throws -> Void = { _ in }
+
     /// - Parameter cache: must only ever be used with sources that hold the same definitions.
     package init(source: any DefinitionSource, cache: TerminologyCache = TerminologyCache()) {
         self.source = source

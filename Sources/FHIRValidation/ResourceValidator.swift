@@ -1,3 +1,4 @@
+import FHIRPath
 import FHIRSchema
 import JSON
 
@@ -19,9 +20,13 @@ package struct ResourceValidator: Sendable {
 
     package init() {}
 
-    /// - Parameter warnings: false skips the checks that can only warn, which is faster.
-    package func validate(_ resource: JSONValue, warnings: Bool = true) -> ValidationResult {
-        var walker = Walker(rules: rules, reportsWarnings: warnings)
+    /// - Parameters:
+    ///   - warnings: false skips the checks that can only warn, which is faster.
+    ///   - budget: once it is exhausted, validation stops with a `tooCostly` error.
+    package func validate(
+        _ resource: JSONValue, warnings: Bool = true, budget: ValidationBudget = ValidationBudget()
+    ) -> ValidationResult {
+        var walker = Walker(rules: rules, reportsWarnings: warnings, budget: budget)
         walker.checkResource(resource, isContained: false)
         return walker.result
     }
@@ -32,6 +37,10 @@ package struct ResourceValidator: Sendable {
 struct Walker {
     let rules: RuleTable
     let reportsWarnings: Bool
+    /// Adds to the budget.
+    let charge: (Int) -> Void
+    private let budget: ValidationBudget
+    private var isOverBudget = false
     var path = ElementPath()
     var scope = ResourceScope()
     /// The innermost Bundle around the current element.
@@ -41,14 +50,29 @@ struct Walker {
     private(set) var errors: [ValidationIssue] = []
     private var warnings: [ValidationIssue] = []
 
-    init(rules: RuleTable, reportsWarnings: Bool) {
+    init(rules: RuleTable, reportsWarnings: Bool, budget: ValidationBudget) {
         self.rules = rules
         self.reportsWarnings = reportsWarnings
+        self.budget = budget
+        charge = budget.charge
     }
 
-    var isFull: Bool { errors.count >= ResourceValidator.issuesMax }
+    /// Whether validation stops.
+    var isFull: Bool { isOverBudget || errors.count >= ResourceValidator.issuesMax }
+
+    /// Counts one element, and notices when this or any other work has exhausted the budget.
+    mutating func visit(_ value: JSONValue?) {
+        budget.charge(1 + (value?.string?.utf8.count ?? 0) / FHIRPathLimits.bytesPerStep)
+        isOverBudget = budget.isExhausted
+    }
 
     var result: ValidationResult {
+        if isOverBudget {
+            let issue = ValidationIssue(
+                severity: .error, code: .tooCostly, location: path.root,
+                message: budget.exhaustedMessage)
+            return ValidationResult(issues: errors + [issue])
+        }
         var issues = errors + warnings
         if isFull || warnings.count >= ResourceValidator.issuesMax {
             issues.append(

@@ -56,6 +56,7 @@ extension Walker {
         guard !isFull, !hasExceededLimit, severity == .error || reportsWarnings else { return }
         let context = FHIRNode(value, type: type)
         var environment = FHIRPathEnvironment(resource: scope.resource)
+        environment.reportSteps = charge
         if type.kind == .nested {
             environment.variables = InvariantErrata.variables(for: definition, on: context)
         }

@@ -95,6 +95,8 @@ extension Walker {
     }
 
     private mutating func checkItem(_ property: Property, value: JSONValue?, extra: JSONValue?) {
+        visit(value)
+        if isFull { return }
         let type = property.type
         let errorsBefore = errors.count
         if let primitive = type.primitive, value != nil || extra != nil {

@@ -57,6 +57,22 @@ import Testing
         #expect(result.errors.map(\.code) == [.tooCostly])
     }
 
+    /// Few elements, but obs-7 takes many FHIRPath steps for them.
+    @Test func invariantsCountTowardsTheBudget() {
+        let components = Array(
+            repeating: ["code": ["coding": [["code": "b"]]]] as JSONValue, count: 100)
+        let observation: JSONValue = [
+            "resourceType": "Observation", "status": "final", "valueString": "a",
+            "code": ["coding": [["code": .string(String(repeating: "a", count: 16_000))]]],
+            "component": .array(components),
+        ]
+        let budget = ValidationBudget(limit: 20_000)
+        _ = validator.validate(observation, budget: budget)
+        let next = validator.validate(observation, budget: budget)
+        #expect(next.errors.map(\.code) == [.tooCostly])
+        #expect(next.errors.first?.message.contains("20000 steps") == true)
+    }
+
     @Test func damagedResourcesGiveBoundedValidOutcomes() throws {
         let cases =
             ReferenceTests.contained + ReferenceTests.nested + StructureTests.primitiveExtensions

@@ -11,8 +11,12 @@ struct SharedDataTests {
         #expect(!files.isEmpty && Set(invalid.keys).isSubset(of: files))
         for file in files {
             // A rule that could not be evaluated counts as an error here.
-            let errors = validator.validate(try SharedData.load(folder + "/" + file)).issues
-                .filter { $0.severity == .error || $0.code == .processing }
+            let budget = ValidationBudget()
+            let errors = validator.validate(
+                try SharedData.load(folder + "/" + file), budget: budget
+            )
+            .issues.filter { $0.severity == .error || $0.code == .processing }
+            #expect(budget.used < budget.limit / 100, "\(file)")
             let reasons = invalid[file] ?? []
             let unexpected = errors.filter { !reasons.contains(where: $0.description.contains) }
             let missing = reasons.filter { reason in
@@ -51,7 +55,9 @@ struct SharedDataTests {
         let files = try SharedData.files(in: "nhs").filter {
             (try? SharedData.load("nhs/" + $0))?["resourceType"]?.string != nil
         }
-        try check("nhs", files: files)
+        // The examples of these APIs break R4's rules: arrays for single values, and missing required elements.
+        let invalid = ["eps-tracker/", "scr/"]
+        try check("nhs", files: files.filter { !invalid.contains(where: $0.hasPrefix) })
     }
 
     @Test(arguments: [
