@@ -23,6 +23,11 @@ package struct AccessService: PolicyService {
                 let policy = try await policy(for: context).withoutSecrets
                 return Spine_V1_AccessPolicy.with { $0.policy = Data(policy.encoded) }
             },
+            MethodPath.Access.getOwnPolicy: method(Spine_V1_AccessRequest.self) { _, context in
+                let caller = (context.ticket as? Admission)?.principal?.name
+                let policy = try await policy(for: context).restricted(to: caller)
+                return Spine_V1_AccessPolicy.with { $0.policy = Data(policy.encoded) }
+            },
             MethodPath.Access.unlockUser: change(Spine_V1_UnlockUserRequest.self) { request in
                 guard controller.policy.users[request.name]?.usesCertificateOnly != false else {
                     throw EtcdError.precondition(
@@ -44,7 +49,8 @@ package struct AccessService: PolicyService {
                 if request.keyspace.isEmpty, !request.reads, !request.writes { return size }
                 // A mistyped name must not leave the intended keyspace unaudited. A deleted one can be turned off.
                 guard let keyspace = KeyspaceID(name: request.keyspace),
-                    store.location(of: keyspace) != .unknown || !request.reads && !request.writes
+                    store.location(of: keyspace) != .unknown || store.shards(of: keyspace) != nil
+                        || !request.reads && !request.writes
                 else {
                     throw EtcdError.unknownKeyspace(request.keyspace)
                 }

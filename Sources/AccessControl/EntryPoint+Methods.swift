@@ -242,6 +242,7 @@ extension EntryPoint {
         // As in etcd, users may read themselves and their own roles. `AuthService` checks the rest.
         (MethodPath.Auth.userGet, EntryPoint(.user)),
         (MethodPath.Auth.roleGet, EntryPoint(.user)),
+        (MethodPath.Access.getOwnPolicy, EntryPoint(.user)),
         (MethodPath.Auth.userList, EntryPoint(.duty(.audit))),
         (MethodPath.Auth.roleList, EntryPoint(.duty(.audit))),
         (MethodPath.Access.getPolicy, EntryPoint(.duty(.audit))),

@@ -37,7 +37,7 @@ extension PolicyService {
 }
 
 extension EtcdError {
-    fileprivate init(policy error: any Error) {
+    init(policy error: any Error) {
         switch error {
         case let error as EtcdError: self = error
         case let error as NodeError: self.init(error)

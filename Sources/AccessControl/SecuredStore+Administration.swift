@@ -73,6 +73,11 @@ extension SecuredStore {
         guard !controller.isEnabled || isForDuty(context) else {
             return .failure(EtcdError(denied(.permissionDenied, [], context)))
         }
+        if case .create(let keyspace, _, _) = request, keyspace.isFHIR,
+            let error = await controller.inheritAuditing(for: keyspace, context)
+        {
+            return .failure(error)
+        }
         return await store.change(request, context)
     }
 

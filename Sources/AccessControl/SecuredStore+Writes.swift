@@ -28,17 +28,11 @@ extension SecuredStore {
                 }
             case .method(let actor):
                 authored.actor = actor
-                // An administrative method's own entry does not name the records that it writes.
-                if context.keyspace != .system, isForDuty(context), let access = KeyAccess(body),
-                    !access.writes.isEmpty
+                // No duty allows a key outside keyspace `system`. `revert` checks the caller's own permissions.
+                if context.keyspace != .system, isForDuty(context),
+                    KeyAccess(body)?.writes.isEmpty == false
                 {
-                    let entry = AuditEntry(
-                        .write, actor: actor,
-                        operation: (context.ticket as? Admission)?.entry.name ?? "", context)
-                    return store.submit(body, authored) { [controller] result in
-                        controller.audit.append(entry.completed(access, result))
-                        completion(result)
-                    }
+                    throw .permissionDenied
                 }
                 store.submit(body, authored, completion: completion)
             case .keys(let principal, let admission, let snapshot):
@@ -186,7 +180,7 @@ extension Command.Body {
 }
 
 extension AuditEntry {
-    fileprivate func completed(_ access: KeyAccess, _ result: Result<CommandOutcome, NodeError>)
+    func completed(_ access: KeyAccess, _ result: Result<CommandOutcome, NodeError>)
         -> AuditEntry
     {
         var entry = self

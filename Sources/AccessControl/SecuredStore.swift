@@ -61,14 +61,15 @@ package final class SecuredStore: Store {
     }
 
     /// Audits the denial.
-    func denied(_ denial: AccessDenial, _ keys: [KeyRange] = [], _ context: RequestContext)
-        -> NodeError
-    {
+    func denied(
+        _ denial: AccessDenial, _ keys: [KeyRange] = [], patients: [String] = [],
+        _ context: RequestContext
+    ) -> NodeError {
         let admission = context.ticket as? Admission
         var entry = AuditEntry(
             .denied, actor: admission?.principal?.name, operation: admission?.entry.name ?? "",
             context)
-        entry.keys = keys
+        (entry.keys, entry.patients) = (keys, patients)
         controller.record(denial, entry)
         return .denied(denial)
     }

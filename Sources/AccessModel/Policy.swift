@@ -81,6 +81,21 @@ package struct Policy: Hashable, Sendable {
 
     package func limits(of actor: String) -> TenantLimits { limits[actor] ?? limits[""] ?? .none }
 
+    /// Whether the keyspace's reads or writes are audited.
+    package func audits(_ keyspace: KeyspaceID) -> Bool {
+        auditedReads.contains(keyspace) || auditedWrites.contains(keyspace)
+    }
+
+    /// Only the names and permissions of one user's roles, which that user may read.
+    package func restricted(to name: String?) -> Policy {
+        var policy = Policy()
+        policy.isEnabled = isEnabled
+        guard let name, let granted = users[name]?.roles else { return policy }
+        policy.users[name, default: User()].roles = granted
+        policy.roles = roles.filter { granted.contains($0.key) }
+        return policy
+    }
+
     /// For administrators and auditors. A password hash becomes one zero byte.
     package var withoutSecrets: Policy {
         var policy = self

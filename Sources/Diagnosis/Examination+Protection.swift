@@ -82,11 +82,26 @@ extension Examination {
         guard !facts.scrapes.isEmpty else {
             return cannotCheck("no member's metrics are available")
         }
+        checkAuditedBases()
         // Release 0.1.0 has neither the metric nor authentication.
         guard facts.scrapes.contains(where: { $0.value("spine_auth_enabled") != 1 }) else { return }
         report(
             .critical, nil, "authentication is off, so any client may read and change every record",
             action: "Add the user root, then run `spinectl auth enable`.", .install)
+    }
+
+    /// A cluster that audits some FHIR bases probably means to audit all.
+    private mutating func checkAuditedBases() {
+        func bases(audited: Bool) -> Double {
+            facts.scrapes.compactMap {
+                $0.value("spine_audit_fhir_bases", ["audited": "\(audited)"])
+            }.max() ?? 0
+        }
+        guard bases(audited: true) > 0, bases(audited: false) > 0 else { return }
+        report(
+            .warning, nil, "some FHIR bases are audited and others are not",
+            action: "`spinectl audit status` names them. Run `spinectl audit set` for each.", .audit
+        )
     }
 
     mutating func checkBackups() {

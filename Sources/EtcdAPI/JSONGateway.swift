@@ -15,8 +15,12 @@ import WireProtocol
 /// ways mean the same.
 package struct JSONGateway: Sendable {
     private let client: LocalClient
+    private let origins: OriginPolicy
 
-    package init(client: LocalClient) { self.client = client }
+    package init(client: LocalClient, origins: OriginPolicy = OriginPolicy()) {
+        self.client = client
+        self.origins = origins
+    }
 
     /// - Returns: false: the path is not the gateway's.
     func answer(
@@ -24,6 +28,14 @@ package struct JSONGateway: Sendable {
     ) -> Bool {
         guard request.path.hasPrefix("/v3/") || request.path.hasPrefix("/v3beta/") else {
             return false
+        }
+        if let objection = origins.apiObjection(
+            to: OriginPolicy.Request(request),
+            usesCertificate: request.certificateName != nil
+                && request.header("authorization") == nil)
+        {
+            respond(Self.refusal(RPCStatus(.permissionDenied, "spine: \(objection)")))
+            return true
         }
         let path = request.path.drop { $0 != "3" }.drop { $0 != "/" }
         guard let route = Self.routes[String(path)] else {

@@ -32,7 +32,7 @@ package struct CORSPolicy: Sendable {
 
     var isEnabled: Bool { !origins.isEmpty }
 
-    private func allows(_ origin: String) -> Bool {
+    func allows(_ origin: String) -> Bool {
         origins.contains("*") || origins.contains(origin.lowercased())
     }
 
@@ -49,14 +49,6 @@ package struct CORSPolicy: Sendable {
             .filter { HTTPField.Name($0) != nil }
         if !names.isEmpty { headers[.accessControlAllowHeaders] = names.joined(separator: ", ") }
         return Response(status: .noContent, headers: headers)
-    }
-
-    /// For a write that a browser sends without a preflight, such as a POST of `text/plain`.
-    func checkOrigin(_ request: HTTPFields, base: String) throws(FHIRFailure) {
-        guard let origin = request[.origin], !allows(origin), !base.hasPrefix(origin + "/") else {
-            return
-        }
-        throw Self.forbidden
     }
 
     func addHeaders(to response: inout HTTPFields, for request: HTTPFields) {

@@ -237,7 +237,8 @@ extension FHIRService {
             let instance = call.id == nil ? nil : try readInstance(call, in: view).rendered
             return FHIRAnswer(
                 status: 200,
-                body: try body(terminology(view), OperationParameters(call.parameters), instance))
+                body: try body(
+                    meteredTerminology(view), OperationParameters(call.parameters), instance))
         }
     }
 }

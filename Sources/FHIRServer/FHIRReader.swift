@@ -1,6 +1,7 @@
 import AccessModel
 import JSON
 import NIOCore
+import ResourceLimits
 
 /// The FHIR interactions that only read, in JSON, for a server other than the FHIR port. It admits, confines and
 /// audits requests as that port does. It runs no `$operation`, because some of them start work with a GET.
@@ -26,6 +27,11 @@ package struct FHIRReader: Sendable {
         records: any RecordService, settings: FHIRServerSettings, gatekeeper: any FHIRGatekeeper,
         base: String
     ) {
+        var settings = settings
+        // Parsed JSON takes several times the bytes of its text, so all pages in flight get a quarter of the budget.
+        settings.limits.pageBytesMax = min(
+            settings.limits.pageBytesMax,
+            settings.memory.limitBytes / 4 / Self.concurrentRequestsMax)
         service = FHIRService(records: records, settings: settings, newID: randomResourceID)
         self.gatekeeper = gatekeeper
         self.base = settings.baseURL ?? base
@@ -62,7 +68,16 @@ package struct FHIRReader: Sendable {
                 503, .throttled, "Not done: more than \(Self.waitersMax) requests are waiting",
                 retryAfterSeconds: 1))
         _ = await gate.withAdmission(weight: 1) {
+            // The HTTP server reserves the response once it has it.
+            let memory = service.settings.memory
+            let page = MemoryReservation(.processing, in: memory)
+            defer { page.forceResize(to: 0) }
             do throws(FHIRFailure) {
+                guard page.resize(to: service.limits.pageBytesMax) else {
+                    throw FHIRFailure(
+                        503, .throttled, "Not done: \(memory.exhaustedMessage)",
+                        retryAfterSeconds: 1)
+                }
                 let answer = try await service.perform(request)
                 response = Response(status: answer.status, body: answer.body?.serialized() ?? [])
             } catch {

@@ -1,5 +1,6 @@
 import AccessModel
 import FHIRCore
+import FHIRValidation
 import HTTPTypes
 import Hummingbird
 import Logging
@@ -41,6 +42,7 @@ struct FHIRResponder: HTTPResponder {
     func respond(to request: Request, context: Context) async throws -> Response {
         let client = SocketConnection(
             channel: context.channel, isSecure: service.settings.security != nil)
+        if let rejection = rejectionByOrigin(of: request, from: client) { return rejection }
         guard let bases = service.settings.bases else {
             return await respond(to: request, from: client, logger: context.logger)
         }
@@ -53,7 +55,9 @@ struct FHIRResponder: HTTPResponder {
     {
         let head = RequestHead(request.head)
         let requestID = head.requestID ?? randomResourceID()
-        var response = await serve(request, head, requestID: requestID, client, logger)
+        var metered = self
+        metered.service.validationBudget = ValidationBudget(limit: limits.validationStepsMax)
+        var response = await metered.serve(request, head, requestID: requestID, client, logger)
         addCommonHeaders(to: &response, head, requestID: requestID)
         return response
     }
@@ -203,9 +207,6 @@ struct FHIRResponder: HTTPResponder {
     ) async throws(FHIRFailure) -> Response {
         let (method, route) = (request.method, request.route)
         try encoder.checkAcceptable(request)
-        if method == .post, route.carriesBinary(method) {
-            try cors.checkOrigin(head.fields, base: request.base)
-        }
         let processing = MemoryReservation(.processing, in: memory)
         defer { processing.forceResize(to: 0) }
         var body: (bytes: ByteBuffer, decoder: BodyDecoder)?

@@ -1,4 +1,6 @@
 import FHIRSearch
+import FHIRValidation
+import RPC
 import ResourceLimits
 import TransportSecurity
 
@@ -13,6 +15,7 @@ package struct FHIRServerSettings: Sendable {
     /// with. nil: from the request's Host and forwarding headers.
     package var baseURL: String?
     package var cors = CORSPolicy()
+    package var origins = OriginPolicy()
     /// TLS; nil serves clear text.
     package var security: ServerSecurity?
     /// nil allows every request.
@@ -74,6 +77,8 @@ package struct FHIRLimits: Sendable {
     package var facadeBodyBytesMax = 256 << 10
     /// Entries of one transaction or batch; more are 413.
     package var bundleEntriesMax = 10_000
+    /// The `ValidationBudget` of one request; beyond it, validation fails as too costly.
+    package var validationStepsMax = ValidationBudget.stepsDefault
     /// Entries of one batch that are worked on at a time.
     package var batchConcurrencyMax = 8
     /// Stored bytes that the entries of one batch may read together; further entries are 413.

@@ -31,6 +31,20 @@ extension ValidationIssue {
 extension FHIRService {
     static let validator = ResourceValidator()
 
+    private var budget: ValidationBudget {
+        validationBudget ?? ValidationBudget(limit: limits.validationStepsMax)
+    }
+
+    /// For the terminology operations, whose work counts towards the request's validation budget.
+    func meteredTerminology(_ view: SearchView) throws -> Terminology {
+        var metered = try terminology(view)
+        metered.charge = { [budget] steps in
+            budget.charge(steps)
+            if budget.isExhausted { throw FHIRFailure(422, .tooCostly, budget.exhaustedMessage) }
+        }
+        return metered
+    }
+
     /// Checks resources against the base definitions and their `meta.profile`, as `--fhir-validation` says.
     func validate(_ resources: [KeptResource], _ request: FHIRRequest) async throws(FHIRFailure)
         -> [Findings]
@@ -40,6 +54,7 @@ extension FHIRService {
         try await checkSubscriptions(resources, request)
         guard settings.validation != .off else { return resources.map { _ in [] } }
         let wantsWarnings = request.prefer.returning == .operationOutcome
+        let budget = self.budget
         var findings: [Findings] = []
         defer {
             if settings.validation == .warn {
@@ -49,14 +64,18 @@ extension FHIRService {
         }
         for resource in resources {
             findings.append(
-                Self.validator.validate(.object(resource.tree), warnings: wantsWarnings).issues)
+                Self.validator.validate(
+                    .object(resource.tree), warnings: wantsWarnings, budget: budget
+                ).issues)
             try reject(resource, findings[findings.count - 1])
         }
         let profiled = resources.indices.filter { Self.claimsProfile(.object(resources[$0].tree)) }
         guard !profiled.isEmpty else { return findings }
         let more = try await withView(base: request.base) { view in
             let validator = try profileValidator(view)
-            return try profiled.map { try validator.validate(.object(resources[$0].tree)).issues }
+            return try profiled.map {
+                try validator.validate(.object(resources[$0].tree), budget: budget).issues
+            }
         }
         for (number, issues) in zip(profiled, more) {
             try reject(resources[number], issues, byProfile: true)
@@ -112,6 +131,7 @@ extension FHIRService {
                 400, .required, "$validate needs a resource in the body, or the URL of a stored one"
             )
         }
+        let budget = self.budget
         let profiles = call.values("profile").compactMap(\.string)
         return try await withView(base: call.request.base, for: .read) { view in
             var issues: [ValidationIssue] = []
@@ -131,7 +151,7 @@ extension FHIRService {
             }
             let resource = try sent ?? readInstance(call, in: view).rendered
             if let type = call.type { _ = try KeptResource.checked(resource, type: type) }
-            issues = Self.validator.validate(resource).issues
+            issues = Self.validator.validate(resource, budget: budget).issues
             if mode == "update",
                 resource["id"] == nil || call.id.map({ resource["id"] != .string($0) }) == true
             {
@@ -140,7 +160,9 @@ extension FHIRService {
                         .error, .value, at: "\(call.type ?? "Resource").id",
                         "An update needs the id of its URL."))
             }
-            issues += try profileValidator(view).validate(resource, profiles: profiles).issues
+            let more = try profileValidator(view)
+                .validate(resource, profiles: profiles, budget: budget).issues
+            issues += more.filter { $0.code != .tooCostly || !issues.contains($0) }
             let ordered =
                 issues.filter { $0.severity == .error } + issues.filter { $0.severity != .error }
             return FHIRAnswer(status: 200, body: ValidationResult(ordered).operationOutcome)

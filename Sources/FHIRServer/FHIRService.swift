@@ -12,6 +12,8 @@ struct FHIRService: Sendable {
     var access = FHIRAccess.unrestricted
     /// nil unless a gatekeeper has admitted the request.
     var audit: RequestAudit?
+    /// Shared by all the work of one HTTP request; nil for background work.
+    var validationBudget: ValidationBudget?
 
     var limits: FHIRLimits { settings.limits }
 

@@ -1,3 +1,4 @@
+import struct Foundation.Data
 import SwiftProtobuf
 import WireProtocol
 
@@ -14,6 +15,13 @@ extension SpineClient {
         _ path: String, _ request: some SwiftProtobuf.Message, _ type: Response.Type
     ) async throws(SpineError) -> Response {
         try await call(path, request, type, repetition: .harmless)
+    }
+
+    /// The encoded policy with only the caller's roles; nil if the servers are too old to send it.
+    package func ownPolicy() async throws(SpineError) -> [UInt8]? {
+        try await callWhereImplemented(
+            MethodPath.Access.getOwnPolicy, Spine_V1_AccessRequest(), Spine_V1_AccessPolicy.self
+        ).map { [UInt8]($0.policy) }
     }
 
     /// Logs in with the client's credentials.

@@ -40,7 +40,7 @@ package struct ConsoleService: Sendable {
                 settings: settings.fhir,
                 gatekeeper: AccessGatekeeper(access: access, verifier: settings.verifier),
                 base: Self.fhirMount)
-            return (settings.origins, reader)
+            return (settings.fhir.origins, reader)
         }
     }
 
@@ -70,7 +70,7 @@ package struct ConsoleService: Sendable {
             return Asset.named(String(request.path.dropFirst(Self.mount.count)))?.response
                 ?? .failure(404, "the console has no such file")
         }
-        if let objection = origins.objection(to: request, isAuthenticated: access.isEnabled) {
+        if let objection = origins.consoleObjection(to: OriginPolicy.Request(request)) {
             return .failure(403, objection)
         }
         switch request.path.dropFirst(Self.api.count) {

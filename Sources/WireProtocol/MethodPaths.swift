@@ -61,6 +61,7 @@ package enum MethodPath {
 
     package enum Access {
         package static let getPolicy = "/spine.v1.Access/GetPolicy"
+        package static let getOwnPolicy = "/spine.v1.Access/GetOwnPolicy"
         package static let unlockUser = "/spine.v1.Access/UnlockUser"
         package static let setLimits = "/spine.v1.Access/SetLimits"
         package static let setAuditing = "/spine.v1.Access/SetAuditing"

@@ -21,7 +21,7 @@ struct AuditCommand: AsyncParsableCommand {
 
         private struct Report: Encodable {
             var enabled: Bool
-            var reads, writes: [String]
+            var reads, writes, unauditedReads, unauditedWrites: [String]
             var keepBytes, entries, trimmedThrough, copiedThrough: UInt64
             var signer, checkpoint: String?
         }
@@ -32,9 +32,12 @@ struct AuditCommand: AsyncParsableCommand {
                 let policy = try await client.policy()
                 let log = try await client.readAudit(.with { $0.statusOnly = true })
                 let head = try log.head.checkpoint()
+                let coverage = try await AuditCoverage(of: client, policy)
                 let report = Report(
                     enabled: policy.isEnabled, reads: policy.auditedReads.sorted().map(\.name),
                     writes: policy.auditedWrites.sorted().map(\.name),
+                    unauditedReads: coverage.unauditedReads,
+                    unauditedWrites: coverage.unauditedWrites,
                     keepBytes: policy.auditBytesKept, entries: head?.lastEntry ?? 0,
                     trimmedThrough: try log.floor.checkpoint()?.sequence ?? 0,
                     copiedThrough: log.copiedSequence,
@@ -48,6 +51,8 @@ struct AuditCommand: AsyncParsableCommand {
                 let rows = [
                     ["auditing", report.enabled ? "on" : "off, because authentication is off"],
                     ["reads of", names(report.reads)], ["writes of", names(report.writes)],
+                    ["unaudited reads", names(report.unauditedReads)],
+                    ["unaudited writes", names(report.unauditedWrites)],
                     ["entries", "\(report.entries)"],
                     ["kept in the cluster", "up to \(report.keepBytes) bytes"],
                     ["trimmed", block(report.trimmedThrough)],
@@ -164,12 +169,26 @@ struct AuditCommand: AsyncParsableCommand {
             help: ArgumentHelp("Before this time.", valueName: "time"), transform: UTCTime.argument)
         var until: UTCTime?
         @Option(help: "Print only this many of the newest entries.") var limit = 10_000
+        @Flag(
+            help:
+                "With -o json: print an object with the entries and the unaudited keyspaces, instead of an array."
+        )
+        var withCoverage = false
 
         func validate() throws {
             guard limit > 0 else { throw ValidationError("--limit must be at least 1") }
+            guard !withCoverage || source.repository == nil else {
+                throw ValidationError(
+                    "--with-coverage needs the cluster: a repository's copy has no audit settings")
+            }
             if let name = source.access.connection.namedKeyspace, KeyspaceID(name: name) == nil {
                 throw ValidationError("no keyspace is named \(name)")
             }
+        }
+
+        private struct Report: Encodable {
+            var entries: [Row]
+            var unauditedReads, unauditedWrites: [String]
         }
 
         private struct Row: Encodable {
@@ -227,15 +246,10 @@ struct AuditCommand: AsyncParsableCommand {
                 if rows.isEmpty, let keyspace = filter.keyspace, keyspace.isPlaced {
                     complain("no entry matches; check that a keyspace is or was named \(keyspace)")
                 }
-                try source.access.output.print(
-                    columns: [
-                        "TIME", "KIND", "ACTOR", "ADDRESS", "OPERATION", "KEYSPACE", "OUTCOME",
-                        "WHAT",
-                    ], rows: rows.map(\.cells),
-                    json: rows, inSnakeCase: true)
+                try show(rows, try await coverage(for: filter))
                 if total == 0, patient != nil {
                     complain(
-                        "nothing matches. --patient takes a Patient's resource id, not an NHS number, and keyspace fhir must be audited"
+                        "nothing matches. --patient takes a Patient's resource id, not an NHS number"
                     )
                 }
                 if total > limit {
@@ -251,6 +265,37 @@ struct AuditCommand: AsyncParsableCommand {
                 }
                 if !log.problems.isEmpty { throw ExitCode(1) }
             }
+        }
+
+        /// nil for a repository's copy.
+        private func coverage(for filter: AuditFilter) async throws -> AuditCoverage? {
+            guard source.repository == nil else { return nil }
+            var coverage: AuditCoverage?
+            try await source.access.connection.run(keyspace: "default") { client in
+                coverage = try await AuditCoverage(
+                    of: client, try await client.policy(), for: filter)
+            }
+            return coverage
+        }
+
+        private func show(_ rows: [Row], _ coverage: AuditCoverage?) throws {
+            func show(json: some Encodable) throws {
+                try source.access.output.print(
+                    columns: [
+                        "TIME", "KIND", "ACTOR", "ADDRESS", "OPERATION", "KEYSPACE", "OUTCOME",
+                        "WHAT",
+                    ], rows: rows.map(\.cells), json: json, inSnakeCase: true)
+            }
+            if withCoverage, let coverage {
+                try show(
+                    json: Report(
+                        entries: rows, unauditedReads: coverage.unauditedReads,
+                        unauditedWrites: coverage.unauditedWrites))
+            } else {
+                try show(json: rows)
+            }
+            let unknown = "a repository's copy does not show which keyspaces were not audited"
+            for warning in coverage?.warnings ?? [unknown] { complain(warning) }
         }
     }
 }

@@ -29,7 +29,7 @@ struct ClientListeners {
     /// - Parameter direct: the store without access control, for the public HTTP routes and the node's own work.
     static func start(
         node: Node, store direct: any Store, access: AccessController, urls: [HostPort],
-        security: ServerSecurity?, console: ConsoleSettings?,
+        security: ServerSecurity?, origins: OriginPolicy, console: ConsoleSettings?,
         eventLoops: MultiThreadedEventLoopGroup, logger: Logger
     ) async throws -> ClientListeners {
         let store = SecuredStore(access)
@@ -42,6 +42,7 @@ struct ClientListeners {
         let scheduler = BackupScheduler(store: direct, archive: archive, logger: logger)
         let auditArchiver = AuditArchiver(store: direct, access: access, logger: logger)
         node.addMetrics { scheduler.metrics() + auditArchiver.metrics() }
+        node.addMetrics { access.baseMetrics(created: node.createdKeyspaces) }
         let balancing = BalancingService(store: direct, usage: node.usage) {
             node.forwarding.client(of: $0, isLasting: false)
         }
@@ -58,6 +59,7 @@ struct ClientListeners {
             ClockService(store: store).methods, MembersService(store: store).methods,
             CapacityService(store: store, balancing: balancing).methods,
             BackupService(store: store, scheduler: scheduler).methods,
+            RevertService(store: store, patients: RecordPatients.ids).methods,
             KeyspacesService(store: store, backups: scheduler).methods,
             ShardsService(store: store, resharder: resharder).methods,
             TransferService(store: store).methods,
@@ -97,7 +99,8 @@ struct ClientListeners {
                 .merging(balancing.methods) { $1 },
             gates: store.gates, group: eventLoops, logger: logger)
         node.forwarding.serve(with: forwarded)
-        let status = HTTPStatusService(store: direct, gateway: JSONGateway(client: local))
+        let status = HTTPStatusService(
+            store: direct, gateway: JSONGateway(client: local, origins: origins))
         let http1 = ConsoleService(console, access: access, direct: direct, backups: scheduler)
             .handler(before: status.handler)
         var servers: [RPCServer] = []

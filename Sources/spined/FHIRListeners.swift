@@ -32,7 +32,7 @@ struct FHIRListeners {
         node.addMetrics { given.metrics.text(indexes: bases.caches) }
         let records = StoreRecordService(store: SecuredStore(access), publicStore: store)
         var common = given
-        (common.bases, common.memory) = (bases, node.configuration.processLimits.memory)
+        common.bases = bases
         var servers: [FHIRHTTPServer] = []
         for url in urls {
             var settings = common

@@ -11,6 +11,7 @@ import NIOPosix
 import NodeRuntime
 import RPC
 import RecordModel
+import ResourceLimits
 import TransportSecurity
 
 /// The daemon: reads the flags, opens the node, puts the services on it, and stops in order on
@@ -106,6 +107,7 @@ struct Spined: AsyncParsableCommand {
     @OptionGroup var log: LogOptions
     @OptionGroup var accessOptions: AccessOptions
     @OptionGroup var console: ConsoleOptions
+    @OptionGroup var origins: OriginOptions
     @OptionGroup var limits: LimitOptions
     @OptionGroup var encryption: EncryptionOptions
     @OptionGroup var fhirOptions: FHIROptions
@@ -248,14 +250,18 @@ struct Spined: AsyncParsableCommand {
             logger: logger)
         await manager.catchingUp(isJoining: isJoining) { await node.caughtUp() }
         let access = try await accessOptions.start(node: node, store: store, logger: logger)
+        var fhirSettings = fhirOptions.settings
+        fhirSettings.origins = origins.policy(
+            node, access: access, fhirBaseURL: fhirSettings.baseURL)
+        fhirSettings.memory = node.configuration.processLimits.memory
         let clients = try await ClientListeners.start(
             node: node, store: store, access: access, urls: configuration.clientListeners,
-            security: clientPort,
-            console: console.settings(node, fhir: fhirOptions.settings, verifier: verifier),
+            security: clientPort, origins: fhirSettings.origins,
+            console: console.settings(fhir: fhirSettings, verifier: verifier),
             eventLoops: eventLoops, logger: logger)
         let fhir = try await FHIRListeners.start(
             node: node, store: store, access: access, verifier: verifier, urls: fhirURLs,
-            settings: fhirOptions.settings,
+            settings: fhirSettings,
             security: fhirPort, logger: logger)
         status.clientsAreServed()
         manager.ready("Serving clients as member \(node.id) (\(name))")

@@ -14,6 +14,7 @@ from lib.cluster import LocalCluster, free_base_port
 
 API = "/console/api/"
 FHIR_READS = ["fhir/Patient?family=ada", "fhir/Patient/p", "fhir/Patient/p/_history", "fhir/Patient/p/Observation", "fhir/_history"]
+BROWSER = {"user-agent": "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/126.0 Safari/537.36"}
 USERS = {"nobody", "clinician", "operator", "root"}
 ALLOWED = {"cluster": USERS, "metrics": USERS, "backups": {"operator", "root"}, "fhir/metadata": USERS,
            **{route: {"clinician", "root"} for route in FHIR_READS}}
@@ -59,6 +60,54 @@ def origins(checks, port):
             assert request(port, API + "fhir/Patient/p", headers=headers).status == status, headers
 
 
+def api_statuses(node, host, headers, token=None):
+    """Of a FHIR read, a PDS read of an invalid number, a FHIR write and a read through the gateway."""
+    headers = {"host": host, "content-type": "application/fhir+json"} | headers
+    return [request(node.fhir_port, "/fhir/Patient/p", token, headers=headers).status,
+            request(node.fhir_port, "/personal-demographics/FHIR/R4/Patient/1", token, headers=headers).status,
+            request(node.fhir_port, "/fhir/Basic/none", token, "DELETE", headers=headers).status,
+            request(node.client_port, "/v3/maintenance/status", token, "POST", "{}", headers).status]
+
+
+def api_origins(checks, node):
+    served, rejected = api_statuses(node, "localhost", {}), [403] * 4
+    with checks.check("while authentication is off, a browser gets the gateway and FHIR only under the member's own names"):
+        assert served[0] == served[3] == 200 and 403 not in served, served
+        for host, statuses in (("rebound.example:80", rejected), ("spine.example:80", served), ("[::1]:80", served)):
+            # A same-origin GET over plain HTTP has only the first.
+            for headers in (BROWSER, {"origin": f"http://{host}"}, {"sec-fetch-site": "same-origin"}):
+                assert api_statuses(node, host, headers) == statuses, (host, headers)
+        assert b"--console-hosts" in request(node.fhir_port, "/fhir/metadata", headers=BROWSER | {"host": "rebound.example"}).body
+    with checks.check("other clients may use any host name"):
+        for agent in ("curl/8.5.0", "node", "Mozilla/5.0 (Windows NT 10.0; en-GB) WindowsPowerShell/5.1"):
+            assert api_statuses(node, "spine.default.svc", {"user-agent": agent, "sec-fetch-mode": "cors"}) == served, agent
+    with checks.check("a page of another origin cannot write, or call the gateway"):
+        for headers in ({"origin": "http://other.example"}, {"origin": "null"}, {"sec-fetch-site": "cross-site"}):
+            assert api_statuses(node, "localhost", headers) == [*served[:2], 403, 403], headers
+
+
+def host_whitelist(checks, cluster):
+    with checks.check("--host-whitelist applies to every client, but not to the probes"):
+        node, flags = cluster.nodes[0], cluster.flags
+        cluster.kill()
+        cluster.flags = [*flags, "--host-whitelist", "balancer.example", "--request-memory-bytes", 64 << 20, "--fhir-validation", "off"]
+        cluster.start()
+        cluster.wait_serving()
+        assert api_statuses(node, "rebound.example", {}) == [403] * 4
+        assert api_statuses(node, "balancer.example", {}) == api_statuses(node, "localhost", {})
+        assert request(node.client_port, "/health", headers={"host": "rebound.example"}).status == 200
+
+
+def memory(checks, node, token):
+    with checks.check("a page of the explorer is held to a sixteenth of --request-memory-bytes"):
+        headers = {"content-type": "application/fhir+json", "prefer": "return=minimal"}
+        for _ in range(4):
+            body = json.dumps({"resourceType": "Binary", "contentType": "a/b", "data": "A" * 1_400_000})
+            assert request(node.fhir_port, "/fhir/Binary", token, "POST", body, headers).status == 201
+        page = request(node.client_port, API + "fhir/Binary/_history?_count=4", token).json
+        assert len(page["entry"]) < 4 and "next" in [link["relation"] for link in page["link"]], len(page["entry"])
+
+
 def read_only(checks, port, token):
     def revision():
         return next(keyspace["revision"] for keyspace in request(port, API + "cluster", token).json["keyspaces"] if keyspace["name"] == "fhir")
@@ -102,6 +151,8 @@ def access(checks, cluster, binaries):
         token = tokens["root"]
         assert request(port, f"{API}cluster?token={token}&access_token={token}", headers={"cookie": f"token={token}"}).status == 401
         assert request(port, API + "cluster", token, headers={"host": "balancer.example"}).json["user"] == "root"
+        statuses = api_statuses(cluster.nodes[0], "any.example", BROWSER | {"origin": "http://other.example"}, token)
+        assert statuses[0] == statuses[3] == 200 and statuses[2] < 300, statuses
     read_only(checks, port, tokens["root"])
 
     with checks.check("reads of records and denials are audited"):
@@ -134,7 +185,10 @@ def run(checks, folder, binaries):
             assert request(node.client_port, path, method="POST", body=body).status == 200
         processes.wait_until("two operations", lambda: b"spine_kv_operation_duration_seconds_count 2\n"
                              in request(node.client_port, API + "metrics").body, 10)
+    api_origins(checks, node)
+    host_whitelist(checks, cluster)
     token = access(checks, cluster, binaries)
+    memory(checks, node, token)
 
     def restart(*flags):
         cluster.kill()

@@ -122,6 +122,46 @@ def revocation(checks, site, clients):
             assert b"rx/after" not in keys
 
 
+def audit_coverage(checks, site):
+    def search(*words):
+        return site.run("audit", "search", *words)
+
+    with checks.check("a sharded keyspace is audited under its own name, through a split and a merge"):
+        site.ok("keyspace", "create", "people", "--sharded", "--replicas", 1)
+        site.ok("audit", "set", "all", "--keyspace", "people")
+        keys = []
+        for stage, change in enumerate(([], ["split", "people", "--at", "m"], ["merge", "people", "--shard", 2])):
+            if change:
+                site.ok("shard", *change)
+            for key in (f"a/{stage}", f"z/{stage}"):
+                site.client(site.nodes[3], "people").put(key.encode(), b"v", timeout=30)
+                site.client(site.nodes[0], "people").get(key.encode(), timeout=30)
+                keys.append(key)
+
+        def entries():
+            return sorted((e["kind"], e["keyspace"], *e["keys"]) for e in site.json("audit", "search", "--kind", "read", "--kind", "write")
+                          if e["keyspace"].startswith("people"))
+
+        eventually("the entries", lambda: len(entries()) >= 2 * len(keys))
+        assert entries() == sorted((kind, "people", key) for kind in ("read", "write") for key in keys), entries()
+    with checks.check("a new FHIR base takes the audit setting of fhir, and an existing one keeps its own"):
+        site.ok("keyspace", "create", "fhir-old", "--replicas", 1)
+        site.ok("audit", "set", "reads", "--keyspace", "fhir")
+        site.ok("keyspace", "create", "fhir-new", "--replicas", 1, user="operator")
+        site.refuses("keyspace", "create", "fhir-old", "--replicas", 1, saying="fhir-old")
+        status = site.json("audit", "status")
+        assert (set(status["reads"]), set(status["writes"])) == ({RX, "people", "fhir", "fhir-new"}, {RX, "people"}), status
+    with checks.check("a search and the doctor say what is not audited"):
+        assert site.json("audit", "status")["unaudited_reads"] == ["default", "fhir-old", OTHER]
+        assert "reads are not audited in fhir-old;" in search("--patient", "ada", "--kind", "read").stderr
+        assert "not audited" not in search("--keyspace", "people").stderr + search("--kind", "login").stderr
+        assert site.json("audit", "search", "--patient", "ada", "--with-coverage") == {
+            "entries": [], "unaudited_reads": ["fhir-old"], "unaudited_writes": ["fhir", "fhir-new", "fhir-old"]}
+        assert "some FHIR bases are audited and others are not" in site.run("doctor").stdout
+    for name in ("people", "fhir-old", "fhir-new"):
+        site.run("keyspace", "delete", name, "--confirm", name)
+
+
 def deletion(checks, site):
     with checks.check("under the two-person rule, a deletion needs an approval for that keyspace"):
         key, public = site.folder / "approver.pem", site.folder / "approver.pub"
@@ -153,6 +193,7 @@ def run(checks, site):
     clients = [permissions(checks, site, "surgery", {"user": "client", "token": token}),
                permissions(checks, site, "pharmacy", {"user": "pharmacy"})]
     revocation(checks, site, clients)
+    audit_coverage(checks, site)
     deletion(checks, site)
 
 

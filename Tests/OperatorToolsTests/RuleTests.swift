@@ -73,6 +73,13 @@ import Testing
         ([expiry: now + 2 * 86_400], "critical certificates n2 rotate"),
         ([expiry: -1e300], "critical certificates n2 rotate"),
         (["spine_auth_enabled": 0], "critical authentication - install"),
+        ([#"spine_audit_fhir_bases{audited="false"}"#: 2], nil),
+        (
+            [
+                #"spine_audit_fhir_bases{audited="true"}"#: 1,
+                #"spine_audit_fhir_bases{audited="false"}"#: 1,
+            ], "warning authentication - audit"
+        ),
         (["spine_member_drained": 1], "warning members n2 membership"),
         (["spine_cluster_level_supported": nil], "warning versions - upgrades"),
         (

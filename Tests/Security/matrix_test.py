@@ -20,7 +20,7 @@ READS, WRITES, MONITORS = {"reader", "writer"}, {"writer"}, {"operator", "backup
 GROUPS = [
     (EVERYONE, "Auth/Authenticate Auth/AuthStatus"),
     (USERS, ("Cluster/MemberList Maintenance/Status Maintenance/Alarm Zones/Get Clocks/Get Upgrade/Status "
-            "Members/Get Keyspaces/List Access/SubmitApproval")),
+            "Members/Get Keyspaces/List Access/SubmitApproval Access/GetOwnPolicy")),
     (READS, ("KV/Range Watch/Watch Lease/LeaseGrant Lease/LeaseRevoke Election/Leader Election/Observe Records/Get "
             "Records/History Records/Feed Records/OpenSession Records/CloseSession")),
     (READS | MONITORS, "Lease/LeaseKeepAlive Lease/LeaseTimeToLive Lease/LeaseLeases Records/KeepSession Records/Retention"),

@@ -11,12 +11,14 @@ from harness import failure, http
 
 # isort: split
 import grpc
-from lib import auth, backups, processes
+from lib import auth, backups, etcd, processes
 from lib.backups import Spinectl, endpoints, now
 from lib.secured import SecuredCluster
 
-USERS = {"service": ["records"], "thief": ["records"], "team": ["recovery"], "reverter": ["recovery", "records"]}
+USERS = {"service": ["records"], "thief": ["records"], "team": ["recovery"], "reverter": ["recovery", "records"],
+         "viewer": ["recovery"]}
 MISFILED = "misfiled-diagnosis"
+etcd.MESSAGES["ReinstateRequest"] = {1: ("row", "bytes"), 2: ("expected", "int")}
 
 
 class Site:
@@ -134,7 +136,61 @@ def archive(checks, site):
         assert source.ctl("reverter").json("backup", "revert", *site.at, *site.archive, "--from", start, "--to", stop)["restored"] == 1
         assert fhir(source, "GET", "Observation/kept")[0] == 200
         site.team.wait_archived(source)
+    revert_resources(checks, site)
     return clean, end
+
+
+def deletion_row(key):
+    """At revision 1 (docs/formats/version-row.md)."""
+    fields = bytes([len(key)]) + key + bytes([1, 1, 0, 0, 0])
+    return bytes([len(fields)]) + fields
+
+
+def revert_resources(checks, site):
+    """The user `viewer` has the role recovery, and for a while read permission."""
+    source, viewer, reverter = site.source, site.source.ctl("viewer"), site.source.ctl("reverter")
+
+    def observation(name, patient):
+        return {"resourceType": "Observation", "id": name, "status": "final", "subject": {"reference": f"Patient/{patient}"},
+                "code": {"text": "see Patient/ada/_history/this-revision"}, "valueQuantity": {"value": 70.5}}
+
+    def read(name):
+        status, text = fhir(source, "GET", f"Observation/{name}")
+        return {key: value for key, value in json.loads(text).items() if key != "meta"} if status == 200 else status
+
+    assert fhir(source, "PUT", "Observation/moved", observation("moved", "ada"))[0] == 201
+    start = now()
+    for name, patient in (("moved", "bo"), ("planted", "cy")):
+        assert fhir(source, "PUT", f"Observation/{name}", observation(name, patient))[0] in (200, 201)
+    revert = ["backup", "revert", *site.at, *site.archive, "--from", start, "--to", now(), "--keyspace", "fhir"]
+    site.root.ok("role", "add", "reader", *site.at)
+    site.root.ok("role", "grant-permission", "reader", "read", "", "--prefix", "--keyspace", "fhir", *site.at)
+    site.root.ok("user", "grant-role", "viewer", "reader", *site.at)
+    site.team.wait_archived(source)
+    with checks.check("read permission reverts no FHIR resource, and the dry run says so"):
+        for words in ([], ["--dry-run"]):
+            said = viewer.fails(*revert, "--prefix", "Observation/moved", *words)
+            assert 'permission denied: user viewer needs write permission on "Observation/moved"' in said, said
+        assert read("moved") == observation("moved", "bo")
+    with checks.check("the server denies it too, for a client that does not ask first"):
+        current = auth.connect(source.nodes[0].endpoint, source.login("root"), "fhir").record(b"Observation/moved")
+        request = etcd.encode("ReinstateRequest", {"row": deletion_row(current["key"]), "expected": current["mod_revision"]})
+        call = auth.connect(source.nodes[0].endpoint, source.login("viewer"), "fhir").raw("/spine.v1.Backup/Reinstate", request, 30)
+        assert failure(call.result)[0] == "PERMISSION_DENIED"
+        assert read("moved") == observation("moved", "bo")
+    with checks.check("a revert restores the exact content, and audits each resource under its old and new patients"):
+        result = reverter.json(*revert)
+        assert (result["deleted"], result["kept"]) == (1, 0), result
+        assert (read("moved"), read("planted")) == (observation("moved", "ada"), 410)
+
+        def reverted(patient):
+            found = site.root.json("audit", "search", "--patient", patient, "--actor", "reverter", "--kind", "write", *site.at)
+            return [key for entry in found for key in entry["keys"]]
+
+        wanted = {"ada": ["Observation/moved"], "bo": ["Observation/moved"], "cy": ["Observation/planted"]}
+        processes.wait_until("the audit entries", lambda: {patient: reverted(patient) for patient in wanted} == wanted, 30, 0.3)
+    site.root.ok("role", "delete", "reader", *site.at)
+    site.team.wait_archived(source)
 
 
 def offline(checks, site, clean, end):

@@ -62,21 +62,16 @@ package struct BackupService: StoreService {
             ) {
                 try await sign(Bytes($0.manifest), $1)
             },
-            MethodPath.Backup.reinstate: method(Spine_V1_ReinstateRequest.self, namesKeyspace: true)
-            {
-                try await reinstate($0, $1)
-            },
         ]
     }
 
     private func method<Request: SwiftProtobuf.Message, Response: SwiftProtobuf.Message>(
-        _ type: Request.Type, audited operation: String? = nil, namesKeyspace: Bool = false,
+        _ type: Request.Type, audited operation: String? = nil,
         _ handle: @escaping @Sendable (Request, RequestContext) async throws -> Response
     ) -> RPCMethod {
         let isSmall = type == Spine_V1_BackupRequest.self || type == Spine_V1_BackupSettings.self
         return unary(type, limits: isSmall ? nil : .command()) { request, call in
-            let named = namesKeyspace ? try? call.keyspace() : nil
-            let context = call.context(named ?? .system)
+            let context = call.context(.system)
             if let operation { store.auditRequest(operation, context) }
             Task {
                 do {
@@ -217,28 +212,6 @@ package struct BackupService: StoreService {
                 revision: Revision(position.revision))
         }
         return lines
-    }
-
-    private func reinstate(_ request: Spine_V1_ReinstateRequest, _ context: RequestContext)
-        async throws -> Spine_V1_ReinstateResponse
-    {
-        let versions = try VersionRow.decodeAll(Bytes(request.row))
-        guard versions.count == 1, case .put(let record) = versions[0].kind,
-            record.contentType.isEmpty, !record.terms.isEmpty, request.expectedModRevision >= 0
-        else { throw EtcdError.malformed("the request must hold one version of a FHIR resource") }
-        let base = context.keyspace == .default ? .fhir : context.keyspace
-        guard base.isFHIR else { throw EtcdError.malformed("the keyspace is not a FHIR base") }
-        let put = PutRequest(
-            key: record.key, value: record.value, terms: record.terms,
-            checksum: RecordChecksum.of(
-                key: record.key, value: record.value, contentType: Bytes(), terms: record.terms))
-        let unchanged = Compare(
-            range: .key(record.key), relation: .equal,
-            target: .modRevision(Revision(request.expectedModRevision)))
-        var response = Spine_V1_ReinstateResponse()
-        response.written = try await store.write(
-            TxnRequest(compares: [unchanged], success: [.put(put)]), to: base, context)
-        return response
     }
 
     private func sign(_ content: Bytes, _ context: RequestContext) async throws

@@ -26,7 +26,7 @@ extension StartFlag {
             "tls-min-version", "tls-max-version",
             "experimental-watch-progress-notify-interval", "watch-progress-notify-interval",
             "experimental-corrupt-check-time", "corrupt-check-time",
-            "config-file", "log-format", "log-level", "logger",
+            "config-file", "log-format", "log-level", "logger", "host-whitelist",
         ].map { StartFlag($0, .served) }
     private static let servedBooleans: [StartFlag] = [
         StartFlag("client-cert-auth", isBoolean: true, .served),
@@ -73,7 +73,6 @@ extension StartFlag {
         StartFlag("auto-tls", isBoolean: true, .refused(as: ["false"], certificates)),
         StartFlag("peer-auto-tls", isBoolean: true, .refused(as: ["false"], certificates)),
         StartFlag("self-signed-cert-validity", .idle(as: ["1"], certificates)),
-        StartFlag("host-whitelist", .refused(as: ["", "*"], "a request's host is not looked at")),
         StartFlag("cors", .idle("pages of other origins are not let in, whatever it says")),
     ]
     private static let certificates = "give certificates with --cert-file and --peer-cert-file"

@@ -35,6 +35,9 @@ package final class RevertPlan {
         var earlier: Record?
         /// The revision of the deletion to undo, if it is one. Only known while the plan is made.
         var deletion: Int64?
+
+        var isWrite: Bool { action == .restore || action == .delete }
+        var isOfResource: Bool { keyspace.isFHIR && ResourceKey(key) != nil }
     }
 
     private static let concurrency = 32
@@ -42,6 +45,8 @@ package final class RevertPlan {
     private let steps: ExternalSorter
     private let clients: [KeyspaceID: SpineClient]
     private let workspace: Workspace
+    /// The keyspaces in which the plan writes.
+    private var written: Set<KeyspaceID> = []
     package private(set) var counts: [Action: Int] = [:]
     /// Covers the cluster and every step. It stays the same while the plan is being applied.
     package private(set) var hash = ""
@@ -58,9 +63,14 @@ package final class RevertPlan {
         steps = ExternalSorter(scratch: workspace.scratch)
         let hasher = try RunningSHA256()
         try hasher.update(Bytes("spine revert plan 1 \(cluster)\n".utf8))
+        let permissions = try await RevertPermissions(asking: clients.values.first)
         var batch: [Step] = []
         func flush() async throws {
             for step in try await concurrently(batch, Self.checked) {
+                if step.isWrite {
+                    try permissions.check(step)
+                    written.insert(step.keyspace)
+                }
                 var hashed = step
                 if step.action == .none { hashed.action = step.earlier == nil ? .delete : .restore }
                 try hasher.update(Self.key(step) + Self.encode(hashed))
@@ -146,7 +156,9 @@ package final class RevertPlan {
     /// - Parameter each: receives every step with what became of it.
     package func apply(_ each: (Step) -> Void) async throws {
         var sessions: [KeyspaceID: SpineSession] = [:]
-        for (keyspace, client) in clients { sessions[keyspace] = try await client.openSession() }
+        for (keyspace, client) in clients where written.contains(keyspace) {
+            sessions[keyspace] = try await client.openSession()
+        }
         var (batch, done) = ([Step](), [Action: Int]())
         func flush() async throws {
             for step in try await concurrently(
@@ -180,9 +192,9 @@ package final class RevertPlan {
     private static func write(_ step: Step, _ client: SpineClient, _ session: SpineSession?)
         async throws -> Step
     {
-        guard step.action == .restore || step.action == .delete else { return step }
-        if step.keyspace.isFHIR, ResourceKey(step.key) != nil, let earlier = step.earlier {
-            if try await client.reinstate(row: row(earlier), over: step.expected) { return step }
+        guard step.isWrite else { return step }
+        if step.isOfResource, let isWritten = try await reinstate(step, client) {
+            if isWritten { return step }
             // The call may have been repeated after it took effect.
             var step = step
             if try await checked(step, client).action != .none { step.action = .keepChangedLater }
@@ -200,6 +212,21 @@ package final class RevertPlan {
         var step = step
         if case .conflict = try await session?.write([write]) { step.action = .keepChangedLater }
         return step
+    }
+
+    /// nil for a deletion that a member of release 0.2.0 has rejected. The key-value API can delete the resource too,
+    /// but its audit entry names no patient.
+    private static func reinstate(_ step: Step, _ client: SpineClient) async throws -> Bool? {
+        let deletion = RecordVersion(
+            key: step.key, modRevision: Revision(step.expected), subRevision: 0, timestamp: .zero,
+            kind: .deletion)
+        do throws(SpineError) {
+            return try await client.reinstate(
+                row: step.earlier.map(row) ?? VersionRow.encode(deletion), over: step.expected)
+        } catch {
+            guard step.earlier == nil, error.code == .invalidArgument else { throw error }
+            return nil
+        }
     }
 
     private static func key(_ step: Step) -> Bytes { step.keyspace.name.utf8 + [0] + step.key }

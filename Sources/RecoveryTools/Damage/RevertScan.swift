@@ -1,5 +1,5 @@
 import FHIRCore
-import Foundation
+import JSON
 import Primitives
 import RecordModel
 
@@ -80,13 +80,11 @@ struct RevertScan {
                 IndexTerm(name: Bytes("\(resource.type)._id".utf8), value: Bytes(resource.id.utf8))
             ]
         }
-        if let text = String(validating: record.value, as: UTF8.self),
-            text.contains("/_history/this-revision\"")
+        if ReferenceResolver.mayHaveOwnVersion(record.value),
+            var tree = (try? JSONParser.parse(record.value))?.object
         {
-            record.value = Bytes(
-                text.replacingOccurrences(
-                    of: "/_history/this-revision\"", with: "/_history/\(record.modRevision)\""
-                ).utf8)
+            ReferenceResolver.fillOwnVersion(&tree, "\(record.modRevision)")
+            record.value = JSONValue.object(tree).serialized()
         }
         return record
     }

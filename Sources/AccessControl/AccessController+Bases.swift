@@ -1,0 +1,41 @@
+import AccessModel
+import MultiRaft
+import RecordModel
+import StoreAPI
+import WireProtocol
+
+/// The audit settings of created FHIR bases.
+extension AccessController {
+    /// Gives a base that is about to be created the audit settings of `fhir`, unless its name has settings. Every
+    /// member has them before the base exists, so none of its requests is missed.
+    func inheritAuditing(for base: KeyspaceID, _ context: RequestContext) async -> EtcdError? {
+        do {
+            let policy = try await cache.confirm().mapError(Self.beforeWrite).get().policy
+            guard policy.audits(.fhir), !policy.audits(base) else { return nil }
+            let report = try await store.keyspaces(linearizable: true, context)
+                .mapError(Self.beforeWrite).get()
+            guard !report.placements.contains(where: { $0.keyspace == base && !$0.isDeleted })
+            else { return nil }
+            let change = PolicyChange.setAuditing(
+                base, reads: policy.auditedReads.contains(.fhir),
+                writes: policy.auditedWrites.contains(.fhir))
+            try await apply([change], named: "", context)
+            return nil
+        } catch {
+            return EtcdError(policy: error)
+        }
+    }
+
+    /// In Prometheus's text format. `/metrics` is public, so it names no base.
+    package func baseMetrics(created: [KeyspaceID]) -> String {
+        let (policy, bases) = (self.policy, [KeyspaceID.fhir] + created.filter(\.isFHIR))
+        let audited = policy.isEnabled ? bases.count(where: policy.audits) : 0
+        return """
+            # HELP spine_audit_fhir_bases FHIR bases, by whether any of their requests are audited.
+            # TYPE spine_audit_fhir_bases gauge
+            spine_audit_fhir_bases{audited="true"} \(audited)
+            spine_audit_fhir_bases{audited="false"} \(bases.count - audited)
+
+            """
+    }
+}
