@@ -255,7 +255,7 @@ let package = Package(
             [
                 "AccessControl", "AccessModel", "BearerTokens", "Consensus", "FHIRServer",
                 "Primitives", "RecordModel", "RecordStore", "ResourceLimits", "RPC", "WireProtocol",
-                nioCore,
+                nioCore, log,
             ]),
         .target(
             name: "NHSAPI",

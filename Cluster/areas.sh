@@ -34,6 +34,7 @@ fhir-access      test  first   Tests/Security/fhir_access_test.py
 encryption       test  first   Tests/Security/encryption_test.py
 access           test  second  Tests/Security/access_test.py
 audit            test  second  Tests/Security/audit_test.py
+patient-record   test  first   Tests/Security/patient_record_test.py
 docs             test  second  Tests/Docs/docs_test.py
 stored-data      test  second  Tests/Compatibility/stored_data_test.py
 swift-api        test  second  Tests/Compatibility/swift_api_test.py

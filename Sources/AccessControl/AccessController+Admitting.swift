@@ -16,7 +16,7 @@ extension AccessController {
     /// - Parameter bytes: the size of the request.
     func admit(
         _ credentials: Credentials, to entry: EntryPoint, under snapshot: PolicySnapshot,
-        isStream: Bool, bytes: Int,
+        isStream: Bool, bytes: Int, patients: () -> [String] = { [] },
         _ context: RequestContext
     ) -> Result<Admission, AccessDenial> {
         var principal: Principal?
@@ -41,6 +41,7 @@ extension AccessController {
                     reservation: reservation, controller: self))
         } catch {
             var denied = AuditEntry(.denied, actor: principal?.name, operation: entry.name, context)
+            denied.patients = patients()
             if principal == nil, case .certificate(let name) = credentials {
                 denied.detail = "certificate \(name)"
             }
@@ -153,11 +154,13 @@ extension AccessController {
 
     /// Admits a request to the FHIR port.
     ///
-    /// - Parameter external: the actor of a bearer token from the identity provider, which replaces `credentials`.
+    /// - Parameters:
+    ///   - external: the actor of a bearer token from the identity provider, which replaces `credentials`.
+    ///   - patients: those that the request names, for the entry of a denial.
     /// - Returns: nil while authentication is off.
     package func admitToFHIR(
         _ credentials: Credentials, external: Result<String, AccessDenial>?, bytes: Int,
-        _ context: RequestContext
+        patients: () -> [String] = { [] }, _ context: RequestContext
     ) async throws(AccessDenial) -> Admission? {
         guard isEnabled else { return nil }
         var current = snapshot(for: Self.fhir)
@@ -166,7 +169,8 @@ extension AccessController {
         guard snapshot.isEnabled else { return nil }
         guard let verified = external else {
             return try admit(
-                credentials, to: Self.fhir, under: snapshot, isStream: false, bytes: bytes, context
+                credentials, to: Self.fhir, under: snapshot, isStream: false, bytes: bytes,
+                patients: patients, context
             ).get()
         }
         do throws(AccessDenial) {
@@ -178,9 +182,10 @@ extension AccessController {
                 principal, entry: Self.fhir, snapshot: snapshot, isStream: false,
                 reservation: try tenants.request(by: principal, bytes: bytes), controller: self)
         } catch {
-            record(
-                error,
-                AuditEntry(.denied, actor: try? verified.get(), operation: Self.fhir.name, context))
+            var denied = AuditEntry(
+                .denied, actor: try? verified.get(), operation: Self.fhir.name, context)
+            denied.patients = patients()
+            record(error, denied)
             throw error
         }
     }

@@ -54,7 +54,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
             admitted = try await access.admitToFHIR(
                 token.map(Credentials.token) ?? .missing,
                 external: verified?.map(\.actor).mapError { _ in .invalidToken },
-                bytes: bytes, context)
+                bytes: bytes, patients: request.patients, context)
         } catch {
             if case .failure(let cause) = verified, error == .invalidToken {
                 return .failure(FHIRDenial(.unauthenticated, cause.description))
@@ -83,6 +83,37 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         return await access.prepareExpunge(of: resource, ticket, context).map(FHIRDenial.init)
     }
 
+    /// A JWT's scopes were stored with the Subscription. The cluster cannot learn that the provider has withdrawn them.
+    package func admitNotification(for owners: [String]) async -> Result<FHIRAdmission, FHIRDenial>
+    {
+        let standing: AccessController.Standing?
+        do { standing = try await access.standing() } catch { return .failure(FHIRDenial(error)) }
+        guard let standing else { return .success(FHIRAdmission(actor: nil, grant: .unrestricted)) }
+        guard let creator = owners.first else {
+            return .failure(
+                FHIRDenial(
+                    .forbidden,
+                    "The Subscription was written while authentication was off, so it has no owner. "
+                        + "Write it again with a token to resume its notifications"))
+        }
+        for owner in owners {
+            let mayRead =
+                owner.hasPrefix("jwt:")
+                ? verifier != nil
+                : standing.privileges(of: owner)?.readable(in: keyspace).isEverything == true
+            guard mayRead else {
+                return .failure(
+                    FHIRDenial(
+                        .forbidden,
+                        "The Subscription's owner \(owner) may no longer read this base. "
+                            + "Restore that permission, or replace the Subscription"))
+            }
+        }
+        return .success(
+            FHIRAdmission(
+                actor: creator, grant: .nothing, auditsReads: standing.auditsReads(of: keyspace)))
+    }
+
     package func record(_ event: FHIRAuditEvent, _ admission: FHIRAdmission) -> FHIRDenial? {
         let kind: AuditEntry.Kind = event.isDenied ? .denied : event.isWrite ? .write : .read
         var entry = AuditEntry(
@@ -91,7 +122,14 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         (entry.keys, entry.patients) = (
             event.resources.map { .key(Bytes($0.utf8)) }, event.patients
         )
-        if event.isDenied {
+        if let destination = event.destination { entry.address = destination }
+        if let cause = event.lookupFailure { entry.detail = "patients may be missing: \(cause)" }
+        let isAudited = event.isWrite ? admission.auditsWrites : admission.auditsReads
+        if event.isDenied, isAudited, !entry.patients.isEmpty, !access.isAuditFull {
+            // Other denials are cut short and counted together, which would lose these patients.
+            access.countDenial(entry.outcome)
+            access.audit.append(entry)
+        } else if event.isDenied {
             access.record(denied: entry)
         } else if event.isWrite || !access.isAuditFull {
             access.audit.append(entry)

@@ -35,8 +35,8 @@ package struct ReferenceResolver: Sendable {
 
     /// By fullUrl.
     private var targets: [String: Target] = [:]
-    /// Conditional reference (`Patient?identifier=…`) to `Type/id`.
-    private var conditional: [String: String] = [:]
+    /// By the `Type/id` that an entry was sent with; nil if that could mean two resources.
+    private var aliases: [String: Target?] = [:]
 
     package init() {}
 
@@ -46,41 +46,76 @@ package struct ReferenceResolver: Sendable {
 
     package mutating func add(fullURL: String, _ target: Target) { targets[fullURL] = target }
 
-    package mutating func add(conditionalReference: String, identity: String) {
-        conditional[conditionalReference] = identity
+    /// Lets other entries refer to a created resource by the id that it was sent with. Left as it is, such a reference
+    /// would reach whichever stored resource has that id.
+    package mutating func add(alias: String, _ target: Target) {
+        let isShared = aliases[alias].map { $0?.identity != target.identity } ?? false
+        aliases[alias] = .some(isShared ? nil : target)
     }
 
-    /// - Parameter fullURL: of the entry that holds the resource: relative references are taken
-    ///   against its base (FHIR R4 "Bundle", "Resolving references in Bundles").
+    /// Makes references to the alias unresolved, because it also names another resource.
+    package mutating func markAmbiguous(alias: String) { aliases[alias] = .some(nil) }
+
+    package func isAmbiguous(_ reference: String) -> Bool {
+        if case .some(nil) = aliases[Self.unversioned(reference)] { true } else { false }
+    }
+
+    /// The `Type/id` under which its author knows the resource of an entry that creates it.
+    package static func alias(of resource: JSONValue, fullURL: String?) -> String? {
+        guard let type = resource["resourceType"]?.string else { return nil }
+        if let id = resource["id"]?.string { return "\(type)/\(id)" }
+        return fullURL.flatMap { url in base(of: url).map { String(url.dropFirst($0.count)) } }
+    }
+
+    package static func unversioned(_ reference: String) -> String {
+        reference.firstRange(of: "/_history/").map { String(reference[..<$0.lowerBound]) }
+            ?? reference
+    }
+
+    /// - Parameters:
+    ///   - fullURL: of the entry that holds the resource: relative references are taken
+    ///     against its base (FHIR R4 "Bundle", "Resolving references in Bundles").
+    ///   - ownAlias: the resource's own. A copy that names this id means its original.
     /// - Returns: the references that would point to nothing, or to the wrong resource, if they were stored.
     @discardableResult
-    package func resolve(_ resource: inout JSONValue, fullURL: String?) -> [String] {
-        let base = fullURL.flatMap { Self.base(of: $0) }
+    package func resolve(_ resource: inout JSONValue, fullURL: String?, ownAlias: String? = nil)
+        -> [String]
+    {
+        let base = Origin(base: fullURL.flatMap { Self.base(of: $0) }, alias: ownAlias)
         var unresolved: [String] = []
         Self.rewrite(&resource) { text, name, isName in
             if name == "reference" { return resolved(reference: text, base: base, &unresolved) }
             if name == "div" {
-                return targets.isEmpty ? nil : NarrativeLinks.rewrite(text) { link($0, base: base) }
+                if targets.isEmpty, aliases.isEmpty { return nil }
+                return NarrativeLinks.rewrite(text) { link($0, base: base) }
             }
             guard Self.isURN(text) || !isName, Self.uriElements.contains(name) else { return nil }
-            return !Self.isURN(text) && targets[text]?.isCanonical == true
-                ? nil : link(text, base: base)
+            if !Self.isURN(text), targets[text]?.isCanonical == true { return nil }
+            let identity = link(text, base: base)
+            if identity == nil, isAmbiguous(text), text != ownAlias { unresolved.append(text) }
+            return identity
         }
         return unresolved
     }
 
-    private func link(_ text: String, base: String?) -> String? {
+    /// The entry that holds a link.
+    private struct Origin {
+        var base: String?
+        var alias: String?
+    }
+
+    private func link(_ text: String, base: Origin) -> String? {
         target(text, base: base)?.identity
     }
 
-    private func target(_ text: String, base: String?) -> Target? {
-        targets[text] ?? base.flatMap { Self.isRelative(text) ? targets[$0 + text] : nil }
+    private func target(_ text: String, base origin: Origin) -> Target? {
+        targets[text] ?? origin.base.flatMap { Self.isRelative(text) ? targets[$0 + text] : nil }
+            ?? (text == origin.alias ? nil : aliases[text] ?? nil)
     }
 
-    private func resolved(reference: String, base: String?, _ unresolved: inout [String]) -> String?
+    private func resolved(reference: String, base: Origin, _ unresolved: inout [String]) -> String?
     {
         if let identity = link(reference, base: base) { return identity }
-        if reference.utf8.contains(UInt8(ascii: "?")) { return conditional[reference] }
         if reference.utf8.contains(UInt8(ascii: "_")),
             let history = reference.firstRange(of: "/_history/"),
             let target = target(String(reference[..<history.lowerBound]), base: base)
@@ -94,7 +129,10 @@ package struct ReferenceResolver: Sendable {
                 return "\(target.identity)/_history/\(target.version)"
             }
             unresolved.append(reference)
-        } else if reference.hasPrefix("urn:uuid:") {
+        } else if reference.hasPrefix("urn:uuid:")
+            || !aliases.isEmpty && isAmbiguous(reference)
+                && Self.unversioned(reference) != base.alias
+        {
             unresolved.append(reference)
         }
         return nil
@@ -148,34 +186,43 @@ package struct ReferenceResolver: Sendable {
         resource = value.object ?? resource
     }
 
-    /// `Patient?identifier=a|b` references in a resource, each once, in order.
-    package static func conditionalReferences(in resource: JSONValue) -> [String] {
-        var found: [String] = []
-        collect(resource, name: "", &found)
+    /// The values of `reference` elements, and of the `url` elements that locate something, such as an attachment's. They
+    /// are in document order, without those in the entries of Bundles.
+    package static func links(in resource: JSONValue) -> [(text: String, isURL: Bool)] {
+        var found: [(text: String, isURL: Bool)] = []
+        func visit(_ value: JSONValue, name: String) {
+            switch value {
+            case .object(let object):
+                let type = object["resourceType"]?.string
+                let urlIsName = type != nil || name == "extension" || name == "modifierExtension"
+                for member in object.members
+                where
+                    !(type == "Bundle" && member.name == "entry"
+                    || urlIsName && member.name == "url")
+                {
+                    visit(member.value, name: member.name)
+                }
+            case .array(let values): for value in values { visit(value, name: name) }
+            case .string(let text) where name == "reference" || name == "url":
+                found.append((text, name == "url"))
+            case .string, .number, .bool, .null: break
+            }
+        }
+        visit(resource, name: "")
         return found
     }
 
-    private static func collect(_ value: JSONValue, name: String, _ found: inout [String]) {
-        switch value {
-        case .object(let object):
-            let isBundle = object["resourceType"]?.string == "Bundle"
-            for member in object.members where !(isBundle && member.name == "entry") {
-                collect(member.value, name: member.name, &found)
-            }
-        case .array(let values):
-            for value in values { collect(value, name: name, &found) }
-        case .string(let text) where name == "reference":
-            guard let mark = text.utf8.firstIndex(of: UInt8(ascii: "?")),
-                ResourceType.exists(text[..<mark]),
-                !found.contains(text)
-            else { return }
-            found.append(text)
-        case .string, .number, .bool, .null: break
+    /// Replaces some of the values that `links` finds.
+    package static func replace(
+        references: [String: String], urls: [String: String], in resource: inout JSONValue
+    ) {
+        rewrite(&resource) { text, name, isName in
+            name == "reference" ? references[text] : name == "url" && !isName ? urls[text] : nil
         }
     }
 
     /// `http://server/base/` of `http://server/base/Type/id`.
-    static func base(of fullURL: String) -> String? {
+    package static func base(of fullURL: String) -> String? {
         guard fullURL.hasPrefix("http://") || fullURL.hasPrefix("https://") else { return nil }
         let parts = fullURL.split(separator: "/", omittingEmptySubsequences: false)
         guard parts.count >= 5, ResourceType.exists(parts[parts.count - 2]) else { return nil }

@@ -13,8 +13,8 @@ package final class Confinement {
     package struct Rule: Hashable, Sendable {
         package enum Membership: Hashable, Sendable {
             case any
-            /// The compartment of the Patient with this id.
-            case patient(String)
+            /// The record of the Patient with this id.
+            case patient(String, PatientRecords.Extent)
             /// The versions that have this record term.
             case term(IndexTerm)
         }
@@ -64,13 +64,6 @@ package final class Confinement {
         self.base = base
         self.clauses = clauses
     }
-
-    /// Whether a resource of the type can match `Membership.patient`.
-    package static func patientCompartmentHolds(_ type: String) -> Bool {
-        type == "Binary" || patientLinks[type]?.isEmpty == false
-    }
-
-    fileprivate static let patientLinks = Schema.r4.compartment(code: "Patient")?.parameters ?? [:]
 }
 
 extension SearchView {
@@ -148,7 +141,10 @@ extension SearchView {
             } else if clauses.contains(where: \.isEmpty) {
                 .nothing
             } else {
-                .matching(.all(of: clauses.map(Criterion.any(of:))))
+                .matching(
+                    .joining(
+                        clauses.map { .joining($0, by: Criterion.any(of:)) }, by: Criterion.all(of:)
+                    ))
             }
         confinement.compiled[type] = reach
         return reach
@@ -164,7 +160,9 @@ extension SearchView {
         var criteria: [Criterion] = []
         switch rule.membership {
         case .any: break
-        case .patient(let id): criteria.append(membership(ofPatient: id, type))
+        case .patient(let id, let extent):
+            guard let member = patientRecords.criterion(extent, [id], of: type) else { return nil }
+            criteria.append(member)
         case .term(let term): criteria.append(Criterion(matches: { $0.terms.contains(term) }))
         }
         for filter in rule.filters {
@@ -173,29 +171,7 @@ extension SearchView {
             }
             criteria.append(parsed)
         }
-        return .all(of: criteria)
-    }
-
-    /// R4's Patient compartment, with two changes. Other Patients that link to this one are left out, and a Binary
-    /// belongs to the Patient that its `securityContext` names.
-    private func membership(ofPatient id: String, _ type: String) -> Criterion {
-        let patient = LocalReference(type: "Patient", id: id)
-        if type == "Patient" { return .keys([patient.key]) }
-        if type == "Binary" {
-            let names = ["Patient/\(id)"] + (base.isEmpty ? [] : ["\(base)/Patient/\(id)"])
-            return Criterion(matches: { subject in
-                let context = subject.node.json["securityContext"]?["reference"]
-                return names.contains { context == .string($0) }
-            })
-        }
-        let links = (Confinement.patientLinks[type] ?? []).compactMap {
-            Parameter.standard($0, of: type)
-        }
-        return .any(
-            of: links.map {
-                criterion(
-                    $0, base.isEmpty ? parser($0).relative(patient) : parser($0).local(patient))
-            })
+        return .joining(criteria, by: Criterion.all(of:))
     }
 }
 

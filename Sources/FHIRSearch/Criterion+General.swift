@@ -94,34 +94,24 @@ extension SearchView {
         return LocalReference(type: type, id: id, version: version)
     }
 
-    /// Membership of a type's resources in the compartments of some owners.
+    /// Membership of a type's resources in one of R4's compartments.
     ///
-    /// - Parameter ids: nil for the compartment of any owner of that type.
     /// - Returns: nil if the compartment cannot hold the type.
-    package func compartment(_ owner: String, ids: Set<String>?, of type: String) throws
-        -> Criterion?
-    {
+    package func compartment(_ owner: String, id: String, of type: String) throws -> Criterion? {
         let codes = Schema.r4.compartment(code: owner)?.parameters[type] ?? []
-        let criteria = codes.compactMap { Parameter.standard($0, of: type) }.map { parameter in
+        let target = LocalReference(type: owner, id: id)
+        let criteria = try codes.compactMap { Parameter.standard($0, of: type) }.map { parameter in
             let parser = parser(parameter)
-            var test = ValueTest(matches: { [self] value in
-                guard let target = localReference(value), target.type == owner else { return false }
-                return ids?.contains(target.id) ?? true
-            })
-            if let ids, ids.count <= limits.innerMatchesMax {
-                test.filters = ids.flatMap {
-                    parser.local(LocalReference(type: owner, id: $0)).filters ?? []
-                }
-            }
-            return criterion(parameter, test)
+            let byNumber = owner == "Patient" ? [try patientRecords.numberTest(parser, [id])] : []
+            return criterion(parameter, .any(of: [parser.local(target)] + byNumber))
         }
         guard type == owner else { return criteria.isEmpty ? nil : .any(of: criteria) }
-        guard let ids else { return Criterion(matches: { _ in true }, time: { _ in true }) }
         // The owner belongs to its own compartment, but has no term that says so.
         let linked = Criterion.any(of: criteria)
-        let own = Set(ids.map { LocalReference(type: owner, id: $0).key })
-        guard let others = try findFew(type, linked) else { return .any(of: [.keys(own), linked]) }
-        return .keys(own.union(others.map(\.key)))
+        guard let others = try findFew(type, linked) else {
+            return .any(of: [.keys([target.key]), linked])
+        }
+        return .keys(Set([target.key] + others.map(\.key)))
     }
 
     /// For `$everything`: the clinical date overlaps the time from a start or until an end, or is missing.

@@ -121,10 +121,30 @@ extension SearchView {
         })
     }
 
-    /// Matches every form of a reference to the resource: relative, absolute and canonical.
-    func referenceTest(_ parameter: Parameter, to target: Resource) -> ValueTest {
+    /// The further references that a search value matches: the relative form of another member's URL, and a Patient's
+    /// NHS numbers.
+    func otherForms(of text: String, _ parser: ValueParser) throws -> [ValueTest] {
+        let elsewhere = otherBases.first { text.hasPrefix($0 + "/") }
+            .flatMap { localReference(String(text.dropFirst($0.count + 1))) }
+        var tests = elsewhere.map { [parser.local($0)] } ?? []
+        let target =
+            ResourceID.isValid(text)
+            ? LocalReference(type: "Patient", id: text) : elsewhere ?? localReference(text)
+        if let target, target.type == "Patient", target.version == nil,
+            parser.targets.isEmpty || parser.targets.contains("Patient")
+        {
+            tests.append(try patientRecords.numberTest(parser, [target.id]))
+        }
+        return tests
+    }
+
+    /// Matches every form of a reference to the resource: relative, absolute, canonical and by NHS number.
+    func referenceTest(_ parameter: Parameter, to target: Resource) throws -> ValueTest {
         let parser = parser(parameter)
         var tests = [parser.local(LocalReference(type: target.key.type, id: target.key.id))]
+        if target.key.type == "Patient" {
+            tests.append(try patientRecords.numberTest(parser, [target.key.id]))
+        }
         if Self.isCanonical(target.key.type), let url = target.tree["url"]?.string {
             var test = parser.url(url, version: nil).inexact
             test.matches = {
@@ -158,6 +178,12 @@ extension SearchView {
             else { return [] }
             let found = try resource(target.key, at: max(past, reader.historyFloor))
             return found.map { $0.record.modRevision == past ? [$0] : [] } ?? []
+        }
+        if let number = patientRecords.logicalNumber(value) {
+            guard types.isEmpty || types.contains("Patient") else { return [] }
+            return try patientRecords.holders(of: number).sorted().compactMap {
+                try resource(LocalReference(type: "Patient", id: $0).key)
+            }
         }
         guard case .url(let url, let version) = value else { return [] }
         return try (types.isEmpty ? ResourceType.all : types).filter(Self.isCanonical).flatMap {

@@ -15,6 +15,21 @@ package struct Criterion {
     var time: ((UInt64) -> Bool)?
     /// A version that matches has a position in this range.
     var positions: Range<VersionPosition>?
+    /// Computes the same criterion with the fields above. That needs reads, which a test of one resource can skip.
+    var locate: (() throws -> Criterion)?
+
+    func located() throws -> Criterion { try locate?() ?? self }
+
+    /// Joins criteria, and again once they are located.
+    static func joining(_ criteria: [Criterion], by join: @escaping ([Criterion]) -> Criterion)
+        -> Criterion
+    {
+        var joined = join(criteria)
+        if criteria.contains(where: { $0.locate != nil }) {
+            joined.locate = { join(try criteria.map { try $0.located() }) }
+        }
+        return joined
+    }
 
     /// Whether a resource matches, as far as its index entry tells; nil if it has to be read.
     func matches(_ entry: DerivedEntry) -> Bool? {
@@ -129,6 +144,10 @@ extension SearchView {
             return try subsumption(parameter, value, isBelow: modifier == "below")
         case (.reference, "below"), (.reference, "above"):
             return try hierarchy(parameter, value, isBelow: modifier == "below")
+        case (.reference, nil), (.reference, "Patient"):
+            return .any(
+                of: try [parser.parse(value, as: .reference, modifier)]
+                    + otherForms(of: SearchValue.unescape(value), parser))
         case (.string, _) where parameter.isPhonetic:
             if let modifier { throw SearchError.unsupported(modifier, of: parameter.code) }
             let codes = Soundex.codes(of: SearchValue.unescape(value))

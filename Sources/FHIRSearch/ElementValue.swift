@@ -16,6 +16,8 @@ enum ElementValue {
     case url(String, version: String?)
     /// `Reference.identifier`.
     case identifier(system: String, value: String)
+    /// `Reference.identifier`, if it stands for a Patient. `url` is the absolute reference beside it.
+    case nhsNumber(String, url: String?)
     /// A contained resource that a reference names, or the first entry of a Bundle.
     case embedded(FHIRNode)
     case date(TimeSpan)

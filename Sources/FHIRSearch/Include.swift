@@ -68,7 +68,7 @@ extension SearchView {
         return added
     }
 
-    private var tooManyIncludes: SearchError {
+    var tooManyIncludes: SearchError {
         SearchError(
             .tooCostly,
             "_include and _revinclude add more than \(limits.includesMax) resources or \(limits.includedBytesMax) bytes "
@@ -103,8 +103,8 @@ extension SearchView {
         let limit = limits.includesMax + 1
         let hits =
             try include.source.map { source in
-                let criteria = links(include, of: source).map {
-                    criterion($0, referenceTest($0, to: resource))
+                let criteria = try links(include, of: source).map {
+                    criterion($0, try referenceTest($0, to: resource))
                 }
                 return try find(source, [.any(of: criteria)], limit: limit, workMax: .max).hits
             } ?? referrers(of: resource.record.key, limit: limit)

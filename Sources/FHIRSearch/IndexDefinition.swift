@@ -13,7 +13,7 @@ package struct IndexDefinition: Sendable {
     /// The extractor versions whose terms this program can write and search. Add one, at a new
     /// cluster level, when any resource would get other terms. That starts a reindex.
     ///
-    /// Version 3 adds word terms and changes no others, so searches by the terms of version 2 stay
+    /// Version 3 adds word and link terms and changes no others, so searches by the terms of version 2 stay
     /// complete during its first pass.
     private static let extractorVersions = 2...3
     /// A resource whose terms take more is not indexed; every search of its type examines it.
@@ -87,7 +87,8 @@ package struct IndexDefinition: Sendable {
 
     /// The terms of a resource; none for a value that is not one.
     package func terms(of resource: JSONObject?, key: Bytes) -> DerivedTerms {
-        guard let resource, let node = FHIRNode(resource: .object(resource)),
+        guard let resource,
+            let node = FHIRNode(resource: .object(SubscriptionSecrets.masked(resource))),
             ResourceKey(key)?.type == node.type.name
         else {
             return DerivedTerms(key: key, terms: [])
@@ -101,6 +102,7 @@ package struct IndexDefinition: Sendable {
         }
         if type == "Patient" { terms += TraceTerms.terms(of: resource) }
         terms += Self.referencedKeys(in: node.json).map(Term.referring)
+        if version >= 3 { terms += ResourceLink.terms(of: node.json) }
         guard terms.reduce(0, { $0 + $1.count }) <= Self.termBytesMax else {
             return DerivedTerms(key: key, terms: nil)
         }

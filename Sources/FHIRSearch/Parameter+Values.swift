@@ -189,6 +189,9 @@ extension Parameter {
         {
             values.append(.identifier(system: identifier["system"]?.string ?? "", value: value))
         }
+        if let number = PatientMentions.number(ofReference: json) {
+            values.append(.nhsNumber(number, url: json["reference"]?.string))
+        }
         if let display = json["display"]?.string { values.append(.text(display)) }
         guard let text = json.string ?? (json["reference"] ?? json["url"])?.string else { return }
         switch ReferenceTarget(text) {

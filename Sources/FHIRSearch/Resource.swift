@@ -11,7 +11,7 @@ package final class Resource: Sendable {
     package let record: Record
     package let position: VersionPosition
     package let key: ResourceKey
-    /// Without `meta.versionId` and `meta.lastUpdated`, which are the record's.
+    /// Without `meta.versionId` and `meta.lastUpdated`, which are the record's, and without secrets.
     package let tree: JSONObject
     let node: FHIRNode
 
@@ -29,7 +29,18 @@ package final class Resource: Sendable {
         self.node = node
     }
 
+    /// `tree` with the `SubscriptionSecrets`. It must not reach a client.
+    package var treeWithSecrets: JSONObject {
+        Self.parseWithSecrets(record.value, as: key, revision: record.modRevision) ?? tree
+    }
+
     package static func parse(_ value: Bytes, as key: ResourceKey, revision: Revision)
+        -> JSONObject?
+    {
+        parseWithSecrets(value, as: key, revision: revision).map(SubscriptionSecrets.masked)
+    }
+
+    private static func parseWithSecrets(_ value: Bytes, as key: ResourceKey, revision: Revision)
         -> JSONObject?
     {
         guard case .object(var tree)? = try? JSONParser.parse(value),

@@ -108,6 +108,15 @@ package struct Search {
             .reduce(0) { try $0 + view.count($1.type, $1.criteria) }
     }
 
+    /// Reads the matches, type by type, until `body` returns false.
+    package func forEachMatch(_ body: (Resource) throws -> Bool) throws {
+        for (type, criteria) in criteria {
+            for hit in try view.find(type, criteria, limit: .max).hits {
+                guard try body(hit.resource(in: view)) else { return }
+            }
+        }
+    }
+
     /// A page ends early at `bytesMax` stored bytes, and when the work limit is reached.
     package func page(from cursor: Cursor?, count: Int, bytesMax: Int) throws -> Page {
         // The order of positions is the order of `_lastUpdated`.

@@ -132,7 +132,7 @@ extension SearchView {
         case .everything: break
         case .matching(let criterion): confining = [criterion]
         }
-        let criteria = confining + criteria
+        let criteria = try (confining + criteria).map { try $0.located() }
         var window = criteria.compactMap(\.positions).reduce(positions) { $0.clamped(to: $1) }
         if let after { window = window.beyond(after, descending: descending) }
         func precedes(_ a: VersionPosition, _ b: VersionPosition) -> Bool {

@@ -23,6 +23,8 @@ package final class SearchView {
     package let definition: IndexDefinition?
     /// The server's base URL.
     package var base = ""
+    /// The base's URLs at the cluster's other members.
+    package var otherBases: [String] = []
     /// For the prefix `ap`, in microseconds since 1970.
     package var now: Int64 = 0
     package var codes: (CodeSet) throws -> [(system: String, code: String)] = { _ in
@@ -42,6 +44,8 @@ package final class SearchView {
 
     /// Conditions on the other resources that the criteria parsed so far depend on.
     var dependencies: [DerivedGuard] = []
+
+    var patientRecordsByBase: [String: PatientRecords] = [:]
 
     private var retainedBytes = 0
     private var replaced: [Bytes]?
@@ -79,6 +83,9 @@ package final class SearchView {
 
     /// Whether the standard parameters are indexed for all resources.
     package var isIndexed: Bool { indexed != nil }
+
+    /// Whether all indexed resources have the terms of `ResourceLink`, which came with the word terms.
+    var indexesAllLinks: Bool { hasWordTerms }
 
     /// Makes every search examine all resources of its type, to check the index against.
     package func ignoreIndex() { indexed = nil }

@@ -75,7 +75,7 @@ extension ElementValue {
         case .date(let span): Term.bytes(descending ? span.upper : span.lower)
         case .number(let span): number(span) { $0 }
         case .quantity(let span, let unit): number(span) { unit.ucum?.canonicalValue($0) ?? $0 }
-        case .text, .typedIdentifier, .identifier, .embedded, .position, .composite: nil
+        case .text, .typedIdentifier, .nhsNumber, .identifier, .embedded, .position, .composite: nil
         }
     }
 }

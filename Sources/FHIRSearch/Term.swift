@@ -118,7 +118,7 @@ enum Term {
         // The first component narrows the candidates enough.
         case .composite(let parts):
             for value in parts[0] { add(value, id: id, withWords: withWords, to: &terms) }
-        case .text, .typedIdentifier: break
+        case .text, .typedIdentifier, .nhsNumber: break
         }
     }
 

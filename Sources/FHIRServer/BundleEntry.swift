@@ -20,6 +20,11 @@ struct BundleEntry: Sendable {
         guard let url = fields["url"]?.string, let methodName = fields["method"]?.string else {
             throw FHIRFailure(400, .required, "request needs method and url").at(entry: index)
         }
+        // An ignored condition would make the write unconditional.
+        for name in ["ifMatch", "ifNoneMatch", "ifNoneExist", "ifModifiedSince"]
+        where fields[name] != nil && fields[name]?.string == nil {
+            throw FHIRFailure(400, .structure, "request.\(name) is not a string").at(entry: index)
+        }
         fullURL = entry["fullUrl"]?.string
         do {
             request = try Self.request(methodName, url, base: base)

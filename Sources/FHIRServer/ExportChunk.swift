@@ -17,7 +17,8 @@ final class ExportChunk {
     private let types: Set<String>
     private let subset: Subset?
     private let passesFilters: Test
-    private var compartmentTests: [String: Test] = [:]
+    private var membershipTests: [String: Test] = [:]
+    private let listsDeletions: Bool
     private let workMax: Int
     private let bytesMax: Int
     private let audit: RequestAudit?
@@ -33,6 +34,7 @@ final class ExportChunk {
         self.workMax = workMax
         self.bytesMax = bytesMax
         self.audit = audit
+        listsDeletions = file == ExportSelection.deletions
         types = Set(selection.parameters.types)
         subset = selection.parameters.subset(of: file)
         passesFilters = try selection.filterTest(file, in: view)
@@ -50,7 +52,12 @@ final class ExportChunk {
 
     /// Adds the resource if it is selected.
     func add(_ resource: Resource) throws {
-        guard try isInCompartment(resource), try passesFilters(resource) else { return }
+        if try isMember(resource) { try addMember(resource) }
+    }
+
+    /// Adds a resource that is known to be in the exported records, if it passes the filters.
+    func addMember(_ resource: Resource) throws {
+        guard try passesFilters(resource) else { return }
         audit?.noteRead(resource)
         let whole = resource.rendered
         append(subset.map { Schema.r4.subset(whole, $0) } ?? whole)
@@ -71,7 +78,7 @@ final class ExportChunk {
         } else {
             let before = Revision(change.position.revision.rawValue - 1)
             guard let deleted = try view.resource(change.key, at: before),
-                try isInCompartment(deleted)
+                try isMember(deleted)
             else { return }
             audit?.noteRead(deleted)
         }
@@ -85,10 +92,12 @@ final class ExportChunk {
         return selection.patients.map { key.type == "Patient" && $0.contains(key.id) } ?? true
     }
 
-    private func isInCompartment(_ resource: Resource) throws -> Bool {
+    private func isMember(_ resource: Resource) throws -> Bool {
         let type = resource.key.type
-        let test = try compartmentTests[type] ?? selection.compartmentTest(type, in: view)
-        compartmentTests[type] = test
+        let test =
+            membershipTests[type]
+            ?? selection.membershipTest(type, in: view, isDeleted: listsDeletions)
+        membershipTests[type] = test
         return try test(resource)
     }
 

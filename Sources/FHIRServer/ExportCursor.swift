@@ -9,9 +9,10 @@ struct ExportCursor: Sendable {
     private enum Source: Sendable {
         /// The changes between `_since` and the job's revision.
         case changes(from: VersionPosition)
+        case records(Walk)
         /// The patients that are still to be read.
         case patients(ArraySlice<String>)
-        /// The search index, for the compartments of a few patients or the scopes of a confined caller.
+        /// The search index, for the records of a few patients or the scopes of a confined caller.
         case index(after: VersionPosition?)
         case scan(Scan)
         case finished
@@ -30,6 +31,15 @@ struct ExportCursor: Sendable {
         var suppliedThrough: VersionPosition?
     }
 
+    /// Reads the resources that are linked to each patient's record, such as its practitioners and letters.
+    private struct Walk: Sendable {
+        /// The first is the one whose `keys` are being read.
+        var patients: ArraySlice<String>
+        var keys: ArraySlice<Bytes>?
+        /// Several records may share a resource.
+        var written: Set<Bytes> = []
+    }
+
     /// Keys or index matches that are fetched at a time.
     private static let batchSize = 500
     /// A search reads all changes since its revision. Beyond this many revisions, a scan is used.
@@ -45,15 +55,17 @@ struct ExportCursor: Sendable {
     init(_ selection: ExportSelection, file: String) {
         self.selection = selection
         self.file = file
-        if let first = selection.job.firstRevision {
-            source = .changes(from: .first(of: first))
-        } else if let patients = selection.patients {
-            source = file == "Patient" ? .patients(patients.sorted()[...]) : .index(after: nil)
-        } else if selection.confinedTypes.contains(file) {
-            source = .index(after: nil)
-        } else {
-            source = scan(after: nil)
+        source =
+            selection.walksRecords(for: file)
+            ? .records(Walk(patients: (selection.patients ?? []).sorted()[...])) : directSource
+    }
+
+    private var directSource: Source {
+        if let first = selection.job.firstRevision { return .changes(from: .first(of: first)) }
+        if let patients = selection.patients {
+            return file == "Patient" ? .patients(patients.sorted()[...]) : .index(after: nil)
         }
+        return selection.confinedTypes.contains(file) ? .index(after: nil) : scan(after: nil)
     }
 
     private func scan(after position: VersionPosition?) -> Source {
@@ -79,6 +91,7 @@ struct ExportCursor: Sendable {
             selection, file: file, view, workMax: workMax, bytesMax: bytesMax, audit: audit)
         switch source {
         case .changes(let start): source = try readChanges(from: start, view, chunk)
+        case .records(let walk): source = try readRecords(walk, view, chunk)
         case .patients(let ids): source = try readPatients(ids, view, chunk)
         case .index(let after): source = try readIndex(after: after, view, chunk)
         case .scan(let scan): source = try readKeys(scan, view, chunk)
@@ -106,6 +119,34 @@ struct ExportCursor: Sendable {
         return .finished
     }
 
+    private func readRecords(_ start: Walk, _ view: SearchView, _ chunk: ExportChunk) throws
+        -> Source
+    {
+        var walk = start
+        let (records, all) = (view.patientRecords, selection.patients ?? [])
+        while let id = walk.patients.first {
+            var keys = try walk.keys ?? records.linkedKeys(of: file, for: id)[...]
+            while let key = keys.popFirst() {
+                guard !walk.written.contains(key), let resource = try view.resource(key) else {
+                    continue
+                }
+                if resource.record.modRevision >= selection.job.firstRevision ?? .none,
+                    try records.isLinked(resource, to: id, among: all)
+                {
+                    walk.written.insert(key)
+                    try chunk.addMember(resource)
+                }
+                if chunk.isFullAfterRow() {
+                    walk.keys = keys
+                    return .records(walk)
+                }
+            }
+            (walk.patients, walk.keys) = (walk.patients.dropFirst(), nil)
+            if chunk.isFullAfterRow() { return .records(walk) }
+        }
+        return selection.members(file, in: view) == nil ? .finished : directSource
+    }
+
     private func readPatients(_ ids: ArraySlice<String>, _ view: SearchView, _ chunk: ExportChunk)
         throws -> Source
     {
@@ -123,7 +164,7 @@ struct ExportCursor: Sendable {
         guard view.isIndexed, (selection.patients?.count ?? 0) <= view.limits.innerMatchesMax,
             view.reader.revision.rawValue - view.revision.rawValue <= Self.indexLagMax
         else { return scan(after: after) }
-        let criteria = try selection.compartment(file, in: view).map { [$0] } ?? []
+        guard let criteria = selection.members(file, in: view) else { return .finished }
         let found: Found
         do {
             found = try view.find(file, criteria, after: after, limit: Self.batchSize)

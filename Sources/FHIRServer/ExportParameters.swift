@@ -1,5 +1,6 @@
 import FHIRCore
 import FHIRSchema
+import FHIRSearch
 import JSON
 
 /// The parameters of `$export` (Bulk Data Access 2.0, "Query Parameters"), checked as far as that is
@@ -25,14 +26,11 @@ struct ExportParameters: Sendable {
     init(_ items: [QueryItem], isSystemLevel: Bool) throws(FHIRFailure) {
         var rest = items
         let listed = try FHIRService.takeTypes(from: &rest)
-        let members = Schema.r4.compartment(code: "Patient")?.parameters ?? [:]
-        let allowed = ResourceType.all.filter {
-            isSystemLevel || $0 == "Patient" || members[$0]?.isEmpty == false
-        }
+        let allowed = ResourceType.all.filter { isSystemLevel || RecordTypes.all.contains($0) }
         if let outside = listed?.first(where: { !allowed.contains($0) }) {
             throw FHIRFailure(
                 400, .notSupported,
-                "_type: \(outside) is not in the Patient compartment. Export it at the system level"
+                "_type: \(outside) is not part of a patient's record. Export it at the system level"
             )
         }
         types = listed ?? allowed

@@ -8,7 +8,7 @@ struct ExportSelection: Sendable {
 
     let job: ExportJob
     let parameters: ExportParameters
-    /// The ids of the patients whose compartments are exported; nil for all.
+    /// The ids of the patients whose records are exported; nil for all.
     let patients: Set<String>?
     /// The types of which the caller may read only some resources.
     let confinedTypes: Set<String>
@@ -19,7 +19,7 @@ struct ExportSelection: Sendable {
         parameters = try ExportParameters(job.items, isSystemLevel: job.isSystemLevel)
         let route = FHIRRoute.operation("export", type: "Group", id: job.group, version: nil)
         let members = try OperationCall(FHIRRequest(method: .get, route: route, base: job.base))
-            .compartmentOwners(in: view)
+            .patients(in: view)
         if let members, let outsider = parameters.patients?.subtracting(members).min() {
             throw FHIRFailure(
                 400, .value, "patient: Patient/\(outsider) is not an active member of the Group")
@@ -37,17 +37,27 @@ struct ExportSelection: Sendable {
         for type in parameters.filters.keys.sorted() { _ = try filterTest(type, in: view) }
     }
 
-    /// nil if the export is not restricted to compartments, and for the patients themselves.
-    func compartment(_ type: String, in view: SearchView) throws -> Criterion? {
-        guard !job.isSystemLevel, type != "Patient" else { return nil }
-        return try view.compartment("Patient", ids: patients, of: type)
+    /// Whether the file starts with the resources that are found by walking each patient's record. The rest of it has those
+    /// that refer to the patients themselves.
+    func walksRecords(for file: String) -> Bool { patients != nil && RecordTypes.isLinked(file) }
+
+    /// The resources of a type that are not found by that walk; nil if there are none.
+    func members(_ type: String, in view: SearchView, isDeleted: Bool = false) -> [Criterion]? {
+        guard !job.isSystemLevel else { return [] }
+        // Nothing tells any more whether a record referred to it.
+        if isDeleted, patients == nil, RecordTypes.shared.contains(type) { return [] }
+        let extent: PatientRecords.Extent = patients == nil ? .whole : isDeleted ? .filed : .direct
+        return view.patientRecords.criterion(extent, patients, of: type).map { [$0] }
     }
 
-    /// Whether a resource of the type belongs to the exported patients.
-    func compartmentTest(_ type: String, in view: SearchView) throws -> (Resource) throws -> Bool {
-        if type == "Patient" { return { patients?.contains($0.key.id) ?? true } }
+    func membershipTest(_ type: String, in view: SearchView, isDeleted: Bool) -> (Resource) throws
+        -> Bool
+    {
+        guard let criteria = members(type, in: view, isDeleted: isDeleted) else {
+            return { _ in false }
+        }
         var search = Search(view, types: [type])
-        try search.narrow { try compartment($0, in: view) }
+        search.narrow { _ in criteria.first }
         return search.wouldMatch
     }
 

@@ -54,7 +54,7 @@ package struct FHIRReader: Sendable {
         case .success(let admission):
             var service = service
             service.access = FHIRAccess(grant: admission.grant, actor: admission.actor)
-            service.audit = RequestAudit(gatekeeper, admission)
+            service.audit = RequestAudit(gatekeeper, admission, on: service)
             let caller = FHIRCaller(peer: peer, requestID: requestID, admission: admission)
             return await FHIRCaller.$current.withValue(caller) { await audited(target, service) }
         }

@@ -137,6 +137,11 @@ enum Precondition: Hashable, Sendable {
         }
     }
 
+    /// For a conditional interaction whose criteria match nothing.
+    func checkWithoutMatch(_ type: String) throws(FHIRFailure) {
+        guard isMet(by: nil) else { throw FHIRFailure(412, .conflict, "No \(type) matches") }
+    }
+
     func failure(_ type: String, _ id: String) -> FHIRFailure {
         switch self {
         case .absent: FHIRFailure(412, .conflict, "\(type)/\(id) exists already")

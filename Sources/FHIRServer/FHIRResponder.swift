@@ -1,5 +1,6 @@
 import AccessModel
 import FHIRCore
+import FHIRSearch
 import FHIRValidation
 import HTTPTypes
 import Hummingbird
@@ -140,12 +141,14 @@ struct FHIRResponder: HTTPResponder {
             admitted.service.access = FHIRAccess(grant: .nothing, actor: nil)
             return admitted
         }
-        switch await gatekeeper.admit(head.admissionRequest(peer: peer, requestID: requestID)) {
+        var asked = head.admissionRequest(peer: peer, requestID: requestID)
+        asked.patients = { (request.map(PatientClues.init) ?? PatientClues(head)).ids.sorted() }
+        switch await gatekeeper.admit(asked) {
         case .failure(let denial):
             throw FHIRFailure(denial, hasCredentials: head.fields[.authorization] != nil)
         case .success(let admission):
             admitted.service.access = FHIRAccess(grant: admission.grant, actor: admission.actor)
-            admitted.service.audit = RequestAudit(gatekeeper, admission)
+            admitted.service.audit = RequestAudit(gatekeeper, admission, on: service)
             return admitted
         }
     }
@@ -157,7 +160,8 @@ struct FHIRResponder: HTTPResponder {
     ) async -> Response {
         let response: Response
         do throws(FHIRFailure) {
-            // Before the body is received. `perform` repeats it, for the entries of a bundle.
+            // Before the body is received. `perform` repeats both, with the body and for the entries of a bundle.
+            service.audit?.noteRequest(request)
             try service.access.authorize(request)
             response = try await answer(request, head, &upload, &encoder)
         } catch {

@@ -14,6 +14,10 @@ package struct FHIRServerSettings: Sendable {
     /// Without a slash at the end, `https://fhir.example.org/fhir`; what full URLs in answers start
     /// with. nil: from the request's Host and forwarding headers.
     package var baseURL: String?
+    /// Shared by all bases of a process.
+    package var memberOrigins = MemberOrigins()
+    /// This base's URL at each member.
+    var memberBases: [String] { memberOrigins.all.map { "\($0)/\(mount)" } }
     package var cors = CORSPolicy()
     package var origins = OriginPolicy()
     /// TLS; nil serves clear text.
@@ -99,6 +103,9 @@ package struct FHIRLimits: Sendable {
     package var search = SearchLimits()
     /// Changes that one page of a type's or the system's history looks through.
     package var historyChangesMax = 1_000_000
+    /// The audit log names the patients of a count of at most this many resources, if they are at most this many.
+    package var auditedCountMax = 1_000
+    package var auditedCountPatientsMax = 10
     /// Exports that have neither expired nor been cancelled; a further kick-off is 429.
     package var exportsMax = 1_000
     /// Seconds after which an export expires.
@@ -110,6 +117,9 @@ package struct FHIRLimits: Sendable {
     /// How often a write starts over because a record that it depends on was changed meanwhile;
     /// then it is 409.
     package var conflictRetriesMax = 5
+    /// The same for the records that the server reads for a write by itself, such as the version whose labels an update
+    /// keeps. These retries pause for up to 200 ms.
+    package var rereadsMax = 50
     /// Bytes of all requests being worked on, a request without a body counting as
     /// `requestBytesMin`. Beyond, requests wait in the order of their arrival.
     package var admittedBytesMax = 64 << 20

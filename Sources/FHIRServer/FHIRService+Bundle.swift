@@ -34,14 +34,20 @@ extension FHIRService {
     }
 
     /// Each entry by itself, some at a time, in no order: what fails is told in its own answer.
-    private func batch(_ entries: [JSONValue], _ request: FHIRRequest) async -> [JSONValue] {
+    private func batch(_ sent: [JSONValue], _ request: FHIRRequest) async -> [JSONValue] {
+        let entries = sent.enumerated().map { index, entry in
+            Result { () throws(FHIRFailure) in
+                try BundleEntry(entry, index: index, base: request.base, prefer: request.prefer)
+            }
+        }
+        let names = EntryNames(entries.compactMap { try? $0.get() }.filter(\.createsResource))
         var answers = [JSONValue](repeating: .null, count: entries.count)
         var bytesRead = 0
         await withTaskGroup(of: (index: Int, answer: JSONValue, bytesRead: Int).self) { group in
             var next = 0
             while next < min(limits.batchConcurrencyMax, entries.count) {
                 let index = next
-                group.addTask { await batchEntry(entries[index], index, request) }
+                group.addTask { await batchEntry(entries[index], index, names) }
                 next += 1
             }
             while let done = await group.next() {
@@ -51,7 +57,7 @@ extension FHIRService {
                 let index = next
                 let isSpent = bytesRead > limits.batchReadBytesMax
                 group.addTask {
-                    isSpent ? spentEntry(index) : await batchEntry(entries[index], index, request)
+                    isSpent ? spentEntry(index) : await batchEntry(entries[index], index, names)
                 }
                 next += 1
             }
@@ -60,11 +66,11 @@ extension FHIRService {
     }
 
     private func batchEntry(
-        _ sent: JSONValue, _ index: Int, _ request: FHIRRequest
+        _ parsed: Result<BundleEntry, FHIRFailure>, _ index: Int, _ names: EntryNames
     ) async -> (index: Int, answer: JSONValue, bytesRead: Int) {
         do throws(FHIRFailure) {
-            let entry = try BundleEntry(
-                sent, index: index, base: request.base, prefer: request.prefer)
+            let entry = try parsed.get()
+            try names.checkIndependent(entry)
             return await answer(entry)
         } catch {
             return (index, BundleEntry.response(error), 0)

@@ -15,6 +15,8 @@ struct WriteSet: Sendable {
     /// Puts of records that are not resources.
     var records: [PutRequest] = []
     var guards: [WriteGuard] = []
+    /// The readers of these resources do not know the FHIR base, so they need absolute URLs.
+    var keepsAttachmentURLs = false
 }
 
 /// Holds while no resource has been written that the criteria of a conditional interaction may match.
@@ -29,6 +31,8 @@ struct WriteGuard: Sendable {
 
 struct Committed: Sendable {
     var applied: AppliedTxn
+    /// As they were written.
+    var resources: [KeptResource]
     /// For each resource, the validation findings that did not stop the write.
     var findings: [Findings]
 
@@ -38,29 +42,80 @@ struct Committed: Sendable {
 extension FHIRService {
     /// Validates the resources, and writes them with their index terms in one log entry.
     func commit(_ writes: WriteSet, _ request: FHIRRequest) async throws(FHIRFailure) -> Committed {
-        var allowed = try await authorized(writes)
-        let findings = try await validate(writes.resources, request)
-        var attempts = 0
+        var (sent, allowed) = try await prepared(writes, request)
+        let findings = try await validate(sent, request)
+        var (attempts, rereads) = (0, 0)
         while true {
             var checked = allowed
             if settings.checksReferences { try await checkReferences(&checked) }
             let applied = try await applyAudited(checked, base: request.base)
-            attempts += 1
             if !applied.result.succeeded, allowed.compares.count > writes.compares.count {
-                // A resource may have changed since its scopes were checked.
+                // A resource may have changed since it was read. The caller does not know about these reads.
                 let before = allowed.compares
-                allowed = try await authorized(writes)
-                if allowed.compares != before {
-                    guard attempts <= limits.conflictRetriesMax else { throw conflict() }
+                rereads += 1
+                guard rereads <= limits.rereadsMax else { throw conflict() }
+                // Concurrent updates of one resource take turns, instead of all failing but one in each round.
+                let pauseMax = min(200, (1 << min(rereads - 1, 8)) - 1)
+                if pauseMax > 0 {
+                    try? await Task.sleep(for: .milliseconds(Int.random(in: 0...pauseMax)))
+                }
+                (sent, allowed) = try await prepared(writes, request)
+                if allowed.compares != before || writes.compares.isEmpty && writes.guards.isEmpty {
                     continue
                 }
             }
+            attempts += 1
             // The failed condition may be one of the reference checks, which the caller does not know about.
             if applied.result.succeeded || !settings.checksReferences
                 || attempts > limits.conflictRetriesMax
             {
-                return Committed(applied: applied, findings: findings)
+                return Committed(applied: applied, resources: allowed.resources, findings: findings)
             }
+        }
+    }
+
+    /// Completes and authorizes the writes, and adds the compares under which the result holds.
+    ///
+    /// - Returns: also the resources with only their links resolved. The writer answers for that content.
+    private func prepared(_ given: WriteSet, _ request: FHIRRequest) async throws(FHIRFailure) -> (
+        sent: [KeptResource], writes: WriteSet
+    ) {
+        var writes = given
+        let replaced = try await replacedVersions(of: given.resources)
+        let stored = replaced.compactMapValues(\.tree)
+        for resource in writes.resources {
+            try resource.checkWhole(replacing: stored[resource.key])
+        }
+        try await resolveLinks(&writes, stored: stored, request)
+        let (sent, pinned) = (writes.resources, Set(given.compares))
+        for (number, resource) in sent.enumerated() where resource.needsStoredVersion {
+            if let tree = stored[resource.key] { writes.resources[number].inherit(from: tree) }
+            let version = replaced[resource.key].map { Precondition.version($0.version) } ?? .absent
+            let compares = version.compares(resource.key)
+            // Without a compare of its own, a conflict is left to the caller's retries.
+            if !resource.isEdit { writes.compares += compares.filter { !pinned.contains($0) } }
+        }
+        writes = try await authorized(writes)
+        for resource in writes.resources { try resource.checkNoMask() }
+        return (sent, writes)
+    }
+
+    /// The stored versions that affect the resources. They may be stale, which saves a round to the leader: the write
+    /// then fails its compare, and the next read sees the change.
+    private func replacedVersions(of resources: [KeptResource]) async throws(FHIRFailure)
+        -> [Bytes: (version: Revision, tree: JSONObject?)]
+    {
+        let keys = resources.filter(\.needsStoredVersion).map(\.key)
+        guard !keys.isEmpty else { return [:] }
+        return try await withView(linearizable: false) { view in
+            var versions: [Bytes: (version: Revision, tree: JSONObject?)] = [:]
+            for key in keys {
+                guard let record = try view.reader.record(key) else { continue }
+                // A record that is damaged or is no resource can still be replaced.
+                let json = record.matchesChecksum ? try? JSONParser.parse(record.value) : nil
+                versions[key] = (record.modRevision, json?.object)
+            }
+            return versions
         }
     }
 

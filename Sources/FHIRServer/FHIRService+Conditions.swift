@@ -17,7 +17,7 @@ extension FHIRService {
 
     /// What the criteria of a conditional interaction match. Everything in them must be understood:
     /// a condition ignored would be another condition.
-    func matches(_ type: String, criteria: [QueryItem], _ request: FHIRRequest?)
+    func matches(_ type: String, criteria: [QueryItem], _ request: FHIRRequest)
         async throws(FHIRFailure) -> Matches
     {
         try access.require(.some(.search, of: type))
@@ -27,14 +27,14 @@ extension FHIRService {
         }
         let identity = Set(criteria + [QueryItem(name: "_type", value: type)])
         var sent: JSONValue?
-        if case .json(let resource) = request?.body, request?.method != .patch { sent = resource }
+        if case .json(let resource) = request.body, request.method != .patch { sent = resource }
         let items = Self.restoringPlusSigns(criteria, for: sent)
         if !settings.caches.isIndexReady, !isConfined(.search, type),
             let clauses = try? clauses(type, items)
         {
             return try await matchesByRecordTerms(type, clauses, identity)
         }
-        return try await withView(base: request?.base ?? "") { view in
+        return try await withView(base: request.base) { view in
             view.matchesWholeNames = true
             var search = Search(view, types: [type])
             for item in items where try !search.addFilter(item.name, item.value) {
@@ -151,29 +151,4 @@ struct Matches: Sendable {
     /// A condition for the write that follows: two requests with the same criteria at the same moment
     /// would otherwise both find nothing, and both create.
     var stillAll: WriteGuard
-}
-
-extension RecordQuery {
-    /// The most selective clause first: it drives the search.
-    init(_ clauses: [SearchClause], limit: Int, after: QueryPosition? = nil) {
-        let ordered = clauses.enumerated().sorted {
-            ($0.element.selectivity, $0.offset) < ($1.element.selectivity, $1.offset)
-        }
-        self.init(
-            clauses: ordered.map { clause in
-                Clause(anyOf: clause.element.alternatives.map(TermMatch.init))
-            }, limit: limit, after: after)
-    }
-}
-
-extension TermMatch {
-    init(_ match: SearchTermMatch) {
-        let values: Values =
-            switch match.values {
-            case .exact(let value): .exact(value)
-            case .prefix(let prefix): .prefix(prefix)
-            case .range(let from, let to): .range(from: from, to: to)
-            }
-        self.init(name: match.name, values: values)
-    }
 }

@@ -33,7 +33,7 @@ extension FHIRService {
             WriteSet(
                 compares: Precondition.absent.compares(resource.key), resources: [resource],
                 guards: guards), request)
-        return committed.succeeded ? written(201, resource, committed, request) : nil
+        return committed.succeeded ? written(201, committed, request) : nil
     }
 
     /// An answer about a resource that is there already.

@@ -37,7 +37,10 @@ extension FHIRService {
         let precondition = try Precondition(request)
         for _ in 0...limits.conflictRetriesMax {
             let matches = try await matches(type, criteria: request.query, request)
-            guard let match = matches.record else { return FHIRAnswer(status: 204) }
+            guard let match = matches.record else {
+                try precondition.checkWithoutMatch(type)
+                return FHIRAnswer(status: 204)
+            }
             let id = try Self.identity(match, type: type, agreesWith: nil)
             guard precondition.isMet(by: match) else { throw precondition.failure(type, id) }
             let applied = try await commit(

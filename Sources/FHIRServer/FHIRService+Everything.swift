@@ -4,8 +4,8 @@ import FHIRSearch
 import JSON
 
 extension FHIRService {
-    /// `$everything`: the compartment of a patient, an encounter, a group's patients or all patients, and the resources
-    /// that each page refers to. Other patients are not included.
+    /// `$everything`: the records of a patient, a group's patients or all patients, or an encounter's compartment. Each
+    /// page includes the shared resources that it refers to.
     func everything(_ call: OperationCall) async throws(FHIRFailure) -> FHIRAnswer {
         try call.allow(
             only: Paging.names.union(ResultShape.names).union([
@@ -16,21 +16,50 @@ extension FHIRService {
         let types = try Self.takeTypes(from: &rest)
         if let types { _ = try access.searchableTypes(types) }
         let path = ["", call.type, call.id, "$everything"].compactMap(\.self).joined(separator: "/")
-        let keeps: @Sendable (Resource) -> Bool = { resource in
-            (resource.key.type != "Patient" || call.type == "Encounter")
-                && types?.contains(resource.key.type) != false
+        let isEncounter = call.type == "Encounter"
+        let encounterTypes = Schema.r4.compartment(code: "Encounter")?.parameters ?? [:]
+        // Attachments are matches, because a page of matches can end early when they are large.
+        let matched =
+            isEncounter
+            ? Set(encounterTypes.keys).union(["Encounter"])
+            : RecordTypes.filed.union(RecordTypes.attachments)
+        // Any other resource, such as a Practitioner, is reached only through the matches.
+        let included = RecordTypes.shared.subtracting(RecordTypes.attachments)
+        let isWithin = types?.allSatisfy { matched.contains($0) && !included.contains($0) }
+        let searched = (isWithin == true ? types : nil) ?? matched.sorted()
+        let isNarrowed = items.contains { ["_since", "start", "end"].contains($0.name) }
+
+        let additions: SearchAdditions = { view, page in
+            let ids =
+                isEncounter
+                ? try view.patientRecords.owners(of: call.instance(in: view))
+                : try call.patients(in: view)
+            let found = try view.patientRecords.included(for: page, of: ids) { type in
+                !isEncounter && (type == "Patient" || !isNarrowed && searched.contains(type))
+            }
+            let isDisputed =
+                try call.type == "Patient"
+                && call.id.map(view.patientRecords.hasDisputedNumber) == true
+            return (
+                found.filter { types?.contains($0.key.type) != false },
+                isDisputed
+                    ? "Resources that are filed only by this patient's NHS number are left out, because a different Patient has it too"
+                    : nil
+            )
         }
-        let owner = call.type == "Encounter" ? "Encounter" : "Patient"
-        // A type outside the compartment, such as Practitioner, is reached only through its members.
-        let members = Schema.r4.compartment(code: owner)?.parameters ?? [:]
-        let isWithin = types?.allSatisfy { $0 == owner || members[$0]?.isEmpty == false }
-        let searched = (isWithin == true ? types : nil) ?? ResourceType.all
         return try await searchset(
-            path: path, items, call.request, shownTypes: types, keeps: keeps
+            path: path, items, call.request, shownTypes: types, additions: additions
         ) { view, items in
             var search = Search(view, types: searched)
-            let owners = try call.compartmentOwners(in: view)
-            try search.restrict { try view.compartment(owner, ids: owners, of: $0) }
+            let ids = try call.patients(in: view)
+            try search.restrict { type in
+                guard !isEncounter else {
+                    return try view.compartment("Encounter", id: call.id ?? "", of: type)
+                }
+                let extent: PatientRecords.Extent =
+                    RecordTypes.attachments.contains(type) ? .whole : .filed
+                return view.patientRecords.criterion(extent, ids, of: type)
+            }
             for item in items {
                 switch item.name {
                 case "_since":
@@ -47,7 +76,6 @@ extension FHIRService {
                 default: break
                 }
             }
-            _ = try search.add("_include", "*")
             items = []
             return search
         }
@@ -56,12 +84,12 @@ extension FHIRService {
 
 extension OperationCall {
     /// The instance's id, or the ids of a Group's active patients; nil at the level of a type or the system.
-    func compartmentOwners(in view: SearchView) throws -> Set<String>? {
+    func patients(in view: SearchView) throws -> Set<String>? {
         guard id != nil else { return nil }
         let resource = try instance(in: view)
         guard type == "Group" else { return [resource.key.id] }
         let members = (resource.tree["member"]?.array ?? []).filter { $0["inactive"] != true }
-        let keys = members.flatMap { IndexDefinition.referencedKeys(in: $0["entity"] ?? .null) }
-        return Set(keys.compactMap(ResourceKey.init).filter { $0.type == "Patient" }.map(\.id))
+        return Set(
+            try members.flatMap { try view.patientRecords.patients(named: $0["entity"] ?? .null) })
     }
 }

@@ -70,7 +70,8 @@ extension FHIRService {
             }
             if tree["meta"] == .object(meta) { return Self.returning(meta: .object(meta)) }
             tree["meta"] = .object(meta)
-            let resource = try KeptResource(.object(tree), type: type, id: id, method: .put)
+            var resource = try KeptResource(.object(tree), type: type, id: id, method: .put)
+            resource.isEdit = true
             let committed = try await commit(
                 WriteSet(
                     compares: Precondition.version(record.modRevision).compares(record.key),

@@ -66,7 +66,7 @@ extension FHIRService {
                     compares: Precondition.version(record.modRevision).compares(record.key),
                     resources: [resource], guards: guards),
                 request)
-            if committed.succeeded { return written(200, resource, committed, request) }
+            if committed.succeeded { return written(200, committed, request) }
         }
         throw conflict()
     }

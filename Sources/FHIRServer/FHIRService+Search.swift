@@ -68,10 +68,14 @@ extension FHIRService {
         return answer
     }
 
-    private static func outcomeEntry(_ warning: String) -> JSONValue {
+    private static func outcomeEntry(
+        _ warning: String, _ code: FHIRFailure.IssueCode = .notSupported
+    )
+        -> JSONValue
+    {
         [
             "fullUrl": .string("urn:uuid:" + randomResourceID()),
-            "resource": BundleEntry.outcome(warning: warning, .notSupported),
+            "resource": BundleEntry.outcome(warning: warning, code),
             "search": ["mode": "outcome"],
         ]
     }
@@ -84,7 +88,7 @@ extension FHIRService {
             try scope.type.map { [$0] } ?? access.searchableTypes(Self.takeTypes(from: &items))
         var search = Search(view, types: types)
         if let owner = scope.compartment {
-            try search.restrict { try view.compartment(owner.type, ids: [owner.id], of: $0) }
+            try search.restrict { try view.compartment(owner.type, id: owner.id, of: $0) }
         }
         items = try items.filter { item in
             // These values are the defaults.
@@ -112,16 +116,34 @@ extension FHIRService {
         return values.isEmpty ? nil : Set(values.map(String.init)).sorted()
     }
 
+    /// A count of a few patients' resources says something about those patients, however they were selected. A count over
+    /// more is a statistic.
+    private func noteCounted(_ count: Int, by search: Search, _ request: FHIRRequest) throws {
+        guard audit?.admission.auditsReads == true, count <= limits.auditedCountMax,
+            PatientClues(request).ids.isEmpty
+        else { return }
+        var clues = PatientClues()
+        try search.forEachMatch { resource in
+            clues.add(resource.tree, key: resource.record.key)
+            return clues.ids.count <= limits.auditedCountPatientsMax
+        }
+        if clues.ids.count <= limits.auditedCountPatientsMax { audit?.note(clues, isWrite: false) }
+    }
+
+    /// Takes the matches of a page. The warning tells of resources that are left out.
+    typealias SearchAdditions =
+        @Sendable (SearchView, [Resource]) throws -> (included: [Resource], warning: String?)
+
     /// One page of a search as a Bundle.
     ///
     /// - Parameters:
     ///   - path: below the base, for the links.
     ///   - shownTypes: matches of other types only lead to included resources; nil shows all.
-    ///   - keeps: whether an included resource is shown.
+    ///   - additions: replaces the search's own includes.
     ///   - parse: takes the parameters that select resources, and leaves those that it does not know.
     func searchset(
         path: String, _ items: [QueryItem], _ request: FHIRRequest, shownTypes: [String]? = nil,
-        keeps: @escaping @Sendable (Resource) -> Bool = { _ in true },
+        additions: SearchAdditions? = nil,
         parse: @escaping @Sendable (SearchView, inout [QueryItem]) throws -> Search
     ) async throws(FHIRFailure) -> FHIRAnswer {
         let paging = try Paging(items, limits)
@@ -174,10 +196,15 @@ extension FHIRService {
                 return PageToken(fingerprint: fingerprint, position: .snapshot(position)).text
             }
 
+            if let count, count > matches.count, start == nil {
+                try noteCounted(count, by: search, request)
+            }
+            let added = try additions?(view, page?.matches ?? [])
+
             var answer = FHIRAnswer(status: 200)
             var entries: [JSONValue] = []
             for (resources, mode) in [
-                (matches, "match"), (page?.included.filter(keeps) ?? [], "include"),
+                (matches, "match"), (added?.included ?? page?.included ?? [], "include"),
             ] {
                 for resource in resources {
                     audit?.noteRead(resource)
@@ -191,9 +218,8 @@ extension FHIRService {
                     ])
                 }
             }
-            if let warning {
-                entries.append(Self.outcomeEntry(warning))
-            }
+            if let warning { entries.append(Self.outcomeEntry(warning)) }
+            if let gap = added?.warning { entries.append(Self.outcomeEntry(gap, .incomplete)) }
             var bundle = JSONObject(["resourceType": "Bundle", "type": "searchset"])
             if let count { bundle["total"] = .number(String(count)) }
             let used = items.filter {

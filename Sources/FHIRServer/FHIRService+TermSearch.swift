@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRSearch
 import JSON
 import RecordModel
 

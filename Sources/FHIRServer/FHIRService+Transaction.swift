@@ -4,6 +4,8 @@ import JSON
 import RecordModel
 
 extension FHIRService {
+    private static let criteriaDepthMax = 20
+
     /// FHIR R4 "RESTful API", transaction: all writes in one entry of the log, or none. Reads come
     /// after them and see them; one that fails is told in its own answer, since nothing has to be
     /// undone for it.
@@ -16,6 +18,7 @@ extension FHIRService {
                 try BundleEntry(
                     entry, index: index, base: request.base, prefer: request.prefer))
         }
+        for entry in entries { audit?.noteRequest(entry.request) }
         for entry in entries where !entry.isRead {
             do { try access.authorize(entry.request) } catch { throw error.at(entry: entry.index) }
         }
@@ -76,8 +79,7 @@ extension FHIRService {
                     number < 0
                     ? Self.deleted(result, committed.applied)
                     : written(
-                        Self.isCreation(result) ? 201 : 200, writes.resources[number], committed,
-                        terse, number: number)
+                        Self.isCreation(result) ? 201 : 200, committed, terse, number: number)
                 answer.warning = step.warning
                 answers[step.entry] = BundleEntry.response(
                     answer, base: request.base, withBody: true)
@@ -91,27 +93,70 @@ extension FHIRService {
     private func plan(
         _ entries: [BundleEntry], _ ids: [String]
     ) async throws(FHIRFailure) -> TransactionPlan {
-        var plan = TransactionPlan()
-        for entry in entries where !entry.isRead {
-            do {
-                plan.steps.append(try await step(entry, newID: ids[entry.index]))
-            } catch {
-                throw error.at(entry: entry.index)
-            }
-        }
+        var plan = TransactionPlan(steps: try await steps(entries, ids))
         try plan.checkDistinct()
+        let identities = Set(plan.steps.map(\.identity))
         for step in plan.steps {
-            guard let fullURL = step.fullURL else { continue }
             var target = ReferenceResolver.Target(identity: step.identity)
             if case .json(let sent) = entries[step.entry].request.body {
                 target.sentVersion = sent["meta"]?["versionId"]?.string
-                target.isCanonical = sent["url"]?.string == fullURL
+                target.isCanonical = sent["url"]?.string == step.fullURL
             }
             if case .keep(let record) = step.action { target.version = "\(record.modRevision)" }
-            plan.resolver.add(fullURL: fullURL, target)
+            if let fullURL = step.fullURL { plan.resolver.add(fullURL: fullURL, target) }
+            guard let alias = step.alias, alias != step.identity else { continue }
+            plan.resolver.add(alias: alias, target)
+            // A resource that was read from this server and is sent as a copy still has its original's id.
+            let isCopy = try await isStored(alias, ifVersion: target.sentVersion)
+            if isCopy || identities.contains(alias) { plan.resolver.markAmbiguous(alias: alias) }
         }
-        try await resolveConditionalReferences(&plan)
         return plan
+    }
+
+    private func isStored(_ name: String, ifVersion version: String?) async throws(FHIRFailure)
+        -> Bool
+    {
+        guard let key = ResourceKey(Array(name.utf8)), let version,
+            EntityTag.version(version) != nil
+        else { return false }
+        return try await visibleRecord(key.type, key.id, for: .read) != nil
+    }
+
+    /// The steps in the order of their entries. An entry whose criteria name others is planned after them.
+    private func steps(_ entries: [BundleEntry], _ ids: [String]) async throws(FHIRFailure)
+        -> [TransactionPlan.Step]
+    {
+        let writes = entries.filter { !$0.isRead }
+        let names = EntryNames(writes)
+        var steps: [Int: TransactionPlan.Step] = [:]
+        var waiting = writes.map { (entry: $0, needs: names.dependencies(of: $0)) }
+        for _ in 0..<Self.criteriaDepthMax where !waiting.isEmpty {
+            for (entry, needs) in waiting where needs.allSatisfy({ steps[$0] != nil }) {
+                do throws(FHIRFailure) {
+                    var isAmbiguous = false
+                    let resolved = names.replacing(in: entry) { indexes in
+                        let identities = Set(indexes.compactMap { steps[$0]?.identity })
+                        isAmbiguous = isAmbiguous || identities.count > 1
+                        return identities.first
+                    }
+                    if isAmbiguous {
+                        throw FHIRFailure(
+                            400, .multipleMatches, "A value in its criteria names several entries")
+                    }
+                    steps[entry.index] = try await step(resolved, newID: ids[entry.index])
+                } catch {
+                    throw error.at(entry: entry.index)
+                }
+            }
+            waiting.removeAll { steps[$0.entry.index] != nil }
+        }
+        if let stuck = waiting.first {
+            throw FHIRFailure(
+                400, .invalid,
+                "Its criteria depend on other entries in a circle, or through more than \(Self.criteriaDepthMax) entries"
+            ).at(entry: stuck.entry.index)
+        }
+        return writes.compactMap { steps[$0.index] }
     }
 
     private func step(
@@ -119,7 +164,8 @@ extension FHIRService {
     ) async throws(FHIRFailure) -> TransactionPlan.Step {
         let request = entry.request
         var step = TransactionPlan.Step(
-            entry: entry.index, fullURL: entry.fullURL, type: request.route.typeName, id: newID,
+            entry: entry.index, fullURL: entry.fullURL, alias: entry.alias,
+            type: request.route.typeName, id: newID,
             method: request.method, action: .nothing,
             warning: try request.ignoredParameters().warning)
         switch (request.route, request.method) {
@@ -149,10 +195,15 @@ extension FHIRService {
         case (.type(let type), .put):
             try await conditionalUpdate(type, request, &step)
         case (.type(let type), .delete):
+            let precondition = try Precondition(request)
             let matches = try await matches(type, criteria: request.query, request)
             step.guards = [matches.stillAll]
-            guard let match = matches.record else { return step }
+            guard let match = matches.record else {
+                try precondition.checkWithoutMatch(type)
+                return step
+            }
             step.id = try Self.identity(match, type: type, agreesWith: nil)
+            guard precondition.isMet(by: match) else { throw precondition.failure(type, step.id) }
             step.action = .delete
             step.compares = Precondition.version(match.modRevision).compares(match.key)
         case (.type(let type), .patch), (.instance(let type, _), .patch):
@@ -188,9 +239,7 @@ extension FHIRService {
             }
             step.compares = Precondition.version(match.modRevision).compares(match.key)
         } else {
-            if precondition != .none, precondition != .absent {
-                throw FHIRFailure(412, .conflict, "No \(type) matches")
-            }
+            try precondition.checkWithoutMatch(type)
             step.id = named ?? newID()
             let key = KeptResource.key(type, step.id)
             step.hasNewID = named == nil
@@ -220,47 +269,6 @@ extension FHIRService {
             throw precondition.failure(type, id)
         }
         return precondition.compares(key)
-    }
-
-    /// FHIR R4 "RESTful API", "Conditional References": exactly one match each, among what was
-    /// there before the transaction.
-    private func resolveConditionalReferences(
-        _ plan: inout TransactionPlan
-    ) async throws(FHIRFailure) {
-        var known: Set<String> = []
-        for step in plan.steps {
-            guard case .put(let resource) = step.action else { continue }
-            for reference in ReferenceResolver.conditionalReferences(in: resource) {
-                guard known.insert(reference).inserted else { continue }
-                if known.count > limits.conditionalReferencesMax {
-                    throw FHIRFailure(
-                        413, .tooCostly,
-                        "More than \(limits.conditionalReferencesMax) conditional references")
-                }
-                do {
-                    let match = try await referenced(reference)
-                    plan.resolver.add(
-                        conditionalReference: reference,
-                        identity: String(decoding: match.key, as: UTF8.self))
-                    plan.referenceCompares += Precondition.version(match.modRevision).compares(
-                        match.key)
-                } catch {
-                    throw error.at(entry: step.entry)
-                }
-            }
-        }
-    }
-
-    private func referenced(_ reference: String) async throws(FHIRFailure) -> Record {
-        let target = try RequestTarget(reference)
-        guard case .type(let type) = try FHIRRoute(target.path) else {
-            throw FHIRFailure(400, .value, "A conditional reference is Type?criteria")
-        }
-        guard let match = try await matches(type, criteria: target.query, nil).record else {
-            throw FHIRFailure(
-                412, .notFound, "A conditional reference to a \(type) matches none")
-        }
-        return match
     }
 }
 

@@ -15,7 +15,7 @@ extension FHIRService {
                 compares: precondition.compares(resource.key), resources: [resource]), request)
         guard committed.succeeded else { throw precondition.failure(type, id) }
         let isCreation = Self.isCreation(committed.applied.result.results.first)
-        return written(isCreation ? 201 : 200, resource, committed, request)
+        return written(isCreation ? 201 : 200, committed, request)
     }
 
     static func isCreation(_ result: OperationResult?) -> Bool {
@@ -51,9 +51,7 @@ extension FHIRService {
         for _ in 0...limits.conflictRetriesMax {
             let matches = try await matches(type, criteria: request.query, request)
             guard let match = matches.record else {
-                if precondition != .none, precondition != .absent {
-                    throw FHIRFailure(412, .conflict, "No \(type) matches")
-                }
+                try precondition.checkWithoutMatch(type)
                 // Without a match the client's id is used when it gave one.
                 guard let named else {
                     let answer = try await create(sent, type, request, [matches.stillAll])
@@ -71,7 +69,7 @@ extension FHIRService {
                     WriteSet(
                         compares: Precondition.absent.compares(resource.key),
                         resources: [resource], guards: [matches.stillAll]), request)
-                if committed.succeeded { return written(201, resource, committed, request) }
+                if committed.succeeded { return written(201, committed, request) }
                 continue
             }
             let id = try Self.identity(match, type: type, agreesWith: named)
@@ -81,7 +79,7 @@ extension FHIRService {
                 WriteSet(
                     compares: Precondition.version(match.modRevision).compares(resource.key),
                     resources: [resource], guards: [matches.stillAll]), request)
-            if committed.succeeded { return written(200, resource, committed, request) }
+            if committed.succeeded { return written(200, committed, request) }
         }
         throw conflict()
     }

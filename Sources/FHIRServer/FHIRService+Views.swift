@@ -28,6 +28,7 @@ extension FHIRService {
                     let view = try settings.caches.makeView(
                         reader, at: revision, limits: limits.search)
                     view.base = base
+                    view.otherBases = settings.memberBases
                     view.confinement = access.confinement(permissions, base: settings.baseURL)
                     view.now = Int64(clamping: reader.newestTimestamp.microseconds)
                     view.codes = { [unowned view] in try codes($0, in: view) }

@@ -23,6 +23,7 @@ struct FHIRService: Sendable {
     }
 
     func perform(_ request: FHIRRequest) async throws(FHIRFailure) -> FHIRAnswer {
+        audit?.noteRequest(request)
         try access.authorize(request)
         let ignored = try request.ignoredParameters()
         var answer = try await dispatch(request)
@@ -83,10 +84,9 @@ struct FHIRService: Sendable {
 
     /// The response to a write of one resource, with the body that the client prefers.
     func written(
-        _ status: Int, _ resource: KeptResource, _ committed: Committed, _ request: FHIRRequest,
-        number: Int = 0
+        _ status: Int, _ committed: Committed, _ request: FHIRRequest, number: Int = 0
     ) -> FHIRAnswer {
-        let applied = committed.applied
+        let (applied, resource) = (committed.applied, committed.resources[number])
         var answer = FHIRAnswer(status: status)
         answer.version = applied.revision
         answer.lastModified = applied.timestamp

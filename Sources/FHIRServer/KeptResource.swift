@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRSearch
 import JSON
 import Primitives
 import RecordModel
@@ -15,6 +16,10 @@ struct KeptResource: Sendable {
     let method: FHIRRequest.Method
     /// The server chose the id, and the write has a compare that it is unused.
     var hasNewID = false
+    /// The server made it from the stored version, as for a patch.
+    var isEdit: Bool
+    /// It is an update that says nothing of security labels and tags, so the stored ones stay.
+    let keepsLabels: Bool
 
     /// The term that records a POST or a PATCH for the history. A version without it was written by PUT.
     static let methodTerm = Bytes("_method".utf8)
@@ -48,6 +53,8 @@ struct KeptResource: Sendable {
         self.type = type
         self.id = id
         self.method = method
+        isEdit = method == .patch
+        keepsLabels = method == .put && !Self.decidesLabels(resource["meta"]?.object)
         tree = try Self.checked(resource, type: type)
         tree.set("id", to: .string(id), after: "resourceType")
         if let meta = tree["meta"] {
@@ -109,7 +116,7 @@ struct KeptResource: Sendable {
     static func rendered(
         _ tree: JSONObject, version: Revision, timestamp: HybridTimestamp
     ) -> JSONValue {
-        var tree = tree
+        var tree = SubscriptionSecrets.masked(tree)
         var meta = tree["meta"]?.object ?? JSONObject()
         meta.set("versionId", to: .string(String(version.rawValue)), after: nil)
         let instant = Moment.instant(microseconds: timestamp.microseconds)

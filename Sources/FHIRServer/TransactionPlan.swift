@@ -18,6 +18,8 @@ struct TransactionPlan: Sendable {
 
         var entry: Int
         var fullURL: String?
+        /// `BundleEntry.alias`.
+        var alias: String?
         var type: String
         var id: String
         var method: FHIRRequest.Method
@@ -40,8 +42,6 @@ struct TransactionPlan: Sendable {
 
     var steps: [Step] = []
     var resolver = ReferenceResolver()
-    /// Records that conditional references stand for, which must stay as they were found.
-    var referenceCompares: [Compare] = []
 
     /// A transaction touches each resource once, and names each by one fullUrl (FHIR R4 "RESTful
     /// API", transaction; "Bundle", bdl-7).
@@ -84,7 +84,7 @@ struct TransactionPlan: Sendable {
 
     /// The plan's writes, with the step that each result belongs to.
     func writes() throws(FHIRFailure) -> (writes: WriteSet, steps: [Step]) {
-        var writes = WriteSet(compares: referenceCompares)
+        var writes = WriteSet()
         var order: [Step] = []
         for step in steps {
             writes.compares += step.compares
@@ -96,11 +96,17 @@ struct TransactionPlan: Sendable {
         for step in steps {
             guard case .put(var resource) = step.action else { continue }
             do throws(FHIRFailure) {
-                if let reference = resolver.resolve(&resource, fullURL: step.fullURL).first {
+                // `resolveLinks` rejects a URN without an entry, as it does outside a transaction.
+                for reference in resolver.resolve(
+                    &resource, fullURL: step.fullURL, ownAlias: step.alias)
+                where !reference.hasPrefix("urn:uuid:") {
+                    guard resolver.isAmbiguous(reference) else {
+                        throw .unresolved(reference: reference)
+                    }
                     throw FHIRFailure(
-                        400, .notFound,
-                        "No entry has the fullUrl and version of the reference \(reference.prefix(200))"
-                    )
+                        400, .multipleMatches,
+                        "The reference \(reference.prefix(200)) could mean a created entry with that id, or another "
+                            + "resource. Give the entry a urn:uuid: fullUrl, and remove its id")
                 }
                 var kept = try KeptResource(
                     resource, type: step.type, id: step.id, method: step.method)

@@ -53,7 +53,33 @@ struct FHIRListeners {
             servers.append(server)
         }
         forwarded.open(records: records, settings: common, bases: bases, logger: logger)
-        return FHIRListeners(servers: servers, background: Task { await bases.run() })
+        let directory = OriginDirectory(
+            store: store, own: origins(of: urls, node.configuration), updating: given.memberOrigins,
+            logger: logger)
+        return FHIRListeners(
+            servers: servers,
+            background: Task {
+                async let publishing: Void = directory.run()
+                await bases.run()
+                await publishing
+            })
+    }
+
+    /// Each listener under its own host, and under the hosts that the member advertises to clients.
+    private static func origins(of urls: [HostPort], _ configuration: NodeConfiguration) -> [String]
+    {
+        let advertised = configuration.advertiseClientURLs.map(\.host)
+        let origins = urls.filter { $0.socketPath == nil }.flatMap { url in
+            let isWildcard = ["0.0.0.0", "::"].contains(url.host)
+            return ((isWildcard ? [] : [url.host]) + advertised).map { host in
+                let origin = HostPort(host: host, port: url.port, isSecure: url.isSecure)
+                    .description
+                let defaultPort = url.isSecure ? ":443" : ":80"
+                return origin.hasSuffix(defaultPort)
+                    ? String(origin.dropLast(defaultPort.count)) : origin
+            }
+        }
+        return Array(Set(origins))
     }
 
     /// The indexer and the Subscription dispatcher of a base.

@@ -161,6 +161,10 @@ def check_fhirpy(checks, base):
         assert len(named.revinclude("Observation", "subject").fetch_raw().entry) == 6
         assert [named.has("Observation", "patient", date=year).count() for year in ("2020", "2019")] == [1, 0]
         assert "valueQuantity" not in okoro.elements("status").first()
+    with checks.check("fhirpy: saving a resource that was read with elements() is rejected"):
+        with raises(OperationOutcome, "SUBSETTED"):
+            okoro.elements("status").first().save()
+        assert all("valueQuantity" in weight for weight in okoro)
     numbered = patients.search(identifier=f"{MRN}|7")
 
     def seven(**elements):

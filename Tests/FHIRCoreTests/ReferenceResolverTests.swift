@@ -10,7 +10,7 @@ import Testing
         resolver.add(fullURL: urn, identity: "Patient/1")
         resolver.add(fullURL: "urn:oid:1.2.3", identity: "Group/2")
         resolver.add(fullURL: "http://a/fhir/Patient/9", identity: "Patient/3")
-        resolver.add(conditionalReference: "Patient?identifier=x", identity: "Patient/4")
+        resolver.add(alias: "Patient/sent", .init(identity: "Patient/4"))
         return resolver
     }
 
@@ -24,7 +24,7 @@ import Testing
         let sent: JSONValue = [
             "a": ["reference": .string(urn)],
             "b": [["reference": "urn:oid:1.2.3"], ["reference": "http://a/fhir/Patient/9"]],
-            "c": ["reference": "Patient?identifier=x"], "d": ["reference": "Patient/9"],
+            "c": ["reference": "Patient/sent"], "d": ["reference": "Patient/9"],
             "e": ["reference": "urn:uuid:other"], "f": ["reference": "#x"],
         ]
         let expected: JSONValue = [
@@ -76,15 +76,15 @@ import Testing
         #expect(resolve(["div": .string(sent)])["div"]?.string == wanted)
     }
 
-    @Test func conditionalReferencesAreFoundOnce() {
+    @Test func linksAreReferencesAndLocations() {
         let resource: JSONValue = [
-            "a": ["reference": "Patient?identifier=x"], "b": [["reference": "Group?_id=1"]],
-            "c": ["reference": "Patient?identifier=x"], "d": ["reference": "http://x/?q"],
-            "e": "Patient?identifier=y", "f": ["reference": "Nothing?x=1"],
+            "resourceType": "Media", "url": "urn:name", "a": ["reference": "Patient?identifier=x"],
+            "b": [["url": "Binary/1"]], "e": "Patient/2", "extension": [["url": "urn:name"]],
+            "contained": [["resourceType": "Bundle", "entry": [["reference": "Patient/3"]]]],
         ]
         #expect(
-            ReferenceResolver.conditionalReferences(in: resource) == [
-                "Patient?identifier=x", "Group?_id=1",
+            ReferenceResolver.links(in: resource).map { "\($0.text) \($0.isURL)" } == [
+                "Patient?identifier=x false", "Binary/1 true",
             ])
     }
 }

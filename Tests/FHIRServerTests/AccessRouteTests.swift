@@ -92,7 +92,7 @@ import Testing
         try await withAccess { admin, _ in
             let patients = admin.with("system/Patient.rs")
             for (query, expected) in [
-                ("", "ada ben"), ("_history", "ben ada"), ("Patient/ada/$everything", "ada ben"),
+                ("", "ada ben"), ("_history", "ben ada"), ("Patient/ada/$everything", "ada"),
                 ("Patient/ben/*", "ben"), ("Patient?_id=ada&_include=*&_revinclude=*", "ada +ben"),
                 ("Patient?_revinclude=Observation:subject", "ada ben"),
                 ("Patient?general-practitioner.family=grey", "403"),

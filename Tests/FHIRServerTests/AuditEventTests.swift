@@ -57,7 +57,7 @@ import Testing
                 gatekeeper.takeEvents() == [
                     "denied read 404 Patient/ben @ben", "denied delete 403 Practitioner/gp",
                     "denied create 403",
-                    "denied read 404 Observation/b1 Observation/b2",
+                    "denied read 404 Observation/b1 Observation/b2 @ada @ben",
                 ])
         }
     }

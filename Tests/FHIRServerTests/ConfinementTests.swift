@@ -111,12 +111,13 @@ import Testing
     {
         try await withAccess(isIndexed: isIndexed) { admin, _ in
             for (query, expected) in [
-                ("?_count=1", "ada a1 a2 a3"), ("_history?_count=1", "a3 a2 a1 ada"),
+                ("?_count=1", "gp ada a1 a2 a3"), ("_history?_count=1", "a3 a2 a1 ada gp"),
                 ("Observation?_id=a2&_include=*", "a2 +a1 +ada"),
                 ("Observation?subject.family=ash", "a1 a2"),
                 ("Patient?_has:Observation:subject:code=K", "ada"),
                 ("Patient?_revinclude=*", "ada +a1 +a2 +a3"),
-                ("Patient/ada/$everything", "ada a1 a2"), ("Practitioner", "403"),
+                ("Patient/ada/$everything", "ada +gp a1 a2 a3"), ("Practitioner", "gp"),
+                ("Endpoint", "403"),
             ] {
                 let found = try await admin.ada.ids(query)
                 // Includes have no defined order.
@@ -130,7 +131,7 @@ import Testing
                 """
                 200 GET Binary/a3
                 200 GET Observation/a1/_history/4
-                403 GET Practitioner/gp
+                200 GET Practitioner/gp
                 201 POST Observation \(observationText("x", of: "ada"))
                 200 POST Observation If-None-Exist:code=K \(observationText("x", of: "ada"))
                 201 POST Observation If-None-Exist:code=HIV \(observationText("x", of: "ada"))
@@ -166,9 +167,9 @@ import Testing
                 403 PUT Observation/a1 \(observationText("a1", of: "ben"))
                 403 PATCH Observation/a1 [{'op':'remove','path':'/subject'}]
                 404 PUT Observation/b1 \(observationText("b1", of: "ada"))
-                200 GET Observation/both
-                403 PUT Observation/both \(observationText("both", of: "ada"))
-                403 DELETE Observation/both
+                404 GET Observation/both
+                404 PUT Observation/both \(observationText("both", of: "ada"))
+                404 DELETE Observation/both
                 403 POST / \(bundleText("transaction", "DELETE Observation/a1", "POST Observation \(observationText("x", of: "ben"))"))
                 """)
             #expect(try await admin.ids("_history") == before)
@@ -220,7 +221,7 @@ import Testing
             let search = try #require(try await admin.get("Observation?_count=1").link("next"))
             #expect(try await admin.ada.ids(search) == "a2")
             let history = try #require(try await admin.get("_history?_count=1").link("next"))
-            #expect(try await admin.ada.ids(history) == "a3 a2 a1 ada")
+            #expect(try await admin.ada.ids(history) == "a3 a2 a1 ada gp")
         }
     }
 
@@ -273,11 +274,11 @@ import Testing
     {
         try await withAccess(isIndexed: isIndexed) { admin, _ in
             try await admin.expect("204 DELETE Observation/b2\n204 DELETE Observation/a2")
-            #expect(try await admin.ada.exported("$export") == "a1 a3 ada")
-            #expect(try await admin.ada.exported("Patient/$export") == "a1 ada")
+            #expect(try await admin.ada.exported("$export") == "a1 a3 ada gp")
+            #expect(try await admin.ada.exported("Patient/$export") == "a1 a3 ada gp")
             let own = try await admin.ada.kickOff("$export?_since=2000")
             #expect(try await admin.ada.get(own).body["requiresAccessToken"] == true)
-            #expect(try await admin.ada.fileURLs(own).count == 3)
+            #expect(try await admin.ada.fileURLs(own).count == 4)
             #expect(
                 try await admin.ada.lines(own, "deleted").map {
                     $0["entry"]?.array?[0]["request"]?["url"]

@@ -135,7 +135,7 @@ import Testing
                 ("$export?_typeFilter=Basic%3Fcreated=soon", 400, "created"),
                 ("$export?_type=Group&_typeFilter=Patient%3Fname=x", 400, "not an exported type"),
                 ("$export?patient=Patient/a", 400, "patient"),
-                ("Patient/$export?_type=Organization", 400, "compartment"),
+                ("Patient/$export?_type=ValueSet", 400, "record"),
                 ("Patient/$export?patient=Group/g", 400, "Patient/123"),
                 ("Patient/$export?patient=Patient/z", 400, "Patient/z"),
                 ("Group/g/$export?patient=Patient/c", 400, "member"),

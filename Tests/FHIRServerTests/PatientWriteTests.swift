@@ -17,11 +17,10 @@ import Testing
             "{'reference':'#p'},'contained':[{'resourceType':'Patient','id':'p'}]",
             "{'reference':'https://other.example/fhir/Patient/ada'}",
             "{'reference':'https://other.example/people/7'}", "{'reference':'urn:oid:1.2.3'}",
-            "{'reference':'Patient?identifier=9990000026'}", "{'reference':'Group/b8'}",
+            "{'reference':'Group/b8'}",
         ].map { ("Observation", "'performer':[\(ada)],'subject':\($0)") }
         + [
             bensNumber, "{'type':'Patient','display':'Ben Birch'}",
-            "{'reference':'Patient?identifier=9990000026'}",
             "{'reference':'https://other.example/fhir/Patient/ada'}",
         ].map { ("Appointment", "'participant':[{'actor':\(ada)},{'actor':\($0)}]") }
         + [
@@ -44,17 +43,22 @@ import Testing
             for (type, members) in Self.shared {
                 let text = "{'resourceType':'\(type)','id':'s',\(members)}"
                 try await admin.store("\(type)/s \(members)")
+                // With another person as its only subject, it is not even in Ada's record.
+                let isHidden =
+                    ["Observation", "AllergyIntolerance", "Coverage"].contains(type)
+                    && !members.contains("Group/")
+                let refusal = isHidden ? 404 : 403
                 try await admin.ada.expect(
                     """
-                    200 GET \(type)/s
+                    \(isHidden ? 404 : 200) GET \(type)/s
                     403 POST \(type) \(text)
-                    403 PUT \(type)/s \(text)
-                    403 DELETE \(type)/s
+                    \(refusal) PUT \(type)/s \(text)
+                    \(refusal) DELETE \(type)/s
                     """)
                 guard type == "Observation" else { continue }
                 try await admin.ada.expect(
                     """
-                    403 PUT Observation/s \(observationText("s", of: "ada"))
+                    \(refusal) PUT Observation/s \(observationText("s", of: "ada"))
                     403 PUT Observation/a1 {'resourceType':'Observation','id':'a1',\(members)}
                     """)
             }
@@ -72,14 +76,16 @@ import Testing
                 201 POST Observation \(observationText("x", of: "ada", ",'identifier':[{'value':'Encounter/b4'}]"))
                 201 POST Observation \(Self.inEncounter("https://other.example/fhir/Encounter/b4"))
                 422 POST Observation \(Self.inEncounter("https://spine.example/fhir/Encounter/b4"))
-                200 PUT Patient/ada {'resourceType':'Patient','id':'ada','identifier':[{'system':'https://fhir.nhs.uk/Id/nhs-number','value':'9990000018'}]}
+                200 PUT Patient/ada {'resourceType':'Patient','id':'ada','identifier':[{'system':'urn:app','value':'9990000018'}]}
+                412 POST Observation \(observationText("x", of: "ada", ",'focus':[{'reference':'Patient?identifier=9990000026'}]"))
                 """)
         }
     }
 
     @Test func aDeletedResourceIsProtectedLikeALiveOne() async throws {
         try await withAccess { admin, _ in
-            let both = observationText("both", of: "ben", ",'performer':[\(Self.ada)]")
+            let both = observationText(
+                "both", of: "ada", ",'performer':[{'reference':'Patient/ben'}]")
             try await admin.expect("201 PUT Observation/both \(both)\n204 DELETE Observation/both")
             let own = observationText("both", of: "ada")
             try await admin.ada.expect(

@@ -188,9 +188,9 @@ import Testing
         ?_type=Patient,Encounter&_id=ada,open,k1&_count=1 -> ada open
         ?_type=Patient,Encounter&status=finished -> 400
         ?_tag=pilot -> ada
-        Patient/ada/$everything -> ada closed k1 +surgery +bay
+        Patient/ada/$everything -> ada closed k1 +surgery +bay +trust +wing +site
         Patient/ada/$everything?start=2023-12-01&_type=Encounter,Observation -> k1
-        Patient/ada/$everything?_type=Organization,Encounter -> closed +surgery
+        Patient/ada/$everything?_type=Organization,Encounter -> closed +surgery +trust
         Patient?active=yes -> 400
         Patient/nobody/$everything -> 404
         """

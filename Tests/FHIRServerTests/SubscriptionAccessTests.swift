@@ -1,6 +1,7 @@
 import FHIRServer
 import JSON
 import Logging
+import NIOHTTP1
 import Synchronization
 import Testing
 
@@ -8,11 +9,13 @@ import Testing
     /// Accepts every notification and opens no connection.
     private final class Receiver: HookClient {
         let ids = Mutex<[String]>([])
+        let credentials = Mutex<[String]>([])
 
         func send(_ request: HookRequest) -> Int {
             ids.withLock {
                 $0.append(String(request.endpoint.target.split(separator: "/").last ?? ""))
             }
+            credentials.withLock { $0 += request.headers["Authorization"] }
             return 200
         }
     }
@@ -32,8 +35,9 @@ import Testing
     }
 
     /// The ids that a new leader notifies for Subscription `new-1`.
-    private static func notified(_ fhir: FHIRClient) async throws -> [String] {
-        let receiver = Receiver()
+    private static func notified(_ fhir: FHIRClient, _ receiver: Receiver = Receiver()) async throws
+        -> [String]
+    {
         var worker = SubscriptionWorker(
             id: "new-1", records: fhir.service, settings: fhir.settings, client: receiver,
             logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() })
@@ -57,14 +61,75 @@ import Testing
         }
     }
 
+    @Test(arguments: ["app", "admin"]) func notificationsWaitWhileAnOwnerHasNoRights(owner: String)
+        async throws
+    {
+        try await withHooks { admin in
+            let gatekeeper = try #require(admin.settings.gatekeeper as? TestGatekeeper)
+            try await admin.ada.expect("201 " + Self.post("Observation?status=final"))
+            try await admin.expect(
+                "200 PATCH Subscription/new-1 [{'op':'add','path':'/reason','value':'x'}]")
+            try await admin.store(Self.changes)
+            gatekeeper.state.withLock { $0.deletedUsers = [owner] }
+            #expect(try await Self.notified(admin) == [])
+            #expect(
+                try await admin.get("Subscription/new-1").body["error"]
+                    == .string("\(owner) was deleted"))
+
+            gatekeeper.state.withLock { ($0.deletedUsers, $0.audits) = ([], true) }
+            gatekeeper.state.withLock { $0.recordDenial = FHIRDenial(.unavailable, "full") }
+            let receiver = Receiver()
+            await #expect(throws: FHIRFailure.self) { try await Self.notified(admin, receiver) }
+            #expect(receiver.ids.withLock { $0 } == [])
+            gatekeeper.state.withLock { ($0.recordDenial, $0.events) = (nil, []) }
+            #expect(try await Self.notified(admin) == ["y"])
+            #expect(
+                gatekeeper.takeEvents() == [
+                    "read notification 200 Observation/y Subscription/new-1 @ada"
+                ])
+        }
+    }
+
+    @Test func headersAreSentButNeverShown() async throws {
+        try await withHooks { admin in
+            let created = try await admin.run(Self.post("Observation?status=final"))
+            var texts = [created.text]
+            for path in [
+                "Subscription/new-1", "Subscription", "_history", "Subscription/new-1/_history",
+            ] {
+                texts.append(try await admin.get(path).text)
+            }
+            texts += try await admin.lines(admin.kickOff("$export?_type=Subscription")).map {
+                $0.serialized()
+            }
+            for text in texts.map({ String(decoding: $0, as: UTF8.self) }) {
+                #expect(
+                    text.contains("Authorization: ********")
+                        && !text.contains("Authorization: secret"))
+            }
+            #expect(try await admin.ids("Subscription?_content=secret") == "")
+            #expect(try await admin.put("Subscription/new-1", created.body).status == 200)
+            #expect(try await admin.post("Subscription", created.body).status == 422)
+            try await admin.expect(
+                """
+                409 PATCH Subscription/new-1 [{'op':'test','path':'/channel/header/0','value':'Authorization: secret'}]
+                422 PATCH Subscription/new-1 [{'op':'replace','path':'/channel/endpoint','value':'https://hooks.example/mine'}]
+                200 PATCH Subscription/new-1 [{'op':'add','path':'/reason','value':'x'}]
+                """)
+            try await admin.store(Self.changes)
+            let receiver = Receiver()
+            _ = try await Self.notified(admin, receiver)
+            #expect(receiver.credentials.withLock { $0 } == ["secret", "secret"])
+        }
+    }
+
     @Test func criteriaCannotProbeOutsideTheGrant() async throws {
         try await withHooks { admin in
             try await admin.ada.expect("201 " + Self.post("Observation?has-member.code=HIV"))
             try await admin.store(Self.changes)
             #expect(try await Self.notified(admin) == [])
-            try await admin.ada.expect("403 " + Self.post("Practitioner"))
-            try await admin.ada.expect(
-                "403 " + Self.post("Patient?general-practitioner.family=grey"))
+            try await admin.ada.expect("403 " + Self.post("Endpoint"))
+            try await admin.ada.expect("403 " + Self.post("ImagingStudy?endpoint.name=x"))
             try await admin.with("system/Subscription.cruds").expect(
                 "403 " + Self.post("Observation"))
         }

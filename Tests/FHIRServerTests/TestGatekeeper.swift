@@ -7,7 +7,7 @@ import Testing
 
 /// Takes `Bearer actor;patient;scopes` for a token, and keeps the audit events.
 ///
-/// Fault model: each of its three calls returns the denial that the test has set.
+/// Fault model: each of its calls returns the denial that the test has set.
 final class TestGatekeeper: FHIRGatekeeper {
     struct State {
         var audits = false
@@ -18,6 +18,7 @@ final class TestGatekeeper: FHIRGatekeeper {
         var expunges: [String] = []
         var events: [FHIRAuditEvent] = []
         var openTickets = 0
+        var deletedUsers: Set<String> = []
     }
 
     private final class Ticket: Sendable {
@@ -55,6 +56,16 @@ final class TestGatekeeper: FHIRGatekeeper {
         state.withLock {
             $0.expunges.append(resource)
             return $0.expungeDenial
+        }
+    }
+
+    func admitNotification(for owners: [String]) -> Result<FHIRAdmission, FHIRDenial> {
+        state.withLock { state in
+            if let gone = owners.first(where: state.deletedUsers.contains) {
+                return .failure(FHIRDenial(.forbidden, "\(gone) was deleted"))
+            }
+            return .success(
+                FHIRAdmission(actor: owners.first, grant: .nothing, auditsReads: state.audits))
         }
     }
 

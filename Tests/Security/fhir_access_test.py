@@ -175,7 +175,7 @@ def check_confinement(checks, cluster, hook):
     ada = token(scope="patient/*.cruds", patient="ada")
     with checks.check("every node confines a patient's token"):
         for node in cluster.nodes:
-            assert [call(node, ada, p).status for p in ("Flag/of-ada", "Flag/of-ben", "Device")] == [200, 404, 403]
+            assert [call(node, ada, p).status for p in ("Flag/of-ada", "Flag/of-ben", "Endpoint")] == [200, 404, 403]
             assert json.loads(call(node, ada, "Flag?_summary=count").body)["total"] == 1
             assert call(node, ada, "Flag", "POST", RESOURCES[3]).status == 403
             assert call(node, token(), "Flag/of-ben/$expunge", "POST").status == 403

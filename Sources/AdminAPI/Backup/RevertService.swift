@@ -11,8 +11,9 @@ import WireProtocol
 
 /// `spine.v1.Backup/Reinstate`, through which `backup revert` writes and deletes FHIR resources.
 package struct RevertService: StoreService {
-    /// The patients of a resource's versions; nil if the key is not a resource's.
-    package typealias Patients = @Sendable (_ key: Bytes, _ values: [Bytes]) -> Set<String>?
+    /// The patients of a resource's new value and of its stored one; nil if the key is not a resource's.
+    package typealias Patients =
+        @Sendable (_ key: Bytes, _ value: Bytes?, RecordReader) throws -> Set<String>?
 
     private let secured: SecuredStore
     private let patients: Patients
@@ -54,7 +55,7 @@ package struct RevertService: StoreService {
             throw EtcdError.malformed("keyspace \(context.keyspace) is not a FHIR base")
         }
         let key = versions[0].key
-        var values: [Bytes] = []
+        var value: Bytes?
         var write = RecordModel.Operation.deleteRange(DeleteRangeRequest(range: .key(key)))
         if case .put(let record) = versions[0].kind {
             guard record.contentType.isEmpty, !record.terms.isEmpty else { throw malformed }
@@ -62,14 +63,13 @@ package struct RevertService: StoreService {
                 key: key, value: record.value, contentType: Bytes(), terms: record.terms)
             write = .put(
                 PutRequest(key: key, value: record.value, terms: record.terms, checksum: checksum))
-            values.append(record.value)
+            value = record.value
         }
         // The replaced version may be filed under another patient, whose record changes too.
-        let replaced: Bytes? = try await store.reading(.linearizable, context) {
-            try $0.record(key)?.value
+        let found: Set<String>? = try await store.reading(.linearizable, context) { [value] in
+            try self.patients(key, value, $0)
         }
-        if let replaced { values.append(replaced) }
-        guard let patients = self.patients(key, values) else { throw malformed }
+        guard let patients = found else { throw malformed }
         let unchanged = Compare(
             range: .key(key), relation: .equal,
             target: .modRevision(Revision(request.expectedModRevision)))

@@ -3,7 +3,7 @@ import FHIRValidation
 import JSON
 import Primitives
 
-/// A reference to a local resource of a type that the Patient compartment can hold.
+/// A reference to a local resource of a type that can be about a patient.
 struct CompartmentLink: Hashable {
     /// Search takes any string for a reference if it stands in a reference's element, so every string is examined except
     /// in these elements, which are never references.
@@ -34,7 +34,7 @@ struct CompartmentLink: Hashable {
                 }
             case .string(let text) where !textElements.contains(path.last ?? ""):
                 guard let (type, id) = localTarget(text, base: base),
-                    Confinement.patientCompartmentHolds(type)
+                    RecordTypes.personal.contains(type)
                 else { return }
                 links.append(
                     CompartmentLink(path: path, text: text, target: KeptResource.key(type, id)))

@@ -48,12 +48,7 @@ struct FHIRAccess: Sendable {
             )
         case .some(let permissions, let type?):
             guard !allowsSome(permissions, of: type) else { return }
-            let contexts =
-                Confinement.patientCompartmentHolds(type) || type == "Subscription"
-                ? "system/, user/, or patient/ with a patient claim"
-                : "system/ or user/ (the type is outside the Patient compartment)"
-            throw .insufficientScope(
-                "This request needs the scope \(type).\(permissions) under \(contexts)")
+            throw .insufficientScope(advice(permissions, of: type))
         case .all(let permissions, let type):
             guard !grant.allowsAll(permissions, of: type) else { return }
             throw .insufficientScope(
@@ -65,6 +60,29 @@ struct FHIRAccess: Sendable {
                 "$expunge needs the scope \(SMARTGrant.expungeScope), in a token without patient/ scopes"
             )
         }
+    }
+
+    /// A patient's app is never advised to ask for a wider context, which would disclose other patients' records.
+    private func advice(_ permissions: SMARTPermissions, of type: String) -> String {
+        let isInRecord =
+            type == "Subscription" || permissions.each.allSatisfy { Self.extent($0, type) != nil }
+        guard grant.patient == nil else {
+            return isInRecord
+                ? "This request needs the scope patient/\(type).\(permissions)"
+                : "A patient/ scope cannot allow .\(permissions) on \(type), which does not belong to one patient"
+        }
+        return "This request needs the scope \(type).\(permissions) under "
+            + (isInRecord ? "system/, user/, or patient/ with a patient claim" : "system/ or user/")
+    }
+
+    /// A patient reads the whole record, and writes only the resources that are filed under them.
+    private static func extent(_ permission: SMARTPermissions, _ type: String)
+        -> PatientRecords.Extent?
+    {
+        if permission == .read || permission == .search {
+            return RecordTypes.all.contains(type) ? .whole : nil
+        }
+        return RecordTypes.filed.contains(type) ? .filed : nil
     }
 
     func allowsSome(_ permissions: SMARTPermissions, of type: String) -> Bool {
@@ -112,10 +130,10 @@ struct FHIRAccess: Sendable {
                 return Confinement.Rule(
                     .term(SubscriptionGrants.term(creator: self)), filters: filters)
             }
-            guard let id = grant.patient, Confinement.patientCompartmentHolds(type) else {
+            guard let id = grant.patient, let extent = Self.extent(permission, type) else {
                 return nil
             }
-            return Confinement.Rule(.patient(id), filters: filters)
+            return Confinement.Rule(.patient(id, extent), filters: filters)
         }
     }
 }

@@ -12,6 +12,12 @@ package protocol FHIRGatekeeper: Sendable {
     /// - Parameter resource: `Type/id`.
     func authorizeExpunge(_ admission: FHIRAdmission, resource: String) async -> FHIRDenial?
 
+    /// Called before each notification of a Subscription, whose owners may have lost their rights since they wrote it.
+    ///
+    /// - Parameter owners: its creator and its last writer; none if it was written while authentication was off.
+    /// - Returns: `forbidden` stops the notifications and shows the message. Any other denial only delays them.
+    func admitNotification(for owners: [String]) async -> Result<FHIRAdmission, FHIRDenial>
+
     /// Called before the response is sent, and before each chunk of an export file.
     ///
     /// - Returns: a denial to withhold the data of a read, if it must not leave unrecorded. The result is ignored for
@@ -30,6 +36,8 @@ package struct FHIRAdmissionRequest: Sendable {
     package var path: String
     /// `Content-Length`; nil for a chunked body.
     package var declaredBodyBytes: Int?
+    /// Computes the ids of the patients that the URL names, for the audit entry of a refusal.
+    package var patients: @Sendable () -> [String] = { [] }
 
     /// The credentials, if their scheme is `Bearer` (RFC 6750 §2.1).
     package var bearerToken: String? {
@@ -96,8 +104,12 @@ package struct FHIRAuditEvent: Equatable, Sendable {
     package var status: Int
     /// `Type/id` of the resources that were returned, changed or asked for in vain, sorted.
     package var resources: [String]
-    /// The ids of the patients that these resources are or refer to, sorted. That covers their compartments.
+    /// The ids of the patients that the request asked about, and of those whose records hold the resources, sorted.
     package var patients: [String]
+    /// The host of a notification's endpoint.
+    package var destination: String?
+    /// Why `patients` may be incomplete. The data of a read is withheld then.
+    package var lookupFailure: String?
 }
 
 extension FHIRFailure {

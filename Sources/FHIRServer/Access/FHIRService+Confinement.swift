@@ -66,6 +66,8 @@ extension FHIRService {
     private struct Replaced {
         /// nil if the resource is new or deleted.
         var live: (record: Record, tree: JSONObject)?
+        /// Of a Patient's last content.
+        var nhsNumbers: Set<String> = []
         var needsPatientScope = false
     }
 
@@ -92,6 +94,15 @@ extension FHIRService {
         let needsPatientScope = try checkContent(
             resource.tree, resource.terms, key, permission, in: view)
         if needsPatientScope || replaced.needsPatientScope, let ownership {
+            // Another person's number would bring the resources that are filed by it into this record.
+            if resource.type == "Patient",
+                PatientMentions.numbers(of: resource.tree) != replaced.nhsNumbers
+            {
+                var failure = FHIRFailure.insufficientScope(
+                    "A patient/ scope cannot add, change or remove the Patient's NHS number")
+                failure.deniedResource = String(decoding: key, as: UTF8.self)
+                throw failure
+            }
             compares += try checkLinks(
                 in: resource.tree, replacing: replaced.live?.tree, ownership, &targets, in: view)
         }
@@ -112,7 +123,7 @@ extension FHIRService {
         guard case .put(let record)? = lastPut?.kind else { throw FHIRFailure.concealed(key) }
         let tree = try KeptResource.rendered(record).object ?? JSONObject()
         return Replaced(
-            live: isDeleted ? nil : (record, tree),
+            live: isDeleted ? nil : (record, tree), nhsNumbers: PatientMentions.numbers(of: tree),
             needsPatientScope: try checkContent(tree, record.terms, key, permission, in: view))
     }
 
@@ -140,6 +151,7 @@ extension FHIRService {
     }
 
     /// A new reference to another patient's resource would add to that patient's record: to an Encounter's contents, say.
+    /// One to someone else's letter would disclose it.
     /// Missing and hidden targets fail alike.
     ///
     /// - Returns: compares that the targets are unchanged.
@@ -149,16 +161,15 @@ extension FHIRService {
     ) throws -> [Compare] {
         let existing = Set(old.map { CompartmentLink.all(in: $0, base: ownership.base) } ?? [])
         let ownPatient = KeptResource.key("Patient", ownership.patient)
-        let compartment = Confinement(base: ownership.base) { _ in
-            [[Confinement.Rule(.patient(ownership.patient))]]
-        }
+        let records = view.patientRecords(base: ownership.base ?? "")
         var compares: [Compare] = []
         for link in CompartmentLink.all(in: tree, base: ownership.base)
         where !existing.contains(link) && link.target != ownPatient {
             guard targets.accepted.insert(link.target).inserted else { continue }
             guard !targets.deleted.contains(link.target),
-                let target = try view.confined(to: compartment, { try view.resource(link.target) }),
-                ownership.isSubject(of: target.tree)
+                let target = try view.confined(to: nil, { try view.resource(link.target) }),
+                try records.allowsLink(to: target, from: ownership.patient),
+                target.key.type != "Group" || ownership.isSubject(of: target.tree)
             else {
                 throw FHIRFailure(
                     422, .notFound,

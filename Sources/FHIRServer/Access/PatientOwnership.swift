@@ -1,3 +1,4 @@
+import FHIRSearch
 import FHIRValidation
 import JSON
 
@@ -7,7 +8,7 @@ struct PatientOwnership {
     /// Where the elements that name a resource's subject are not `subject` and `patient`. Other such types are in a
     /// compartment through one reference only, or list participants of all kinds.
     private static let subjectPaths = [
-        "Coverage": [["beneficiary"]], "Group": [["member", "entity"]],
+        "Coverage": [["beneficiary"]], "Group": [["member", "entity"]], "Task": [["for"]],
     ]
 
     /// The Patient's id.
@@ -28,7 +29,7 @@ struct PatientOwnership {
 
     /// Whether the resource has no other subject, and refers to no other patient.
     func owns(_ resource: JSONObject) -> Bool {
-        isSubject(of: resource) && PatientReferences.ids(in: resource).allSatisfy { $0 == patient }
+        isSubject(of: resource) && PatientMentions(in: resource).ids.allSatisfy { $0 == patient }
             && !resource.members.contains { mentionsOtherPatient($0.value) }
     }
 

@@ -1,18 +1,29 @@
 import FHIRCore
+import FHIRSearch
 import JSON
 import Primitives
+import RecordStore
 
 /// The patients that the audit log names for a resource that is written outside the FHIR port, by a revert.
 package enum RecordPatients {
-    /// - Parameter values: the stored versions that the write replaces and creates.
+    /// - Parameter value: the version that the write stores; nil for a deletion. The version that it replaces counts too.
     /// - Returns: nil if the key is not a resource's.
-    @Sendable package static func ids(of key: Bytes, values: [Bytes]) -> Set<String>? {
-        guard let resource = ResourceKey(key) else { return nil }
-        var ids: Set<String> = resource.type == "Patient" ? [resource.id] : []
-        for value in values {
-            guard let tree = (try? JSONParser.parse(value))?.object else { continue }
-            ids.formUnion(PatientReferences.ids(in: tree))
+    @Sendable package static func ids(of key: Bytes, value: Bytes?, in reader: RecordReader) throws
+        -> Set<String>?
+    {
+        guard ResourceKey(key) != nil else { return nil }
+        var clues = PatientClues()
+        clues.add(resource: String(decoding: key, as: UTF8.self))
+        if let tree = value.flatMap({ try? JSONParser.parse($0) })?.object {
+            clues.add(tree, key: key)
         }
-        return ids
+        let view = try SearchView(reader)
+        defer { withExtendedLifetime(view) {} }
+        do {
+            return try view.patientRecords.patients(from: clues)
+        } catch let error as SearchError where error.kind == .indexing {
+            // A recovery cannot wait for the index. The entry then lacks only the patients of an attachment's referrers.
+            return try view.patientRecords.patients(from: clues, withReferrers: false)
+        }
     }
 }

@@ -11,14 +11,28 @@ import Synchronization
 final class RequestAudit: Sendable {
     private struct Subjects {
         var resources: Set<String> = []
-        var patients: Set<String> = []
+        /// The resources whose content is among the clues.
+        var seen: Set<Bytes> = []
+        var clues = PatientClues()
 
-        mutating func add(_ name: String, patients more: Set<String>) {
-            resources.insert(name)
-            patients.formUnion(more)
-            if let key = ResourceKey(Bytes(name.utf8)), key.type == "Patient" {
-                patients.insert(key.id)
-            }
+        var isEmpty: Bool { resources.isEmpty && clues.ids.isEmpty && !clues.needsLookup }
+
+        init() {}
+
+        /// - Parameter content: nil leaves it to the lookup.
+        init(_ key: Bytes, _ content: JSONObject?) {
+            let name = String(decoding: key, as: UTF8.self)
+            resources = [name]
+            clues.add(resource: name)
+            guard let content else { return }
+            clues.add(content, key: key)
+            seen = [key]
+        }
+
+        mutating func formUnion(_ other: Subjects) {
+            resources.formUnion(other.resources)
+            seen.formUnion(other.seen)
+            clues.formUnion(other.clues)
         }
     }
 
@@ -37,18 +51,35 @@ final class RequestAudit: Sendable {
 
     let gatekeeper: any FHIRGatekeeper
     let admission: FHIRAdmission
+    /// Without confinement, since a denied request is recorded under the patient that it asked about.
+    private let service: FHIRService
     private let state = Mutex(State())
 
-    init(_ gatekeeper: any FHIRGatekeeper, _ admission: FHIRAdmission) {
+    init(_ gatekeeper: any FHIRGatekeeper, _ admission: FHIRAdmission, on service: FHIRService) {
         self.gatekeeper = gatekeeper
         self.admission = admission
+        self.service = FHIRService(
+            records: service.records, settings: service.settings, newID: service.newID)
+    }
+
+    /// Notes the patients that a request, or an entry of a bundle, asks about.
+    func noteRequest(_ request: FHIRRequest, isWrite: Bool? = nil) {
+        note(PatientClues(request), isWrite: isWrite ?? request.isWrite)
+    }
+
+    func note(_ clues: @autoclosure () -> PatientClues, isWrite: Bool) {
+        guard isWrite ? admission.auditsWrites : admission.auditsReads else { return }
+        let clues = clues()
+        state.withLock {
+            if isWrite { $0.written.clues.formUnion(clues) } else { $0.read.clues.formUnion(clues) }
+        }
     }
 
     /// - Parameter content: the whole resource; nil if there is none.
     func noteRead(_ key: Bytes, _ content: @autoclosure () -> JSONObject?) {
         guard admission.auditsReads else { return }
-        let patients = content().map(PatientReferences.ids(in:)) ?? []
-        state.withLock { $0.read.add(String(decoding: key, as: UTF8.self), patients: patients) }
+        let subjects = Subjects(key, content())
+        state.withLock { $0.read.formUnion(subjects) }
     }
 
     func noteRead(_ resource: Resource) { noteRead(resource.record.key, resource.tree) }
@@ -57,8 +88,8 @@ final class RequestAudit: Sendable {
 
     func noteWritten(_ key: Bytes, _ content: @autoclosure () -> JSONObject?) {
         guard admission.auditsWrites else { return }
-        let patients = content().map(PatientReferences.ids(in:)) ?? []
-        state.withLock { $0.written.add(String(decoding: key, as: UTF8.self), patients: patients) }
+        let subjects = Subjects(key, content())
+        state.withLock { $0.written.formUnion(subjects) }
     }
 
     /// For a version that was replaced, deleted or erased.
@@ -69,17 +100,17 @@ final class RequestAudit: Sendable {
         guard failure.isDeniedByScope else { return }
         noteDenial(
             of: Self.name(request), isWrite: request.isWrite, status: failure.status,
-            resource: failure.deniedResource)
+            resource: failure.deniedResource, asked: PatientClues(request))
     }
 
     /// - Parameter resource: the `Type/id` that was asked for.
-    func noteDenial(of interaction: String, isWrite: Bool, status: Int, resource: String?) {
+    func noteDenial(
+        of interaction: String, isWrite: Bool, status: Int, resource: String?, asked: PatientClues
+    ) {
         let kind = Kind(interaction: interaction, isWrite: isWrite, status: status)
-        state.withLock { state in
-            var subjects = state.denied.removeValue(forKey: kind) ?? Subjects()
-            if let resource { subjects.add(resource, patients: []) }
-            state.denied[kind] = subjects
-        }
+        var subjects = resource.map { Subjects(Bytes($0.utf8), nil) } ?? Subjects()
+        subjects.clues.formUnion(asked)
+        state.withLock { $0.denied[kind, default: Subjects()].formUnion(subjects) }
     }
 
     /// Records the events that have been noted since the last call.
@@ -90,16 +121,18 @@ final class RequestAudit: Sendable {
         await flush(Self.name(request), isWrite: request.isWrite, status: status, isFirst: isFirst)
     }
 
-    func flush(_ interaction: String, isWrite: Bool, status: Int, isFirst: Bool = true) async
-        -> FHIRFailure?
-    {
+    /// - Parameter destination: where a notification goes.
+    func flush(
+        _ interaction: String, isWrite: Bool, status: Int, isFirst: Bool = true,
+        destination: String? = nil
+    ) async -> FHIRFailure? {
         var noted = state.withLock { state in
             defer { state = State() }
             return state
         }
-        if status >= 400 { noted.read = Subjects() }
+        if status >= 400 { Self.foldFailure(&noted, isWrite: isWrite && admission.auditsWrites) }
         let needsEvent = isFirst && noted.denied.isEmpty
-        let hasWritten = !noted.written.resources.isEmpty
+        let hasWritten = !noted.written.isEmpty
         for (kind, subjects) in noted.denied.sorted(by: {
             ($0.key.interaction, $0.key.status) < ($1.key.interaction, $1.key.status)
         }) {
@@ -109,10 +142,10 @@ final class RequestAudit: Sendable {
             _ = await record(
                 Kind(interaction: interaction, isWrite: true, status: status), noted.written)
         }
-        guard admission.auditsReads,
-            !noted.read.resources.isEmpty || needsEvent && !isWrite && !hasWritten,
+        guard admission.auditsReads, !noted.read.isEmpty || needsEvent && !isWrite && !hasWritten,
             let denial = await record(
-                Kind(interaction: interaction, isWrite: false, status: status), noted.read),
+                Kind(interaction: interaction, isWrite: false, status: status), noted.read,
+                destination: destination),
             status < 400
         else { return nil }
         guard isWrite || interaction == FHIRInteraction.bundle.rawValue else {
@@ -122,14 +155,43 @@ final class RequestAudit: Sendable {
         return FHIRFailure(.outcomeUnknown(reason: denial.message))
     }
 
-    private func record(_ kind: Kind, _ subjects: Subjects, isDenied: Bool = false) async
-        -> FHIRDenial?
-    {
-        let event = FHIRAuditEvent(
+    /// A request that fails returns no resource. It gets one event, which still names all its patients.
+    private static func foldFailure(_ noted: inout State, isWrite: Bool) {
+        noted.read.resources = []
+        if let kind = noted.denied.keys.first, noted.written.resources.isEmpty {
+            noted.denied[kind]?.formUnion(noted.read)
+            noted.denied[kind]?.formUnion(noted.written)
+            (noted.read, noted.written) = (Subjects(), Subjects())
+        } else if isWrite {
+            noted.written.formUnion(noted.read)
+            noted.read = Subjects()
+        }
+    }
+
+    private func record(
+        _ kind: Kind, _ subjects: Subjects, isDenied: Bool = false, destination: String? = nil
+    ) async -> FHIRDenial? {
+        var clues = subjects.clues
+        clues.markAsRead(subjects.seen)
+        var event = FHIRAuditEvent(
             interaction: kind.interaction, isWrite: kind.isWrite, isDenied: isDenied,
             status: kind.status, resources: subjects.resources.sorted(),
-            patients: subjects.patients.sorted())
-        return await gatekeeper.record(event, admission)
+            patients: clues.ids.sorted(), destination: destination)
+        if clues.needsLookup {
+            do throws(FHIRFailure) {
+                // This node has applied all that the request has read or written.
+                event.patients = try await service.withView(linearizable: false) { [clues] in
+                    try $0.patientRecords.patients(from: clues).sorted()
+                }
+            } catch {
+                event.lookupFailure = error.diagnostics
+            }
+        }
+        let denial = await gatekeeper.record(event, admission)
+        return denial
+            ?? event.lookupFailure.map {
+                FHIRDenial(.unavailable, "The audit log cannot name the patients: \($0)")
+            }
     }
 
     private static func name(_ request: FHIRRequest) -> String {

@@ -1,4 +1,5 @@
 import AccessModel
+import FHIRSearch
 import HTTPTypes
 import Hummingbird
 import JSON
@@ -19,11 +20,14 @@ extension FHIRResponder {
         var result: FacadeResponse
         var audit: RequestAudit?
         var isAdmitted = false
+        var body: [UInt8] = []
+        var caller = FHIRCaller(peer: upload.client.peer, requestID: requestID)
         do {
             if let preflight = try service.settings.cors.preflight(head) { return (preflight, nil) }
-            let peer = upload.client.peer
-            let admitted = try await admit(nil, head, peer, requestID).service
-            (audit, isAdmitted) = (admitted.audit, true)
+            let admitted = try await admit(nil, head, caller.peer, requestID).service
+            (audit, isAdmitted, caller.admission) = (
+                admitted.audit, true, admitted.audit?.admission
+            )
             let base = try baseURL(http, upload.client)
             let request = try Self.request(to: facade, head, base: base, access: admitted.access)
             let routed = try facade.operation(for: request)
@@ -31,8 +35,7 @@ extension FHIRResponder {
             let handler = try routed.prepare()
             var unconfined = admitted
             unconfined.access = FHIRAccess(grant: .unrestricted, actor: admitted.access.actor)
-            let body = try await receiveBody(head, &upload)
-            let caller = FHIRCaller(peer: peer, requestID: requestID, admission: audit?.admission)
+            body = try await receiveBody(head, &upload)
             result = try await FHIRCaller.$current.withValue(caller) {
                 try await run(handler, ResourceStore(service: unconfined, base: base), body)
             }
@@ -46,13 +49,23 @@ extension FHIRResponder {
                 for: Self.request(to: facade, head, base: "", access: nobody))
         }
         let (name, isWrite) = (operation?.name ?? "unknown", operation?.isWrite ?? false)
-        if result.status == 401 || result.status == 403 {
+        func asked() -> PatientClues {
+            var clues = PatientClues(head)
+            if let json = try? JSONParser.parse(body) { clues.add(body: json) }
+            return clues
+        }
+        let status = result.status
+        if status == 401 || status == 403 {
             audit?.noteDenial(
-                of: name, isWrite: isWrite, status: result.status, resource: operation?.resource)
+                of: name, isWrite: isWrite, status: status, resource: operation?.resource,
+                asked: asked())
+        } else {
+            audit?.note(asked(), isWrite: isWrite)
         }
-        if let withheld = await audit?.flush(name, isWrite: isWrite, status: result.status) {
-            result = Self.response(of: facade, for: withheld)
+        let withheld = await FHIRCaller.$current.withValue(caller) {
+            await audit?.flush(name, isWrite: isWrite, status: status)
         }
+        if let withheld { result = Self.response(of: facade, for: withheld) }
         return (encode(result, facade, head, client: upload.client), operation?.name)
     }
 

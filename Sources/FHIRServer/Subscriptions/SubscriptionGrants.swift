@@ -53,6 +53,11 @@ enum SubscriptionGrants {
         Party.allCases.flatMap { $0.terms(in: record) }
     }
 
+    /// The actors of the creator and, if that was another, the last writer.
+    static func owners(of record: Record) -> [String] {
+        Party.allCases.compactMap { $0.access(in: record)?.actor }
+    }
+
     /// nil for a version that was written while authentication was off.
     static func confinement(of record: Record, base: String?) -> Confinement? {
         let parties = Party.allCases.compactMap { $0.access(in: record) }

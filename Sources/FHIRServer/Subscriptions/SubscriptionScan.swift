@@ -10,7 +10,7 @@ struct SubscriptionScan: Sendable {
 
     /// The position of the match, or else the first one that was not examined.
     private(set) var position: VersionPosition
-    private(set) var request: HookRequest?
+    private(set) var notification: (request: HookRequest, resource: Resource)?
     private(set) var isAtEnd = false
     /// Changes of cursors do not count, or saving one cursor would be the reason to save the next.
     private(set) var hasSkipped = false
@@ -50,7 +50,7 @@ struct SubscriptionScan: Sendable {
                 if let resource = Resource(record, position: change.position),
                     try search.wouldMatch(resource), try view.shows(version)
                 {
-                    request = try hook.notification(of: resource)
+                    notification = (try hook.notification(of: resource), resource)
                     return
                 }
             }

@@ -140,7 +140,7 @@ package struct SubscriptionWorker: Sendable {
                 view.base = cursor.base
                 view.confinement = SubscriptionGrants.confinement(
                     of: subscription.record, base: service.settings.baseURL)
-                let hook = try RestHook(subscription.tree, settings)
+                let hook = try RestHook(subscription.treeWithSecrets, settings)
                 reading.scan = .success(try SubscriptionScan(hook, from: start, in: view))
             } catch let failure as FHIRFailure {
                 reading.scan = .failure(failure)
@@ -158,10 +158,14 @@ package struct SubscriptionWorker: Sendable {
         _ scan: SubscriptionScan, _ subscription: Resource,
         _ clock: @Sendable () -> ContinuousClock.Instant
     ) async throws(FHIRFailure) -> Bool {
-        if let request = scan.request {
+        if let (request, resource) = scan.notification {
             if subscription.tree["status"]?.string == "requested" {
                 try await setStatus("active", of: subscription)
                 return true
+            }
+            if let refusal = try await admit(request, of: resource, subscription) {
+                try await failed(refusal, subscription, isCertain: true, at: clock())
+                return false
             }
             if let cause = await send(request) {
                 if !Task.isCancelled {
@@ -179,6 +183,29 @@ package struct SubscriptionWorker: Sendable {
         backoff = nil
         try await setStatus("active", of: subscription)
         return !scan.isAtEnd
+    }
+
+    /// Checks the owners' present rights, and audits the notification before it leaves.
+    ///
+    /// - Returns: the cause, if it must not be sent.
+    private func admit(_ request: HookRequest, of resource: Resource, _ subscription: Resource)
+        async throws(FHIRFailure) -> String?
+    {
+        guard let gatekeeper = service.settings.gatekeeper else { return nil }
+        let owners = SubscriptionGrants.owners(of: subscription.record)
+        switch await gatekeeper.admitNotification(for: owners) {
+        case .failure(let denial) where denial.kind == .forbidden: return denial.message
+        case .failure(let denial): throw FHIRFailure(denial)
+        case .success(let admission):
+            let audit = RequestAudit(gatekeeper, admission, on: service)
+            audit.noteRead(resource)
+            audit.noteRead(subscription)
+            let withheld = await audit.flush(
+                "notification", isWrite: false, status: 200,
+                destination: request.endpoint.authority)
+            if let withheld { throw withheld }
+            return nil
+        }
     }
 
     /// - Returns: the cause, if the endpoint did not accept the notification.
@@ -210,14 +237,15 @@ package struct SubscriptionWorker: Sendable {
     private mutating func setStatus(
         _ status: String, error: String? = nil, of subscription: Resource
     ) async throws(FHIRFailure) {
-        var tree = subscription.tree
+        let stored = subscription.treeWithSecrets
+        var tree = stored
         tree["status"] = .string(status)
         if let error {
             tree.set("error", to: .string(error), after: "criteria")
         } else if status == "active" {
             tree["error"] = nil
         }
-        guard tree != subscription.tree else { return }
+        guard tree != stored else { return }
         var resource = try KeptResource(.object(tree), type: "Subscription", id: id, method: .put)
         resource.terms = (resource.terms + SubscriptionGrants.terms(in: subscription.record))
             .sortedWithoutDuplicates()

@@ -1,0 +1,28 @@
+import AccessModel
+import RecordModel
+
+extension AccessController {
+    /// The present policy, for work that is done for a caller long after the request.
+    package struct Standing: Sendable {
+        fileprivate let snapshot: PolicySnapshot
+
+        /// nil if there is no such user, or the user is locked.
+        package func privileges(of user: String) -> Privileges? {
+            snapshot.principal(named: user)?.privileges
+        }
+
+        package func auditsReads(of keyspace: KeyspaceID) -> Bool {
+            snapshot.policy.auditedReads.contains(keyspace)
+        }
+    }
+
+    /// - Returns: nil while authentication is off.
+    package func standing() async throws(AccessDenial) -> Standing? {
+        var (snapshot, isLeased) = cache.current()
+        if !isLeased, case .success(let confirmed) = await cache.confirm() {
+            (snapshot, isLeased) = (confirmed, true)
+        }
+        guard isLeased else { throw .policyUnconfirmed }
+        return snapshot.isEnabled ? Standing(snapshot: snapshot) : nil
+    }
+}

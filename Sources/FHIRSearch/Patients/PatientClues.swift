@@ -1,0 +1,117 @@
+import FHIRCore
+import FHIRValidation
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// Evidence of the patients that a request concerns, for the audit log. It errs towards naming a patient.
+package struct PatientClues: Sendable {
+    /// The patients that are known without a lookup.
+    package private(set) var ids: Set<String> = []
+    /// Search tokens for `Patient.identifier`.
+    fileprivate var identifiers: Set<String> = []
+    /// Resources whose content has not been seen.
+    fileprivate var unread: Set<Bytes> = []
+    /// Resources that a resource without a patient of its own refers to.
+    fileprivate var targets: Set<Bytes> = []
+    /// Resources without a patient of their own, whose referrers may have one.
+    fileprivate var unfiled: Set<Bytes> = []
+
+    package init() {}
+
+    package var needsLookup: Bool {
+        !(identifiers.isEmpty && unread.isEmpty && targets.isEmpty && unfiled.isEmpty)
+    }
+
+    package mutating func add(patient id: String) { ids.insert(id) }
+
+    package mutating func add(nhsNumber: String) {
+        // PDS and the NRL know a patient by the number alone.
+        if NHSNumber.isValid(nhsNumber) { ids.insert(nhsNumber) }
+        identifiers.insert("\(NHSNumber.system)|\(nhsNumber)")
+    }
+
+    package mutating func add(patientIdentifier token: String) { identifiers.insert(token) }
+
+    /// Adds a resource that may not exist. A deleted one counts by its last content.
+    package mutating func add(key: Bytes) {
+        if RecordTypes.personal.contains(ResourceKey(key)?.type ?? "") { unread.insert(key) }
+    }
+
+    /// - Parameter key: nil for content that is not stored.
+    package mutating func add(_ content: JSONObject, key: Bytes?) {
+        let mentions = addMentions(in: content)
+        let type = content["resourceType"]?.string ?? ""
+        guard RecordTypes.personal.contains(type) else { return }
+        let isAttachment = RecordTypes.attachments.contains(type)
+        guard
+            mentions.ids.isEmpty && mentions.numbers.isEmpty || isAttachment || type == "Provenance"
+        else { return }
+        let links = ResourceLink.all(
+            in: type == "Provenance" ? content["target"] ?? .null : .object(content)
+        ).map(\.target)
+        // As in `PatientRecords.isFiled`, a target that is a Patient settles it.
+        if !links.contains(where: { $0.type == "Patient" }) {
+            targets.formUnion(links.filter { RecordTypes.personal.contains($0.type) }.map(\.key))
+        }
+        if let key, content["securityContext"] == nil, type != "Provenance",
+            isAttachment || !RecordTypes.shared.contains(type)
+        {
+            unfiled.insert(key)
+        }
+    }
+
+    package mutating func formUnion(_ other: PatientClues) {
+        ids.formUnion(other.ids)
+        identifiers.formUnion(other.identifiers)
+        unread.formUnion(other.unread)
+        targets.formUnion(other.targets)
+        unfiled.formUnion(other.unfiled)
+    }
+
+    /// Saves reading the resources whose content has been added.
+    package mutating func markAsRead(_ keys: some Sequence<Bytes>) { unread.subtract(keys) }
+
+    @discardableResult
+    fileprivate mutating func addMentions(in content: JSONObject) -> PatientMentions {
+        let mentions = PatientMentions(in: content)
+        ids.formUnion(mentions.ids)
+        for number in mentions.numbers { add(nhsNumber: number) }
+        return mentions
+    }
+}
+
+extension PatientRecords {
+    /// The ids of the patients to whom the clues lead.
+    ///
+    /// - Parameter withReferrers: false needs no search index.
+    package func patients(from given: PatientClues, withReferrers: Bool = true) throws -> Set<
+        String
+    > {
+        var clues = given
+        for key in given.unread {
+            if let content = try lastContent(of: key) { clues.add(content, key: key) }
+        }
+        for key in clues.targets {
+            if let content = try lastContent(of: key) { clues.addMentions(in: content) }
+        }
+        for key in clues.unfiled where withReferrers {
+            for referrer in try referrers(of: key, anyBase: true) ?? [] {
+                clues.addMentions(in: referrer.tree)
+            }
+        }
+        return try clues.ids.union(
+            clues.identifiers.flatMap { try patients(withIdentifier: $0).map(\.key.id) })
+    }
+
+    private func lastContent(of key: Bytes) throws -> JSONObject? {
+        try view.charge(SearchLimits.resourceWork)
+        var last = try view.reader.history(of: key, limit: 1).first
+        if let deletion = last, deletion.kind == .deletion {
+            last = try view.reader.history(of: key, limit: 1, before: deletion.modRevision).first
+        }
+        guard case .put(let record)? = last?.kind else { return nil }
+        return (try? JSONParser.parse(record.value))?.object
+    }
+}

@@ -1,0 +1,288 @@
+import FHIRCore
+import FHIRPath
+import FHIRSchema
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// Finds the resources of a record through the index, at a cost in proportion to that record.
+extension PatientRecords {
+    /// An attachment with more referrers is common material, such as a leaflet.
+    private static let referrersMax = 100
+
+    package enum Extent: Sendable {
+        /// The resources that refer to the patient themselves.
+        case direct
+        /// Also a Binary or Provenance that refers to one of those. A patient may write these.
+        case filed
+        /// Also the shared resources that the record refers to.
+        case whole
+    }
+
+    /// Membership of a type's resources in the records of some patients.
+    ///
+    /// - Returns: nil if a record cannot hold the type.
+    package func criterion(_ extent: Extent, _ ids: Set<String>?, of type: String) -> Criterion? {
+        guard (extent == .whole ? RecordTypes.all : RecordTypes.filed).contains(type),
+            extent != .direct || type != "Binary"
+        else { return nil }
+        if type == "Patient" {
+            return ids.map { .keys(Set($0.map { LocalReference(type: type, id: $0).key })) }
+                ?? Criterion(matches: { _ in true }, time: { _ in true })
+        }
+        let plain = Criterion(matches: { [unowned self] subject in
+            switch extent {
+            case .direct: try isFiledDirectly(subject.node, under: ids)
+            case .filed: try isFiled(subject.node, under: ids)
+            case .whole: try contains(subject.node, ids)
+            }
+        })
+        guard let ids, ids.count <= view.limits.innerMatchesMax else { return plain }
+        var criterion = plain
+        criterion.locate = { [unowned self] in
+            var located = plain
+            if extent != .direct, RecordTypes.isLinked(type) {
+                located.keys = try candidates(of: type, for: ids)
+            } else {
+                located.filters = try filters(of: type, for: ids)
+            }
+            return located
+        }
+        return criterion
+    }
+
+    private func filters(of type: String, for ids: Set<String>) throws -> [TermFilter] {
+        func filters(_ parameter: Parameter, isSubject: Bool) throws -> [TermFilter] {
+            var parser = view.parser(parameter)
+            parser.base = base
+            let literal = ValueTest.any(
+                of: ids.map {
+                    let patient = LocalReference(type: "Patient", id: $0)
+                    return base.isEmpty ? parser.relative(patient) : parser.local(patient)
+                })
+            let tests = [isSubject ? literal : literal.inexact, try numberTest(parser, ids)]
+            return ValueTest.any(of: tests).filters ?? []
+        }
+        return try RecordTypes.subjects(of: type).flatMap { try filters($0, isSubject: true) }
+            + RecordTypes.participants(of: type).flatMap { try filters($0, isSubject: false) }
+    }
+
+    /// nil if the records are too large to walk in one request. All resources of the type are examined then.
+    private func candidates(of type: String, for ids: Set<String>) throws -> Set<Bytes>? {
+        let prefix = Bytes("\(type)/".utf8)
+        // These include the resources that have changed since the view's revision.
+        var keys = Set(try view.unindexed(prefix: prefix).map(\.key))
+        for id in ids.sorted() {
+            guard view.work <= view.limits.workMax / 2 else { return nil }
+            keys.formUnion(try candidates(of: type, for: id))
+        }
+        return keys
+    }
+
+    /// The resources of a linked type that may be in the patient's record now.
+    private func candidates(of type: String, for id: String) throws -> Set<Bytes> {
+        let prefix = Bytes("\(type)/".utf8)
+        guard try !view.reader.keys(in: .prefix(prefix), limit: 1).isEmpty else { return [] }
+        var keys = Set(try filed(under: id).map(\.key))
+        if type == "Binary" || type == "Provenance" { keys.formUnion(try dependents(of: id)) }
+        if RecordTypes.shared.contains(type) { keys.formUnion(try namedKeys(of: id)) }
+        return keys.filter { $0.starts(with: prefix) }
+    }
+
+    /// For an export: the keys of the resources of a type that are in a patient's record without referring to the
+    /// patient themselves. They still have to pass `isLinked`.
+    package func linkedKeys(of type: String, for id: String) throws -> [Bytes] {
+        try candidates(of: type, for: id).sorted { $0.lexicographicallyPrecedes($1) }
+    }
+
+    /// Whether a resource among the patient's `linkedKeys` is in the record, and not directly in any of those of `ids`.
+    package func isLinked(_ resource: Resource, to id: String, among ids: Set<String>) throws
+        -> Bool
+    {
+        let node = resource.node
+        guard try !isFiledDirectly(node, under: ids) else { return false }
+        // The walk has shown that the record refers to it, which saves another walk in each chunk.
+        let isNamed = RecordTypes.shared.subtracting(RecordTypes.attachments).contains(
+            node.type.name)
+        return try isNamed ? isShareable(node, with: [id]) : contains(node, [id])
+    }
+
+    // MARK: Walking one record
+
+    /// The resources that refer to the patient themselves.
+    private func filed(under id: String) throws -> [Hit] {
+        if let known = filedByPatient[id] { return known }
+        let hits = try newest { view in
+            try RecordTypes.filed.sorted().flatMap { type -> [Hit] in
+                guard try !view.reader.keys(in: .prefix(Bytes("\(type)/".utf8)), limit: 1).isEmpty,
+                    let criterion = criterion(.direct, [id], of: type)
+                else { return [] }
+                return try view.findAll(type, [criterion])
+            }
+        }
+        filedByPatient[id] = hits
+        return hits
+    }
+
+    /// The Binaries and Provenances that may refer to the patient or to one of their resources.
+    private func dependents(of id: String) throws -> Set<Bytes> {
+        if let known = dependentsByPatient[id] { return known }
+        let own = try filed(under: id)
+        let patients = try numbers(of: id).union([id]).map {
+            LocalReference(type: "Patient", id: $0).key
+        }
+        let prefixes = ["Binary/", "Provenance/"].map { Bytes($0.utf8) }
+        let keys = try newest { view in
+            var positions: Set<VersionPosition> = []
+            for key in Set(own.map(\.key) + patients) {
+                positions.formUnion(try view.positions(linkingTo: key, limit: .max))
+            }
+            positions.subtract(own.map(\.position))
+            try view.charge(positions.count * SearchLimits.entryWork)
+            return try positions.map { try view.reader.derivedEntry(at: $0).key }
+                + prefixes.flatMap { try view.unindexed(prefix: $0).map(\.key) }
+        }
+        let dependents = Set(keys.filter { key in prefixes.contains { key.starts(with: $0) } })
+        dependentsByPatient[id] = dependents
+        return dependents
+    }
+
+    /// The shared resources that the record refers to, directly or through other shared resources. Attachments are not
+    /// read, so they may be missing or someone else's.
+    func namedKeys(of id: String) throws -> Set<Bytes> {
+        if let known = namedByPatient[id] { return known }
+        func type(_ key: Bytes) -> String { ResourceKey(key)?.type ?? "" }
+        let keys = try newest { view in
+            var named: Set<Bytes> = []
+            var pending: Set<Bytes> = []
+            for hit in try filed(under: id) { pending.formUnion(try targets(of: hit, in: view)) }
+            let attached = pending.filter { RecordTypes.attachments.contains(type($0)) }
+            for hit in try filed(under: id) where !attached.isEmpty {
+                let own = attached.intersection(try targets(of: hit, in: view))
+                if !own.isEmpty, try lendsAttachments(hit.resource(in: view).node, to: [id]) {
+                    named.formUnion(own)
+                }
+            }
+            for key in try provenances(linkedTo: id) {
+                pending.formUnion(
+                    try current(key).map { localTargets(in: $0.node.json) }?.map(\.key) ?? [])
+            }
+            var seen = pending
+            while let key = pending.popFirst() {
+                guard RecordTypes.shared.contains(type(key)),
+                    !RecordTypes.attachments.contains(type(key)), let resource = try current(key),
+                    try isShareable(resource.node, with: [id])
+                else { continue }
+                named.insert(key)
+                pending.formUnion(
+                    localTargets(in: resource.node.json).map(\.key).filter {
+                        seen.insert($0).inserted
+                    })
+            }
+            return named
+        }
+        namedByPatient[id] = keys
+        return keys
+    }
+
+    /// The Provenances that are filed under the patient through their targets.
+    private func provenances(linkedTo id: String) throws -> [Bytes] {
+        let direct = try filed(under: id).map(\.key)
+        return try candidates(of: "Provenance", for: id).subtracting(direct).filter {
+            try current($0).map { try isFiled($0.node, under: [id]) } ?? false
+        }
+    }
+
+    /// The keys that a resource links to. Its index entry lists them, unless some are absolute URLs or attachments.
+    private func targets(of hit: Hit, in view: SearchView) throws -> [Bytes] {
+        if view.indexesAllLinks, let terms = hit.entry?.terms,
+            !terms.contains(where: { $0.starts(with: ResourceLink.termPrefix) })
+        {
+            return terms.filter { $0.first == Term.anyReference }.map { Bytes($0.dropFirst()) }
+        }
+        return localTargets(in: try hit.resource(in: view).node.json).map(\.key)
+    }
+
+    // MARK: Walking backwards
+
+    /// The resources that link to a key; nil if they are too many.
+    ///
+    /// - Parameter anyBase: absolute links to other servers count too.
+    func referrers(of key: Bytes, anyBase: Bool = false) throws -> [Resource]? {
+        var found: [Resource] = []
+        let isComplete = try forEachReferrer(of: key, anyBase: anyBase) {
+            found.append($0)
+            return true
+        }
+        return isComplete ? found : nil
+    }
+
+    /// Whether some patient's record refers to a shared resource. Where that is too costly to tell, it is assumed.
+    func isNamedByAnyRecord(_ key: Bytes) throws -> Bool {
+        var (pending, seen) = ([key], Set([key]))
+        while let next = pending.popLast() {
+            let isComplete: Bool
+            do {
+                isComplete = try forEachReferrer(of: next) { referrer in
+                    if try isFiled(referrer.node, under: nil) { return false }
+                    if RecordTypes.shared.contains(referrer.key.type),
+                        seen.insert(referrer.record.key).inserted
+                    {
+                        pending.append(referrer.record.key)
+                    }
+                    return true
+                }
+            } catch let error as SearchError where error.kind == .indexing {
+                return true
+            }
+            guard isComplete, seen.count <= Self.referrersMax else { return true }
+        }
+        return false
+    }
+
+    /// - Returns: false if `body` did, or if the referrers are too many to begin.
+    private func forEachReferrer(
+        of key: Bytes, anyBase: Bool = false, _ body: (Resource) throws -> Bool
+    ) throws -> Bool {
+        try newest { view in
+            func visit(_ hit: Hit) throws -> Bool {
+                let resource = try hit.resource(in: view)
+                let links = ResourceLink.all(in: resource.node.json).contains {
+                    $0.target.key == key && (anyBase || $0.isLocal(to: base))
+                }
+                return try !links || body(resource)
+            }
+            let positions = try view.positions(linkingTo: key, limit: Self.referrersMax + 1)
+            return try positions.count <= Self.referrersMax
+                && positions.allSatisfy {
+                    try visit(Hit(view.reader.derivedEntry(at: $0), at: $0))
+                } && view.unindexed(prefix: []).allSatisfy(visit)
+        }
+    }
+}
+
+extension SearchView {
+    /// The indexed resources that may link to a key, up to `limit` for each kind of link.
+    fileprivate func positions(linkingTo key: Bytes, limit: Int) throws -> Set<VersionPosition> {
+        guard isIndexed else { return [] }
+        var terms = [Term.referring(to: key), ResourceLink.term(key)]
+        // Until the index has all links, a letter is found by its DocumentReference's `location`.
+        if !indexesAllLinks, let location = Parameter.standard("location", of: "DocumentReference")
+        {
+            terms.append(Term.make(location.id, .url, key, ""))
+        }
+        var found: Set<VersionPosition> = []
+        for term in terms {
+            try charge(SearchLimits.entryWork)
+            let cursor = try reader.postings(of: term, in: positions, descending: false)
+            var count = 0
+            while count < limit, let posting = try cursor.next() {
+                try charge(1)
+                found.insert(posting.position)
+                count += 1
+            }
+        }
+        return found
+    }
+}

@@ -1,0 +1,76 @@
+import FHIRCore
+import FHIRPath
+import FHIRSchema
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+extension PatientRecords {
+    /// For `$everything`: the visible resources that a page refers to, directly or through resources that are filed
+    /// under nobody. Other patients' resources are left out.
+    ///
+    /// - Parameter isListed: whether a resource of this type that is in the record is a match on some page.
+    package func included(
+        for page: [Resource], of ids: Set<String>?, isListed: (String) -> Bool
+    ) throws -> [Resource] {
+        var seen = Set(page.map(\.position))
+        var examined: Set<LocalReference> = []
+        var (added, bytes) = ([Resource](), 0)
+        var pending = page[...]
+        while let source = pending.popFirst() {
+            var targets = try canonicalTargets(of: source)
+            for link in localTargets(in: source.node.json)
+            where link.type != "Subscription" && examined.insert(link).inserted {
+                // A listed attachment is not read twice, since it may be large.
+                if isListed(link.type), RecordTypes.attachments.contains(link.type) { continue }
+                targets += try view.resolve(.reference(link), among: [], versioned: true)
+            }
+            for target in targets where seen.insert(target.position).inserted {
+                if try isFiled(target.node, under: ids) {
+                    let isCurrent =
+                        try view.reader.positionedRecord(
+                            target.record.key, at: view.revision)?.position == target.position
+                    if isListed(target.key.type), isCurrent { continue }
+                } else if try isOwnOrUnfiled(target, of: ids) {
+                    pending.append(target)
+                } else {
+                    continue
+                }
+                added.append(target)
+                bytes += target.record.value.count
+                guard added.count <= view.limits.includesMax, bytes <= view.limits.includedBytesMax
+                else { throw view.tooManyIncludes }
+            }
+        }
+        return added
+    }
+
+    /// Definitions, such as the Questionnaire of a response. Their own canonicals are not followed.
+    private func canonicalTargets(of resource: Resource) throws -> [Resource] {
+        guard RecordTypes.personal.contains(resource.key.type) else { return [] }
+        return try Parameter.standard(of: resource.key.type).filter { $0.kind == .reference }
+            .flatMap { parameter in
+                try parameter.values(in: resource.node).flatMap { value -> [Resource] in
+                    guard case .url = value, view.localReference(value) == nil else { return [] }
+                    return try view.resolve(value, among: parameter.targets, versioned: true)
+                }
+            }
+    }
+
+    /// The patients that a Reference names.
+    package func patients(named reference: JSONValue) throws -> Set<String> {
+        if let target = localTargets(in: reference).first {
+            return target.type == "Patient" ? [target.id] : []
+        }
+        return try PatientMentions.number(ofReference: reference).map(holders(of:)) ?? []
+    }
+
+    /// The patients under whom a resource is filed directly.
+    package func owners(of resource: Resource) throws -> Set<String> {
+        let mentions = PatientMentions(in: resource.tree)
+        return try mentions.ids.union(mentions.numbers.flatMap { try holders(of: $0) }).filter {
+            try isFiledDirectly(resource.node, under: [$0])
+        }
+    }
+}

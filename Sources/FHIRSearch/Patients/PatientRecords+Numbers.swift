@@ -1,0 +1,102 @@
+import FHIRCore
+import FHIRValidation
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// Links NHS numbers to Patients.
+extension PatientRecords {
+    /// Patients with one identifier that are examined. With more, a number belongs to none of them.
+    private static let claimantsMax = 100
+
+    func isHeld(_ number: String, by ids: Set<String>?) throws -> Bool {
+        try ids.map { try !holders(of: number).isDisjoint(with: $0) } ?? true
+    }
+
+    /// The ids of the Patients to whom the resources that are filed by this number belong.
+    ///
+    /// The Patient whose id is the number comes first, because PDS assigned it. Several Patients share a number only
+    /// if they are the same person: otherwise one of them has it in error, and would get the other's record.
+    func holders(of number: String) throws -> Set<String> {
+        if let known = holdersByNumber[number] { return known }
+        let isID = NHSNumber.isValid(number)
+        let registered = isID ? try current(LocalReference(type: "Patient", id: number).key) : nil
+        let listed = try patients(withIdentifier: "\(NHSNumber.system)|\(number)")
+        let claimants = listed.filter { patient in
+            !(patient.tree["link"]?.array ?? []).contains { $0["type"] == "replaced-by" }
+        }
+        var holders: Set<String> = []
+        if let registered {
+            let same = claimants.filter { Self.isSamePerson($0, registered) }
+            holders = Set(same.map(\.key.id)).union([number])
+        } else if let first = claimants.first {
+            if listed.count < Self.claimantsMax,
+                claimants.dropFirst().allSatisfy({ Self.isSamePerson($0, first) })
+            {
+                holders = Set(claimants.map(\.key.id))
+            }
+        } else if listed.count == 1 {
+            holders = [listed[0].key.id]
+        } else if isID {
+            holders = [number]
+        }
+        holdersByNumber[number] = holders
+        return holders
+    }
+
+    /// The NHS numbers by which resources are filed under the patient.
+    func numbers(of id: String) throws -> Set<String> {
+        if let known = numbersByPatient[id] { return known }
+        let numbers = try claimedNumbers(of: id).filter { try holders(of: $0).contains(id) }
+        numbersByPatient[id] = numbers
+        return numbers
+    }
+
+    /// Whether the Patient has an NHS number that does not count, because a different person has it too.
+    package func hasDisputedNumber(_ id: String) throws -> Bool {
+        try claimedNumbers(of: id) != numbers(of: id)
+    }
+
+    private func claimedNumbers(of id: String) throws -> Set<String> {
+        let patient = try current(LocalReference(type: "Patient", id: id).key)
+        return (patient.map { PatientMentions.numbers(of: $0.tree) } ?? [])
+            .union(NHSNumber.isValid(id) ? [id] : [])
+    }
+
+    /// Matches the references that name one of the patients by NHS number.
+    func numberTest(_ parser: ValueParser, _ ids: some Sequence<String>) throws -> ValueTest {
+        let numbers = Set(try ids.flatMap(numbers(of:)))
+        return ValueTest(
+            matches: { [unowned self] in logicalNumber($0).map(numbers.contains) ?? false },
+            filters: numbers.flatMap {
+                parser.token(system: NHSNumber.system, code: $0, ofReference: true).inexact.filters
+                    ?? []
+            })
+    }
+
+    /// Reads the record terms, which exist even while the search index is being built.
+    ///
+    /// - Parameter token: as in a search. A malformed one matches nothing.
+    func patients(withIdentifier token: String) throws -> [Resource] {
+        guard
+            let clause = try? SearchClause.parse(type: "Patient", name: "identifier", value: token),
+            clause.selectivity <= .token
+        else { return [] }
+        let result = try view.reader.query(RecordQuery([clause], limit: Self.claimantsMax))
+        return try result.records.compactMap { try current($0.key) }.filter {
+            $0.key.type == "Patient"
+        }
+    }
+
+    /// The birth date and the first name agree. Twins share all but the given names.
+    private static func isSamePerson(_ a: Resource, _ b: Resource) -> Bool {
+        func name(_ patient: Resource) -> [Bytes] {
+            let name = patient.tree["name"]?.array?.first
+            return ([name?["family"]] + (name?["given"]?.array ?? [])).compactMap { $0?.string }
+                .map { StringFolding.fold($0) }
+        }
+        return a.tree["birthDate"] != nil && a.tree["birthDate"] == b.tree["birthDate"]
+            && !name(a).isEmpty && name(a) == name(b)
+    }
+}

@@ -1,0 +1,199 @@
+import FHIRCore
+import FHIRPath
+import FHIRSchema
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// Decides which resources are in a patient's record (docs/reference/patient-record.md). `$everything`, export, SMART
+/// scopes and the audit log all use it. It serves one view, on one thread.
+///
+/// A resource is judged by its own content, but the resources that it depends on (NHS numbers, targets and referrers)
+/// are read in their newest versions and without confinement. A correction therefore also applies to earlier pages.
+///
+/// A set of patients is nil for "any patient".
+package final class PatientRecords {
+    unowned let view: SearchView
+    /// Absolute references under it are local.
+    let base: String
+
+    var holdersByNumber: [String: Set<String>] = [:]
+    var numbersByPatient: [String: Set<String>] = [:]
+    var filedByPatient: [String: [Hit]] = [:]
+    var namedByPatient: [String: Set<Bytes>] = [:]
+    var dependentsByPatient: [String: Set<Bytes>] = [:]
+    private var newestView: SearchView?
+
+    init(_ view: SearchView, base: String) {
+        self.view = view
+        self.base = base
+    }
+
+    /// Runs `body` on the newest state, without confinement. The work counts towards the view's limit.
+    func newest<Value>(_ body: (SearchView) throws -> Value) throws -> Value {
+        guard view.revision < view.reader.revision else {
+            return try view.confined(to: nil) { try body(view) }
+        }
+        if let active = activeView { return try body(active) }
+        let newest =
+            try newestView
+            ?? SearchView(view.reader, limits: view.limits) { [view] _ in view.definition }
+        (newestView, activeView) = (newest, newest)
+        defer { activeView = nil }
+        let before = newest.work
+        let value = try body(newest)
+        try view.charge(newest.work - before)
+        return value
+    }
+
+    /// Set during `newest`, so that nested calls are charged once.
+    private var activeView: SearchView?
+
+    func current(_ key: Bytes) throws -> Resource? { try newest { try $0.storedResource(key) } }
+
+    // MARK: Membership
+
+    /// Whether the resource is in the record of one of the patients.
+    func contains(_ node: FHIRNode, _ ids: Set<String>?) throws -> Bool {
+        if try isFiled(node, under: ids) { return true }
+        guard RecordTypes.shared.contains(node.type.name), let id = node.json["id"]?.string,
+            try isShareable(node, with: ids)
+        else { return false }
+        let key = LocalReference(type: node.type.name, id: id).key
+        guard let ids else { return try isNamedByAnyRecord(key) }
+        if RecordTypes.attachments.contains(node.type.name), let owners = try referrers(of: key) {
+            return try owners.contains { try lendsAttachments($0.node, to: ids) }
+        }
+        return try ids.contains { try namedKeys(of: $0).contains(key) }
+    }
+
+    /// Whether the resource is about one of the patients.
+    func isFiled(_ node: FHIRNode, under ids: Set<String>?) throws -> Bool {
+        switch node.type.name {
+        case "Binary":
+            guard let context = node.json["securityContext"] else { return false }
+            guard let target = localTargets(in: context).first else {
+                return try PatientMentions.number(ofReference: context).map {
+                    try isHeld($0, by: ids)
+                } ?? false
+            }
+            return try isFiledDirectly(target, under: ids)
+        case "Provenance" where subjects(of: node).isEmpty:
+            return try localTargets(in: node.json["target"] ?? .null).contains {
+                try isFiledDirectly($0, under: ids)
+            }
+        default: return try isFiledDirectly(node, under: ids)
+        }
+    }
+
+    /// Whether the resource itself refers to one of the patients, as its subject or, if it has none, as a participant.
+    func isFiledDirectly(_ node: FHIRNode, under ids: Set<String>?) throws -> Bool {
+        guard node.type.name != "Patient" else {
+            return node.json["id"]?.string.map { ids?.contains($0) ?? true } ?? false
+        }
+        var values = subjects(of: node)
+        if values.isEmpty {
+            values = RecordTypes.participants(of: node.type.name).flatMap { $0.values(in: node) }
+        }
+        return try values.contains { try refers($0, to: ids) }
+    }
+
+    private func isFiledDirectly(_ target: LocalReference, under ids: Set<String>?) throws -> Bool {
+        if target.type == "Patient" { return ids?.contains(target.id) ?? true }
+        guard RecordTypes.filed.contains(target.type), let found = try current(target.key) else {
+            return false
+        }
+        return try isFiledDirectly(found.node, under: ids)
+    }
+
+    /// Whether the resource has no subject of its own, and names no other patient.
+    func isShareable(_ node: FHIRNode, with ids: Set<String>?) throws -> Bool {
+        guard let ids else { return true }
+        guard let tree = node.json.object, tree["securityContext"] == nil,
+            subjects(of: node).isEmpty
+        else { return false }
+        let mentions = PatientMentions(in: tree)
+        guard try mentions.numbers.allSatisfy({ try isHeld($0, by: ids) }) else { return false }
+        let others = mentions.ids.subtracting(ids)
+        guard node.type.name == "Bundle" else {
+            return others.isEmpty && mentions.innerPatients == 0
+        }
+        // A document has a copy of its patient, under an id that its author chose.
+        return try mentions.innerPatients <= 1
+            && others.allSatisfy { try current(LocalReference(type: "Patient", id: $0).key) == nil }
+    }
+
+    /// Whether the attachments of a resource are in the patients' records. A resource about several people may have
+    /// anyone's attached, and so may the Provenance of an import.
+    func lendsAttachments(_ node: FHIRNode, to ids: Set<String>) throws -> Bool {
+        guard !["Provenance", "AuditEvent", "Group"].contains(node.type.name),
+            try isFiledDirectly(node, under: ids)
+        else { return false }
+        return try subjects(of: node).allSatisfy {
+            try !refers($0, to: nil) || refers($0, to: ids)
+        }
+    }
+
+    /// Whether the resource is filed under nobody, or under one of the patients.
+    package func isOwnOrUnfiled(_ resource: Resource, of ids: Set<String>?) throws -> Bool {
+        if try isFiled(resource.node, under: ids) { return true }
+        return try isShareable(resource.node, with: ids) && !isFiled(resource.node, under: nil)
+    }
+
+    /// Whether a patient may add a link to the resource: it is in their record already and has no other subject, or it is
+    /// a Device that belongs to nobody.
+    package func allowsLink(to resource: Resource, from id: String) throws -> Bool {
+        let node = resource.node
+        if node.type.name == "Device", try isShareable(node, with: [id]) { return true }
+        guard try contains(node, [id]) else { return false }
+        // A participant is not the subject of a resource that is about a group or a place.
+        if node.json["subject"] != nil, subjects(of: node).isEmpty { return false }
+        return try subjects(of: node).allSatisfy {
+            try !refers($0, to: nil) || refers($0, to: [id])
+        }
+    }
+
+    // MARK: References
+
+    private func subjects(of node: FHIRNode) -> [ElementValue] {
+        RecordTypes.subjects(of: node.type.name).flatMap { $0.values(in: node) }
+    }
+
+    func localTargets(in json: JSONValue) -> [LocalReference] {
+        ResourceLink.all(in: json).filter { $0.isLocal(to: base) }.map(\.target)
+    }
+
+    /// Whether the value is a reference to one of the patients.
+    func refers(_ value: ElementValue, to ids: Set<String>?) throws -> Bool {
+        switch value {
+        case .reference(let target):
+            return target.type == "Patient" && ids?.contains(target.id) != false
+        case .url(let url, _):
+            let prefix = base + "/Patient/"
+            guard !base.isEmpty, url.hasPrefix(prefix) else { return false }
+            return ids?.contains(String(url.dropFirst(prefix.count))) != false
+        default: return try logicalNumber(value).map { try isHeld($0, by: ids) } ?? false
+        }
+    }
+
+    /// The NHS number of a reference that has no local target.
+    func logicalNumber(_ value: ElementValue) -> String? {
+        guard case .nhsNumber(let number, let url) = value,
+            base.isEmpty || url?.hasPrefix(base + "/") != true
+        else { return nil }
+        return number
+    }
+}
+
+extension SearchView {
+    /// With the references under the view's base URL taken for local.
+    package var patientRecords: PatientRecords { patientRecords(base: base) }
+
+    package func patientRecords(base: String) -> PatientRecords {
+        if let known = patientRecordsByBase[base] { return known }
+        let records = PatientRecords(self, base: base)
+        patientRecordsByBase[base] = records
+        return records
+    }
+}

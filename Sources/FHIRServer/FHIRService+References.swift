@@ -1,0 +1,92 @@
+import FHIRCore
+import FHIRSearch
+import FHIRValidation
+import JSON
+import Primitives
+import RecordModel
+
+extension FHIRService {
+    /// Gives the links of the resources the form in which every member finds them. URLs of this base become relative,
+    /// and conditional references become literal (FHIR R4 "RESTful API", "Conditional References").
+    ///
+    /// An edit leaves the links that the stored version has, so that it cannot fail for an old fault.
+    func resolveLinks(_ writes: inout WriteSet, stored: [Bytes: JSONObject], _ request: FHIRRequest)
+        async throws(FHIRFailure)
+    {
+        let bases = [request.base] + settings.memberBases
+        var matched: [String: Record] = [:]
+        // The links in these two types lead to the resources that they hold.
+        for (number, resource) in writes.resources.enumerated()
+        where resource.type != "Bundle" && resource.type != "Parameters" {
+            var json = JSONValue.object(resource.tree)
+            let old = resource.isEdit ? stored[resource.key] : nil
+            let kept = Set(old.map { ReferenceResolver.links(in: .object($0)).map(\.text) } ?? [])
+            var (references, urls) = ([String: String](), [String: String]())
+            do throws(FHIRFailure) {
+                for (text, isURL) in ReferenceResolver.links(in: json) where !kept.contains(text) {
+                    let base = bases.first { text.utf8.starts(with: "\($0)/".utf8) }
+                    let local = base.map { String(text.dropFirst($0.count + 1)) } ?? text
+                    switch ReferenceTarget(local) {
+                    case .relative(let type, _, _) where base != nil && isURL:
+                        // Under the configured base, the absolute form works everywhere.
+                        if RecordTypes.attachments.contains(type), base != settings.baseURL,
+                            !writes.keepsAttachmentURLs
+                        {
+                            urls[text] = local
+                        }
+                    case .relative where base != nil: references[text] = local
+                    case .conditional where !isURL:
+                        let match = try await match(of: local, &matched, &writes, request)
+                        references[text] = String(decoding: match.key, as: UTF8.self)
+                    case .opaque where !isURL && text.hasPrefix("urn:uuid:"):
+                        throw .unresolved(reference: text)
+                    default: break
+                    }
+                }
+            } catch {
+                throw resource.located(error)
+            }
+            guard !references.isEmpty || !urls.isEmpty else { continue }
+            ReferenceResolver.replace(references: references, urls: urls, in: &json)
+            writes.resources[number].tree = json.object ?? resource.tree
+        }
+    }
+
+    /// The one resource that a conditional reference matches before the writes. Adds the compare that it is unchanged.
+    private func match(
+        of reference: String, _ known: inout [String: Record], _ writes: inout WriteSet,
+        _ request: FHIRRequest
+    ) async throws(FHIRFailure) -> Record {
+        if let record = known[reference] { return record }
+        guard known.count < limits.conditionalReferencesMax else {
+            throw FHIRFailure(
+                413, .tooCostly,
+                "More than \(limits.conditionalReferencesMax) conditional references")
+        }
+        let target = try RequestTarget(reference)
+        let type = target.path[0]
+        let search = FHIRRequest(
+            method: .get, route: .type(type), query: target.query, base: request.base)
+        audit?.noteRequest(search, isWrite: true)
+        guard let match = try await matches(type, criteria: target.query, search).record else {
+            throw FHIRFailure(412, .notFound, "A conditional reference to a \(type) matches none")
+        }
+        guard !writes.deletions.contains(match.key) else {
+            throw FHIRFailure(
+                400, .conflict,
+                "A conditional reference matches a \(type) that another entry deletes")
+        }
+        writes.compares += Precondition.version(match.modRevision).compares(match.key)
+        known[reference] = match
+        return match
+    }
+}
+
+extension FHIRFailure {
+    static func unresolved(reference: String) -> FHIRFailure {
+        FHIRFailure(
+            400, .notFound,
+            "No entry has the fullUrl and version of the reference \(reference.prefix(200)). "
+                + "Send both resources in one transaction, or refer to a stored one as Type/id")
+    }
+}
