@@ -29,12 +29,15 @@ struct ImportUnit: Sendable {
     }
 
     /// Converts a document to writes that can be repeated without creating duplicates.
-    static func units(of document: Document, notify: NoticeHandler) -> [ImportUnit] {
+    static func units(of document: Document, versions: BundleIDs.Versions, notify: NoticeHandler)
+        throws -> [ImportUnit]
+    {
         let (value, origin) = (document.value, document.origin)
+        var serverFailure: (any Error)?
         do {
             guard value["resourceType"] == "Bundle", let kind = value["type"]?.string,
                 ["transaction", "batch", "collection", "searchset"].contains(kind)
-            else { return [ImportUnit(origin, [try put(value, fullURL: nil)])] }
+            else { return [ImportUnit(origin, [try put(value)])] }
             guard let entries = (value["entry"] ?? []).array else {
                 throw ToolError("Bundle.entry is not an array")
             }
@@ -42,14 +45,26 @@ struct ImportUnit: Sendable {
                 notify(Notice(.skipped, origin, "the Bundle has no entries"))
                 return []
             }
-            guard kind == "transaction" else {
-                return independent(entries, isBatch: kind == "batch", origin, notify)
+            let created = entries.indices.filter {
+                kind == "transaction" || kind == "batch"
+                    ? isPlainCreate(entries[$0]) : hasNoID(entries[$0])
             }
-            var seen: [String: Int] = [:]
+            let ids = try BundleIDs(entries, created: created) { name in
+                do { return try versions(name) } catch {
+                    serverFailure = error
+                    throw error
+                }
+            }
+            guard kind == "transaction" else {
+                return independent(entries, ids, isBatch: kind == "batch", origin, notify)
+            }
             // The server reports a malformed entry, with its position.
-            let writes = entries.map { (try? repeatable($0, seen: &seen)) ?? $0 }
+            let writes = entries.indices.map {
+                repeatable(entries[$0], at: $0, ids, isAlone: false)
+            }
             return [ImportUnit(origin, writes, isTransaction: true)]
         } catch {
+            if let serverFailure { throw serverFailure }
             notify(Notice(.error, origin, "\(error)"))
             return []
         }
@@ -57,10 +72,10 @@ struct ImportUnit: Sendable {
 
     /// References between the entries are resolved here, since the entries may be sent apart.
     private static func independent(
-        _ entries: [JSONValue], isBatch: Bool, _ bundle: Origin, _ notify: NoticeHandler
+        _ entries: [JSONValue], _ ids: BundleIDs, isBatch: Bool, _ bundle: Origin,
+        _ notify: NoticeHandler
     ) -> [ImportUnit] {
         var resolver = ReferenceResolver()
-        var seen: [String: Int] = [:]
         var writes: [(origin: Origin, fullURL: String?, entry: JSONValue)] = []
         for (index, entry) in entries.enumerated() {
             let origin = Origin(file: bundle.file, line: bundle.line, entry: index)
@@ -74,7 +89,8 @@ struct ImportUnit: Sendable {
             do {
                 let write =
                     try isBatch
-                    ? repeatable(entry, seen: &seen) : put(entry["resource"], fullURL: fullURL)
+                    ? repeatable(entry, at: index, ids, isAlone: true)
+                    : put(entry["resource"].map { _ in ids.resource(index, isAlone: true) })
                 writes.append((origin, fullURL, write.setting("fullUrl", to: nil)))
                 guard let fullURL, write["request"]?["method"] == "PUT",
                     let url = write["request"]?["url"]?.string, !url.contains("?")
@@ -96,31 +112,37 @@ struct ImportUnit: Sendable {
         }
     }
 
-    /// Turns a plain create into an update. A conditional create is repeatable as it is.
-    ///
-    /// - Parameter seen: counts equal entries without a fullUrl, which stay distinct resources.
-    private static func repeatable(_ entry: JSONValue, seen: inout [String: Int]) throws
-        -> JSONValue
-    {
+    private static func isPlainCreate(_ entry: JSONValue) -> Bool {
         guard let request = entry["request"], request["method"] == "POST",
             request["ifNoneExist"] == nil, let url = request["url"]?.string,
-            !url.contains("?"), !url.contains("$")
-        else { return entry }
-        let (type, resource) = try typed(entry["resource"])
-        guard url.split(separator: "/").last == type[...] else { return entry }
-        var id = try derivedID(resource, fullURL: entry["fullUrl"]?.string)
-        if entry["fullUrl"] == nil {
-            let earlier = seen[id, default: 0]
-            seen[id] = earlier + 1
-            if earlier > 0 { id += "-\(earlier)" }
-        }
-        return entry.setting("resource", to: resource.withID(id))
-            .setting("request", to: ["method": "PUT", "url": .string("\(type)/\(id)")])
+            !url.contains("?"), !url.contains("$"), let (type, _) = try? typed(entry["resource"])
+        else { return false }
+        return url.split(separator: "/").last == type[...]
     }
 
-    private static func put(_ value: JSONValue?, fullURL: String?) throws -> JSONValue {
+    private static func hasNoID(_ entry: JSONValue) -> Bool {
+        (try? typed(entry["resource"])) != nil && entry["resource"]?["id"] == nil
+            && entry["search"]?["mode"] != "outcome"
+    }
+
+    /// Turns a plain create into an update. A conditional create is repeatable as it is.
+    private static func repeatable(
+        _ entry: JSONValue, at index: Int, _ ids: BundleIDs, isAlone: Bool
+    )
+        -> JSONValue
+    {
+        guard entry["resource"] != nil else { return entry }
+        let resource = ids.resource(index, isAlone: isAlone)
+        let write = entry.setting("resource", to: resource)
+        guard let id = ids.ids[index], let type = resource["resourceType"]?.string else {
+            return write
+        }
+        return write.setting("request", to: ["method": "PUT", "url": .string("\(type)/\(id)")])
+    }
+
+    private static func put(_ value: JSONValue?) throws -> JSONValue {
         let (type, resource) = try typed(value)
-        let given = try resource["id"] ?? .string(derivedID(resource, fullURL: fullURL))
+        let given = try resource["id"] ?? .string(resource.derivedID())
         guard let id = given.string, isValidID(id) else {
             throw ToolError("id must be a string of 1 to 64 letters, digits, hyphens and dots")
         }
@@ -128,10 +150,6 @@ struct ImportUnit: Sendable {
             "resource": resource.withID(id),
             "request": ["method": "PUT", "url": .string("\(type)/\(id)")],
         ]
-    }
-
-    private static func derivedID(_ resource: JSONValue, fullURL: String?) throws -> String {
-        try (fullURL.map(JSONValue.string) ?? resource).derivedID()
     }
 
     private static func typed(_ value: JSONValue?) throws -> (String, JSONValue) {

@@ -43,9 +43,15 @@ package final class Importer: Sendable {
 
     /// Blocks. Rejected input goes to `notify`; an error means that the import stopped early.
     package func run(_ paths: [String]) throws {
+        let reader = FHIRClient(servers)
+        func versions(of name: String) throws -> [JSONValue] {
+            // A token that cannot read gets an error status, which has no entries.
+            let history = try reader.send(.GET, "\(name)/_history?_count=1000").json
+            return (history?["entry"]?.array ?? []).compactMap { $0["resource"] }
+        }
         try run(.first) { add in
             try InputFiles.read(paths, notify: notify) { [notify] document in
-                try ImportUnit.units(of: document, notify: notify).forEach(add)
+                try ImportUnit.units(of: document, versions: versions, notify: notify).forEach(add)
             }
         }
         var pass = Pass.retry

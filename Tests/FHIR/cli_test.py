@@ -127,6 +127,53 @@ def archive(files, form=tarfile.PAX_FORMAT):
     return data.getvalue()
 
 
+def derived_id(value):
+    return hashlib.sha256(json.dumps(value, sort_keys=True, separators=(",", ":")).encode()).hexdigest()[:32]
+
+
+def check_identities(checks, tool, server):
+    urn = "urn:uuid:11111111-1111-4111-8111-11111111111"
+
+    def person(family, **more):
+        return {"resourceType": "Patient", "name": [{"family": family}], **more}
+
+    def owners(code):
+        return sorted(read(server, found["subject"]["reference"])["name"][0]["family"]
+                      for found in search(server, f"Observation?code={code}"))
+
+    for kind in ("transaction", "batch", "collection"):
+        with checks.check(f"{kind} files that reuse a urn:uuid for different people stay apart"):
+            for family in ("Ash", "Birch"):
+                entries = [post(person(family + kind), urn + "1"), post(observation(kind, urn + "1"), urn + "2"),
+                           post(observation(kind, urn + "1"))]
+                if kind == "collection":
+                    entries = [{name: entry[name] for name in entry if name != "request"} for entry in entries]
+                tool.write(f"{kind}/{family}.json", bundle(kind, *entries))
+            for _ in range(2):
+                tool("import", kind)
+                assert owners(kind) == ["Ash" + kind] * 2 + ["Birch" + kind] * 2
+    with checks.check("a reference by the id of a POST entry reaches that entry, not a stored resource"):
+        files = [person("Stored", id="0"), observation("by-id", "Patient/0"),
+                 bundle("transaction", post(person("Cole", id="0")), post(observation("by-id", "Patient/0"))),
+                 bundle("batch", post(person("Dale", id="0")), post(observation("by-id", "Patient/0"))),
+                 bundle("batch", post(person("Elm", id="0"), ifNoneExist="family=Elm"),
+                        post(observation("by-id", "Patient/0"))),
+                 observation("by-id", "Patient/0") | {"id": "late"}]
+        tool("import", "-", stdin=ndjson(files))
+        assert owners("by-id") == ["Cole", "Dale", "Elm", "Stored", "Stored"]
+        twice = bundle("transaction", post(person("A", id="0")), post(person("B", id="0")),
+                       post(observation("by-id", "Patient/0")))
+        assert "could mean several entries" in tool("import", "-", stdin=ndjson([twice]), code=1)["stderr"]
+    with checks.check("a bundle that release 0.2.0 imported keeps its ids, and another person does not get them"):
+        earlier = derived_id(urn + "3")
+        assert server.put(f"Patient/{earlier}", person("Fern", id=earlier)).status == 201
+        for family in ("Fern", "Gorse"):
+            tool("import", "-", stdin=ndjson([bundle(
+                "transaction", post(person(family), urn + "3"), post(observation("earlier", urn + "3"), urn + "4"))]))
+        assert [found["id"] for found in search(server, "Patient?family=Fern")] == [earlier]
+        assert owners("earlier") == ["Fern", "Gorse"]
+
+
 def check_import(checks, tool, server):
     with checks.check("only bad lines fail, each with its line and cause"):
         lines = [json.dumps(patient(f"n{i}", gender="other")) for i in range(60)]
@@ -165,7 +212,7 @@ def check_import(checks, tool, server):
             assert (got["imported"], got["skipped"]) == (9, 2), got
             [gp] = search(server, "Practitioner?identifier=gp")
             [stored] = search(server, f"Patient?general-practitioner=Practitioner/{gp['id']}")
-            assert stored["id"] == hashlib.sha256(f'"{urn}1"'.encode()).hexdigest()[:32]
+            assert stored["id"] == derived_id([person, urn + "1"])
             assert len(search(server, f"Observation?subject=Patient/{stored['id']}")) == 2
             assert len(search(server, "Observation?code=c&subject=Patient/kept")) == 1
             assert len(search(server, "Observation?code=t,c,g")) == 5
@@ -301,6 +348,7 @@ def main():
         server = fhir.Server(cluster.nodes[0].fhir)
         tool = Tool(binaries / "spinectl", cluster.nodes[0].fhir, Path(folder))
         check_import(checks, tool, server)
+        check_identities(checks, tool, server)
         check_export(checks, tool, server)
         check_packages(checks, tool, server)
         server.close()
