@@ -252,7 +252,9 @@ def check_export(checks, tool, server):
         assert server.put("Group/g", group).status == 201
         assert exported(tool("export", "group", "--group", "g", "--type", "Patient")) == ["Patient/kept"]
         assert exported(tool("export", "since", "--since", "2999-01-01T00:00:00+01:00")) == []
-        assert "Practitioner" not in {f["type"] for f in tool("export", "all", "--patients")["files"]}
+        assert server.put("Location/unused", {"resourceType": "Location", "id": "unused"}).status == 201
+        exported = {f["type"] for f in tool("export", "all", "--patients")["files"]}
+        assert "Practitioner" in exported and "Location" not in exported, exported
     with checks.check("a cut download restarts, a short one leaves no file, and the job is deleted"):
         content, count = ndjson([patient("a"), patient("b")]).encode(), 2
 
