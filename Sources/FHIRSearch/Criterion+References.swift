@@ -51,6 +51,11 @@ extension SearchView {
                 filters = nil
                 break
             }
+            if target == "Patient" {
+                let ids = Set(hits.compactMap { ResourceKey($0.key)?.id })
+                let name = "\(parameter.type).\(parameter.code)"
+                chainedPatients[name] = chainedPatients[name]?.intersection(ids) ?? ids
+            }
             for hit in hits {
                 filters? +=
                     try referenceTest(parameter, to: hit.resource(in: self)).inexact.filters ?? []

@@ -45,6 +45,9 @@ package final class SearchView {
     /// Conditions on the other resources that the criteria parsed so far depend on.
     var dependencies: [DerivedGuard] = []
 
+    /// For the audit log: by reference parameter, the patients that all of its chains matched, where those were few.
+    package internal(set) var chainedPatients: [String: Set<String>] = [:]
+
     var patientRecordsByBase: [String: PatientRecords] = [:]
 
     private var retainedBytes = 0

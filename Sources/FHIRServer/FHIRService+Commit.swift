@@ -105,15 +105,19 @@ extension FHIRService {
     private func replacedVersions(of resources: [KeptResource]) async throws(FHIRFailure)
         -> [Bytes: (version: Revision, tree: JSONObject?)]
     {
-        let keys = resources.filter(\.needsStoredVersion).map(\.key)
+        let keys = resources.filter(\.needsStoredVersion).map { ($0.key, $0.isEdit) }
         guard !keys.isEmpty else { return [:] }
         return try await withView(linearizable: false) { view in
             var versions: [Bytes: (version: Revision, tree: JSONObject?)] = [:]
-            for key in keys {
+            for (key, isEdit) in keys {
                 guard let record = try view.reader.record(key) else { continue }
                 // A record that is damaged or is no resource can still be replaced.
                 let json = record.matchesChecksum ? try? JSONParser.parse(record.value) : nil
-                versions[key] = (record.modRevision, json?.object)
+                // An update inherits from two elements only, and may replace a much larger resource.
+                let members = json?.object?.members.filter {
+                    isEdit || $0.name == "meta" || $0.name == "channel"
+                }
+                versions[key] = (record.modRevision, members.map { JSONObject($0) })
             }
             return versions
         }

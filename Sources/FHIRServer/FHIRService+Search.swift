@@ -116,6 +116,16 @@ extension FHIRService {
         return values.isEmpty ? nil : Set(values.map(String.init)).sorted()
     }
 
+    /// A chain that selects a few patients, by name for example, asks about them even if nothing matches.
+    private func noteChained(in view: SearchView) {
+        guard let audit else { return }
+        var clues = PatientClues()
+        for ids in view.chainedPatients.values where ids.count <= limits.auditedCountPatientsMax {
+            for id in ids { clues.add(patient: id) }
+        }
+        audit.note(clues, isWrite: false)
+    }
+
     /// A count of a few patients' resources says something about those patients, however they were selected. A count over
     /// more is a statistic.
     private func noteCounted(_ count: Int, by search: Search, _ request: FHIRRequest) throws {
@@ -166,6 +176,7 @@ extension FHIRService {
             view.now = start?.now ?? view.now
             var unknown = selecting
             let search = try parse(view, &unknown)
+            noteChained(in: view)
             let codes = unknown.isEmpty ? [] : try view.parameterCodes(of: search.types)
             let warning = try IgnoredParameters(unknown, request.prefer, codes: codes).warning
             let ignored = Set(unknown)

@@ -257,7 +257,7 @@ extension FHIRService {
     /// The compares of a write with If-Match or If-None-Match. A precondition that is not met
     /// already fails here, with the entry's own answer; one that breaks until the transaction is
     /// applied makes it start over.
-    private func checked(
+    func checked(
         _ request: FHIRRequest, _ type: String, _ id: String
     ) async throws(FHIRFailure) -> [Compare] {
         let precondition = try Precondition(request)

@@ -10,9 +10,18 @@ extension FHIRService {
     ) async throws(FHIRFailure) -> FHIRAnswer {
         let resource = try Self.resource(try request.resource(), type: type, id: id)
         let precondition = try Precondition(request)
-        let committed = try await commit(
-            WriteSet(
-                compares: precondition.compares(resource.key), resources: [resource]), request)
+        let committed: Committed
+        do throws(FHIRFailure) {
+            committed = try await commit(
+                WriteSet(compares: precondition.compares(resource.key), resources: [resource]),
+                request)
+        } catch {
+            // A failed precondition outranks a fault in the content, as it does in a transaction.
+            if error.status == 400 || error.status == 422 {
+                _ = try await checked(request, type, id)
+            }
+            throw error
+        }
         guard committed.succeeded else { throw precondition.failure(type, id) }
         let isCreation = Self.isCreation(committed.applied.result.results.first)
         return written(isCreation ? 201 : 200, committed, request)

@@ -160,7 +160,7 @@ struct AuditCommand: AsyncParsableCommand {
             [AuditEntry.Kind] = []
         @Option(help: "A key that the request named, or that its range included.") var record:
             String?
-        @Option(help: "The ID of a FHIR Patient: any resource in that compartment.") var patient:
+        @Option(help: "The ID of a FHIR Patient: any request about that patient.") var patient:
             String?
         @Option(
             help: ArgumentHelp("From this time on.", valueName: "time"), transform: UTCTime.argument

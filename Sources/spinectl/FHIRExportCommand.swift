@@ -13,9 +13,9 @@ struct FHIRExportCommand: AsyncParsableCommand {
     var type: [String] = []
     @Option(help: "Only resources changed after this instant, such as 2025-01-31T00:00:00Z.")
     var since: String?
-    @Flag(help: "Only patients and the resources in their compartments.")
+    @Flag(help: "Only patients and the resources in their records.")
     var patients = false
-    @Option(help: "Only the members of the Group with this id, and their compartments.")
+    @Option(help: "Only the members of the Group with this id, and their records.")
     var group: String?
     @Argument(help: "Created if missing. It must not hold NDJSON files.")
     var directory: String

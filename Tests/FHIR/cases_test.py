@@ -175,8 +175,9 @@ def check_history_and_operations(checks, ward):
             path = next((path_of(link["url"]) for link in page["link"] if link["relation"] == "next"), None)
         assert sorted(found) == sorted(ids(json.loads(case("ward.json")))), found
     with checks.check("GET Patient/ben/$everything"):
+        # plan2 is filed by his NHS number.
         found = sorted(ids(ward.get("Patient/ben/$everything")))
-        assert found == ["ben", "high", "k2", "low", "open", "penicillin"], found
+        assert found == ["ben", "high", "k2", "low", "open", "penicillin", "plan2"], found
     with checks.check("GET ValueSet/$expand"):
         expansion = ward.get("ValueSet/$expand?url=http://hl7.org/fhir/ValueSet/name-use")["expansion"]
         assert sorted(item["code"] for item in expansion["contains"]) == [

@@ -90,7 +90,8 @@ import Testing
             return ""
         }
         if resource["resourceType"] == "Bundle" {
-            return (resource["entry"]?.array ?? []).map { summary($0["resource"]) }.joined()
+            return (resource["entry"]?.array ?? []).map { summary($0["resource"]) }.sorted()
+                .joined()
         }
         var (tree, meta) = (
             resource.object ?? JSONObject(), resource["meta"]?.object ?? JSONObject()
@@ -154,7 +155,7 @@ import Testing
                 let stored = try await fhir.get("Observation?_count=100").entries.compactMap {
                     $0["resource"]
                 }
-                lines.append(stored.map(summary).joined())
+                lines.append(stored.map(summary).sorted().joined())
                 let local = stored.filter {
                     $0["subject"]?["reference"]?.string?.hasPrefix("https://other.example") == false
                 }

@@ -104,6 +104,20 @@ import Testing
         }
     }
 
+    @Test func everythingHasOnlyCurrentVersions() async throws {
+        try await withIndexedFHIR({ $0.validation = .off }) { fhir in
+            try await fhir.store(
+                """
+                Patient/ada
+                Condition/misfiled 'subject':{'reference':'Patient/ada'}
+                List/l 'subject':{'reference':'Patient/ada/_history/2'},'entry':[{'item':{'reference':'Condition/misfiled/_history/3'}}]
+                Condition/misfiled 'subject':{'reference':'Patient/ben'}
+                Patient/ada 'active':true
+                """)
+            #expect(try await fhir.ids("Patient/ada/$everything") == "l ada")
+        }
+    }
+
     @Test func aPatientsAppIsNotAdvisedToWidenItsContext() async throws {
         try await withAccess { admin, _ in
             let app = admin.with("patient/Observation.rs", patient: "ada")
@@ -135,6 +149,7 @@ import Testing
                 ("GET Condition?encounter=e&code=HIV", "cy"),
                 ("GET Condition?patient.family=cole&_summary=count", "cy"),
                 ("GET Patient?_id=ben&_has:Condition:patient:code=HIV", "ben"),
+                ("GET Condition?patient.family=cole&code=HIV&_summary=count", "cy"),
                 ("GET Patient/ben/Condition", "ben"), ("GET Patient/nobody", "nobody"),
                 ("GET Condition?patient=ben&onset-date=soon", "ben"),
                 ("GET Patient/$export?patient=Patient/ben", "ben"),

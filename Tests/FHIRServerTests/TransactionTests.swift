@@ -308,7 +308,7 @@ extension FHIRReply {
     @Test func endlessConflictIsToldAsOne() async throws {
         try await withFHIR { fhir in
             _ = try await fhir.put("Patient/p", patient("p", identifier: ("urn:s", "1")))
-            let again = try #require(fhir.service.lastTxn)
+            let again = TxnRequest(success: try #require(fhir.service.lastTxn).success)
             for _ in 0...FHIRLimits().conflictRetriesMax {
                 fhir.service.interfere { _ = try? $0.apply(again) }
             }

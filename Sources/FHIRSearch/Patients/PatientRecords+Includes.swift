@@ -15,23 +15,21 @@ extension PatientRecords {
         for page: [Resource], of ids: Set<String>?, isListed: (String) -> Bool
     ) throws -> [Resource] {
         var seen = Set(page.map(\.position))
-        var examined: Set<LocalReference> = []
+        var examined: Set<Bytes> = []
         var (added, bytes) = ([Resource](), 0)
         var pending = page[...]
         while let source = pending.popFirst() {
             var targets = try canonicalTargets(of: source)
             for link in localTargets(in: source.node.json)
-            where link.type != "Subscription" && examined.insert(link).inserted {
+            where link.type != "Subscription" && examined.insert(link.key).inserted {
                 // A listed attachment is not read twice, since it may be large.
                 if isListed(link.type), RecordTypes.attachments.contains(link.type) { continue }
-                targets += try view.resolve(.reference(link), among: [], versioned: true)
+                // Not the version that a link names, which may be outdated or have been misfiled.
+                if let target = try view.resource(link.key) { targets.append(target) }
             }
             for target in targets where seen.insert(target.position).inserted {
                 if try isFiled(target.node, under: ids) {
-                    let isCurrent =
-                        try view.reader.positionedRecord(
-                            target.record.key, at: view.revision)?.position == target.position
-                    if isListed(target.key.type), isCurrent { continue }
+                    if isListed(target.key.type) { continue }
                 } else if try isOwnOrUnfiled(target, of: ids) {
                     pending.append(target)
                 } else {
