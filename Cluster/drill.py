@@ -258,7 +258,8 @@ class Story:
             raise ClusterError(f"the timeline names {actors} as the main authors of its outliers")
         search = self.team.run("audit", "search", "--repository", self.repository, *self.audit_trust, "--actor", actors[0], "--output", "json")
         # The search reports the versions that the attacker laid over the log's objects, and reads the locked originals.
-        problems = [line for line in search.stderr.splitlines() if not (self.server and "not a valid age file" in line)]
+        problems = [line for line in search.stderr.splitlines()
+                    if not (self.server and "not a valid age file" in line) and "were not audited" not in line]
         if not search.stdout or (search.returncode and problems):
             raise ClusterError(f"the search of the audit log failed: {problems[:5]}")
         entries = json.loads(search.stdout)

@@ -34,7 +34,27 @@ struct BundleIDs {
             return
         }
         let stored = try versions("\(type(probe))/\(earlier[probe] ?? "")")
-        if stored.map(Self.content).contains(Self.content(resource(probe))) { ids = earlier }
+        if stored.contains(where: { isImport($0, of: probe, under: earlier) }) { ids = earlier }
+    }
+
+    /// Whether a stored resource is the entry, with its links leading where they would under these ids. An equal resource
+    /// about someone else is not.
+    private func isImport(_ stored: JSONValue, of index: Int, under ids: [Int: String]) -> Bool {
+        guard Self.content(stored) == Self.content(resource(index)) else { return false }
+        let links = Set(
+            ReferenceResolver.links(in: stored).map { ReferenceResolver.unversioned($0.text) })
+        return ReferenceResolver.links(in: resource(index)).allSatisfy { link in
+            guard let target = targets[index][link.text] else {
+                // The server has replaced a conditional reference.
+                return link.text.contains("?")
+                    || links.contains(ReferenceResolver.unversioned(link.text))
+            }
+            if let id = ids[target] { return links.contains("\(type(target))/\(id)") }
+            // Only the server knows the id of an entry that is found by criteria.
+            let id = resource(target)["id"]?.string ?? ""
+            return criteria(target) != nil && !aliased[index].contains(link.text)
+                || links.contains("\(type(target))/\(id)") && !isPost(target)
+        }
     }
 
     /// The entry's resource with its new id, and with the links by sent ids replaced.

@@ -159,7 +159,9 @@ def check_identities(checks, tool, server):
                  bundle("batch", post(person("Elm", id="0"), ifNoneExist="family=Elm"),
                         post(observation("by-id", "Patient/0"))),
                  observation("by-id", "Patient/0") | {"id": "late"}]
-        tool("import", "-", stdin=ndjson(files))
+        # The equal Observation is stored first, under the id that release 0.2.0 would give those in the bundles.
+        tool("import", "-", stdin=ndjson(files[:2]))
+        tool("import", "-", stdin=ndjson(files[2:]))
         assert owners("by-id") == ["Cole", "Dale", "Elm", "Stored", "Stored"]
         twice = bundle("transaction", post(person("A", id="0")), post(person("B", id="0")),
                        post(observation("by-id", "Patient/0")))
