@@ -16,6 +16,8 @@ struct Probe: Hashable, Sendable {
         case linearizableRead = "linearizable_read"
         /// Not etcd's, and listed only while it fails.
         case drain
+        /// The same. The name is kube-apiserver's.
+        case shutdown
     }
 
     var checks: [Check]
@@ -52,7 +54,7 @@ extension HTTPStatusService {
                 if let why = await failure(of: check, isForLife: probe.isForLife, context) {
                     report += "[-]\(check.rawValue) failed: \(why)\n"
                     hasFailed = true
-                } else if check != .drain {
+                } else if check != .drain, check != .shutdown {
                     report += "[+]\(check.rawValue) ok\n"
                 }
             }
@@ -67,6 +69,7 @@ extension HTTPStatusService {
     private func failure(of check: Probe.Check, isForLife: Bool, _ context: RequestContext) async
         -> String?
     {
+        if check == .shutdown { return isShuttingDown() ? Self.shuttingDown : nil }
         if check == .drain {
             return store.health(context).isDrained ? "the member is drained for maintenance" : nil
         }
@@ -86,6 +89,7 @@ extension HTTPStatusService {
     }
 
     private static let catchesUp = "clients are served once it has caught up"
+    private static let shuttingDown = "the member is shutting down"
 
     /// Healthy: a linearizable read of every keyspace that serves clients succeeds, or with
     /// `serializable=true` one that asks nobody else. There must be no alarm either, but for those that
@@ -112,6 +116,7 @@ extension HTTPStatusService {
         }
         let isSerializable = Self.values(of: "serializable", in: query).first == "true"
         if !isSerializable, !servesClients() { return say(Self.catchesUp) }
+        if !isSerializable, isShuttingDown() { return say(Self.shuttingDown) }
         Task { say(await readFailure(linearizable: !isSerializable, context).map(Self.reason)) }
     }
 

@@ -13,15 +13,19 @@ package struct HTTPStatusService: Sendable {
     let store: any Store
     let gateway: JSONGateway?
     let servesClients: @Sendable () -> Bool
+    let isShuttingDown: @Sendable () -> Bool
 
     /// - Parameter servesClients: whether the clients' ports are open: a member is not ready before.
+    /// - Parameter isShuttingDown: whether they are about to close.
     package init(
         store: any Store, gateway: JSONGateway? = nil,
-        servesClients: @escaping @Sendable () -> Bool = { true }
+        servesClients: @escaping @Sendable () -> Bool = { true },
+        isShuttingDown: @escaping @Sendable () -> Bool = { false }
     ) {
         self.store = store
         self.gateway = gateway
         self.servesClients = servesClients
+        self.isShuttingDown = isShuttingDown
     }
 
     package var handler: HTTP1Handler {

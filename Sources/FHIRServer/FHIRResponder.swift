@@ -41,6 +41,12 @@ struct FHIRResponder: HTTPResponder {
     }
 
     func respond(to request: Request, context: Context) async throws -> Response {
+        var response = await dispatch(request, context: context)
+        if service.settings.isShuttingDown() { response.headers[.connection] = "close" }
+        return response
+    }
+
+    private func dispatch(_ request: Request, context: Context) async -> Response {
         let client = SocketConnection(
             channel: context.channel, isSecure: service.settings.security != nil)
         if let rejection = rejectionByOrigin(of: request, from: client) { return rejection }

@@ -16,6 +16,8 @@ package struct FHIRServerSettings: Sendable {
     package var baseURL: String?
     /// Shared by all bases of a process.
     package var memberOrigins = MemberOrigins()
+    /// While true, responses ask the client to close its connection, so that a load balancer can move it.
+    package var isShuttingDown: @Sendable () -> Bool = { false }
     /// This base's URL at each member.
     var memberBases: [String] { memberOrigins.all.map { "\($0)/\(mount)" } }
     package var cors = CORSPolicy()

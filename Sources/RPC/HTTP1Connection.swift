@@ -30,6 +30,7 @@ final class HTTP1Connection: ChannelInboundHandler {
     private let sending: MemoryReservation
     private let handler: HTTP1Handler?
     private let certificateName: String?
+    private let allowsKeepAlive: @Sendable () -> Bool
     private var state = State.idle
     private var isDraining = false
     /// Of the request that is being answered.
@@ -39,8 +40,9 @@ final class HTTP1Connection: ChannelInboundHandler {
 
     init(
         settings: RPCServerSettings, channel: any Channel, certificateName: String?,
-        handler: HTTP1Handler?
+        handler: HTTP1Handler?, allowsKeepAlive: @escaping @Sendable () -> Bool = { true }
     ) {
+        self.allowsKeepAlive = allowsKeepAlive
         self.certificateName = certificateName
         self.settings = settings
         self.handler = handler
@@ -241,7 +243,7 @@ final class HTTP1Connection: ChannelInboundHandler {
     ) {
         // HTTP/1.0 knows no chunks: there the end of the connection ends the body.
         let hasLength = response.stream == nil || head.version != .http1_0
-        let keepAlive = keepAlive && !isDraining && hasLength
+        let keepAlive = keepAlive && !isDraining && hasLength && allowsKeepAlive()
         var headers = HTTPHeaders()
         for (name, value) in response.headers { headers.add(name: name, value: value) }
         if response.stream == nil {

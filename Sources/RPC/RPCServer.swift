@@ -47,6 +47,7 @@ package final class RPCServer: Sendable {
     private let group: any EventLoopGroup
     private let logger: Logger
     private let state = Mutex(State())
+    private let isShutdownAnnounced = Atomic(false)
     private let allClosed = ConnectionCount()
 
     /// - Parameters:
@@ -163,6 +164,13 @@ package final class RPCServer: Sendable {
                 logger.error("a connection within the process failed: \(ErrorText.describe(error))")
             }
         return client
+    }
+
+    /// Fails the health checks and ends each HTTP/1.1 connection after its next response, but keeps serving. A load
+    /// balancer of TCP connections can move a client only when it reconnects.
+    package func announceShutdown() {
+        health.setAll(serving: false)
+        isShutdownAnnounced.store(true, ordering: .relaxed)
     }
 
     /// Stops accepting, sends GOAWAY, lets open calls finish for at most `grace`, then closes
@@ -285,7 +293,8 @@ package final class RPCServer: Sendable {
         try pipeline.addHandler(
             HTTP1Connection(
                 settings: settings, channel: channel, certificateName: certificateName,
-                handler: http1))
+                handler: http1,
+                allowsKeepAlive: { !self.isShutdownAnnounced.load(ordering: .relaxed) }))
         if state.withLock({ $0.isStopping }) {
             channel.pipeline.fireUserInboundEventTriggered(HTTP1Connection.DrainEvent())
         }

@@ -15,7 +15,7 @@ import WebConsole
 
 /// The client port: etcd's services and recovery over gRPC, and the status pages over HTTP/1.1.
 struct ClientListeners {
-    private let servers: [RPCServer]
+    let servers: [RPCServer]
     /// Serves this process alone: what JSON requests, locks and elections are made of.
     private let inner: RPCServer
     /// Serves the calls that other members forward over the peer port.
@@ -30,7 +30,7 @@ struct ClientListeners {
     static func start(
         node: Node, store direct: any Store, access: AccessController, urls: [HostPort],
         security: ServerSecurity?, origins: OriginPolicy, console: ConsoleSettings?,
-        eventLoops: MultiThreadedEventLoopGroup, logger: Logger
+        delay: ShutdownDelay, eventLoops: MultiThreadedEventLoopGroup, logger: Logger
     ) async throws -> ClientListeners {
         let store = SecuredStore(access)
         let archive = ArchiveClient(store: direct) {
@@ -100,7 +100,8 @@ struct ClientListeners {
             gates: store.gates, group: eventLoops, logger: logger)
         node.forwarding.serve(with: forwarded)
         let status = HTTPStatusService(
-            store: direct, gateway: JSONGateway(client: local, origins: origins))
+            store: direct, gateway: JSONGateway(client: local, origins: origins),
+            isShuttingDown: { delay.hasBegun })
         let http1 = ConsoleService(console, access: access, direct: direct, backups: scheduler)
             .handler(before: status.handler)
         var servers: [RPCServer] = []

@@ -64,11 +64,15 @@ final class ServiceManager: Sendable {
         }
     }
 
-    func stopping(_ status: String) {
+    /// - Parameter delay: the shutdown delay, which must not count against the stop's timeout.
+    func stopping(_ status: String, after delay: Duration = .zero) {
         state.withLock { state in
             guard !state.isStopping else { return }
             (state.isStarting, state.isStopping) = (false, true)
             send("STOPPING=1", status: status, &state)
+            guard delay > .zero else { return }
+            let microseconds = Int(delay / .microseconds(1)) + Self.extensionMicroseconds
+            send("EXTEND_TIMEOUT_USEC=\(microseconds)", status: status, &state)
         }
     }
 

@@ -104,6 +104,11 @@ struct Spined: AsyncParsableCommand {
             "Keep the data of a quarantined member for an operator, instead of deleting it and rejoining."
     )
     var noSelfRebuild = false
+    @Option(
+        help:
+            "How long to keep serving after SIGTERM or SIGINT while health checks fail, so that load balancers move clients away; such as 15s. A second signal ends the delay."
+    )
+    var shutdownDelay = "0s"
     @OptionGroup var log: LogOptions
     @OptionGroup var accessOptions: AccessOptions
     @OptionGroup var console: ConsoleOptions
@@ -173,6 +178,7 @@ struct Spined: AsyncParsableCommand {
                     + "\(range.upperBound)")
         }
         configuration.logBytesKept = logBytesKept
+        let delay = try ShutdownDelay(flag: shutdownDelay)
         try limits.apply(to: &configuration)
         let keyReloads = try await encryption.apply(to: &configuration)
         let isSecure = !clientSecurity.certFile.isEmpty
@@ -240,29 +246,36 @@ struct Spined: AsyncParsableCommand {
         defer { reloading?.cancel() }
         node.addCertificateMetrics(client: clientPort)
         let stop = signals.first { signal in
-            if signal != 0 { manager.stopping("Stopping") }
+            // A member that was removed cannot serve, so it stops without the delay.
+            if signal != 0 {
+                manager.stopping("Stopping", after: delay.duration)
+                await delay.run(until: signals, logger: logger)
+            }
             node.stopWaiting()
         }
         let store = NodeStore(node)
         let status = try await StatusListeners.start(
             node: node, store: store, urls: metricsURLs, security: clientPort,
-            eventLoops: eventLoops,
-            logger: logger)
+            delay: delay, eventLoops: eventLoops, logger: logger)
         await manager.catchingUp(isJoining: isJoining) { await node.caughtUp() }
         let access = try await accessOptions.start(node: node, store: store, logger: logger)
         var fhirSettings = fhirOptions.settings
         fhirSettings.origins = origins.policy(
             node, access: access, fhirBaseURL: fhirSettings.baseURL)
         fhirSettings.memory = node.configuration.processLimits.memory
+        fhirSettings.isShuttingDown = { delay.hasBegun }
         let clients = try await ClientListeners.start(
             node: node, store: store, access: access, urls: configuration.clientListeners,
             security: clientPort, origins: fhirSettings.origins,
             console: console.settings(fhir: fhirSettings, verifier: verifier),
-            eventLoops: eventLoops, logger: logger)
+            delay: delay, eventLoops: eventLoops, logger: logger)
         let fhir = try await FHIRListeners.start(
             node: node, store: store, access: access, verifier: verifier, urls: fhirURLs,
             settings: fhirSettings,
             security: fhirPort, logger: logger)
+        delay.clientsAreServed { [servers = clients.servers] in
+            for server in servers { server.announceShutdown() }
+        }
         status.clientsAreServed()
         manager.ready("Serving clients as member \(node.id) (\(name))")
         logger.info(

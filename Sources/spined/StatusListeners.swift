@@ -25,12 +25,12 @@ final class StatusListeners: Sendable {
 
     static func start(
         node: Node, store: any Store, urls: [HostPort], security: ServerSecurity?,
-        eventLoops: MultiThreadedEventLoopGroup, logger: Logger
+        delay: ShutdownDelay, eventLoops: MultiThreadedEventLoopGroup, logger: Logger
     ) async throws(ConfigurationError) -> StatusListeners {
         let readiness = Readiness()
-        let service = HTTPStatusService(store: store) {
-            readiness.servesClients.load(ordering: .relaxed)
-        }
+        let service = HTTPStatusService(
+            store: store, servesClients: { readiness.servesClients.load(ordering: .relaxed) },
+            isShuttingDown: { delay.hasBegun })
         var servers: [RPCServer] = []
         for url in urls {
             let server = RPCServer(

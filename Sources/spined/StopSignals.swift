@@ -23,11 +23,21 @@ struct StopSignals {
     }
 
     /// Waits for the first request and runs `then`. The task's value is the signal, or 0 for `raise`.
-    func first(then: @escaping @Sendable (Int32) -> Void) -> Task<Int32, Never> {
+    func first(then: @escaping @Sendable (Int32) async -> Void) -> Task<Int32, Never> {
         Task { [stream = requests.stream] in
             let signal = await stream.first { _ in true } ?? SIGTERM
-            then(signal)
+            await then(signal)
             return signal
         }
+    }
+
+    /// Waits for a further request, for at most `limit`.
+    func next(within limit: Duration) async {
+        let timer = Task { [raise] in
+            try await Task.sleep(for: limit)
+            raise()
+        }
+        _ = await requests.stream.first { _ in true }
+        timer.cancel()
     }
 }

@@ -15,7 +15,8 @@ import Testing
     private static func ask(
         _ node: Node, _ path: String, _ query: String? = nil, servesClients: Bool = true
     ) async -> Answer {
-        let handler = HTTPStatusService(store: NodeStore(node)) { servesClients }.handler
+        let handler = HTTPStatusService(store: NodeStore(node), servesClients: { servesClients })
+            .handler
         let response: HTTP1Response = await withCheckedContinuation { continuation in
             handler(HTTP1Request(method: "GET", path: path, query: query)) {
                 continuation.resume(returning: $0)
