@@ -24,6 +24,7 @@
 #include <rocksdb/write_buffer_manager.h>
 
 #include <algorithm>
+#include <atomic>
 #include <chrono>
 #include <cstdlib>
 #include <cstring>
@@ -236,6 +237,9 @@ struct rocksdb_shim_db {
     std::shared_ptr<BackgroundErrors> errors;
     /// Shared by writes and flushes, which can switch memtables; exclusive during an ingestion.
     std::shared_mutex memtable_switch;
+    /// Calls of `rocksdb_shim_compact_range` that have not returned.
+    std::atomic<int> manual_compactions{0};
+    std::atomic<bool> is_compaction_cancelled{false};
     /// What `close` must release, guarded by the mutex.
     std::mutex mutex;
     std::unordered_set<rocksdb_shim_view *> views;
@@ -436,6 +440,42 @@ rocksdb_shim_status rocksdb_shim_flush(rocksdb_shim_db *db, bool others_write) {
     options.allow_write_stall = true;
     std::shared_lock<std::shared_mutex> lock(db->memtable_switch);
     return make_status(db->db->Flush(options));
+}
+
+uint64_t rocksdb_shim_sequence(rocksdb_shim_db *db) { return db->db->GetLatestSequenceNumber(); }
+
+bool rocksdb_shim_has_view_before(rocksdb_shim_db *db, uint64_t sequence) {
+    std::lock_guard<std::mutex> guard(db->mutex);
+    return std::any_of(db->views.begin(), db->views.end(), [&](const rocksdb_shim_view *view) {
+        return view->snapshot->GetSequenceNumber() < sequence;
+    });
+}
+
+rocksdb_shim_status rocksdb_shim_compact_range(
+    rocksdb_shim_db *db, const void *lower, size_t lower_count, const void *upper,
+    size_t upper_count) {
+    Status status = db->errors->first();
+    if (!status.ok()) return make_status(status);
+    rocksdb::CompactRangeOptions options;
+    // Rows that reached the last level under a view stay there otherwise, beside their tombstone.
+    options.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForceOptimized;
+    // Its flush would wait for compactions that may themselves wait for free space. That flush needs no
+    // `memtable_switch`: an ingestion blocks all writes, so the next memtable stays empty.
+    options.allow_write_stall = true;
+    const Slice begin = slice(lower, lower_count), end = slice(upper, upper_count);
+    ++db->manual_compactions;
+    status = db->is_compaction_cancelled ? Status::Incomplete(Status::kManualCompactionPaused)
+                                         : db->db->CompactRange(options, &begin, &end);
+    --db->manual_compactions;
+    return make_status(status);
+}
+
+void rocksdb_shim_cancel_compact_range(rocksdb_shim_db *db) {
+    db->is_compaction_cancelled = true;
+    if (db->manual_compactions == 0) return;
+    // RocksDB waits for the compaction, which may be waiting for free space.
+    if (db->room) db->room->end_waiting();
+    db->db->DisableManualCompaction();
 }
 
 rocksdb_shim_status rocksdb_shim_table_new(

@@ -167,6 +167,20 @@ rocksdb_shim_status rocksdb_shim_write(rocksdb_shim_db *db, rocksdb_shim_batch *
 /// - others_write: merging goes first where one table more would make them wait.
 rocksdb_shim_status rocksdb_shim_flush(rocksdb_shim_db *db, bool others_write);
 
+/// The sequence number of the last write.
+uint64_t rocksdb_shim_sequence(rocksdb_shim_db *db);
+
+/// Whether a view is open that does not see the write with this sequence number.
+bool rocksdb_shim_has_view_before(rocksdb_shim_db *db, uint64_t sequence);
+
+/// Rewrites the tables of all levels that overlap the range, and returns when that is done.
+rocksdb_shim_status rocksdb_shim_compact_range(
+    rocksdb_shim_db *db, const void *lower, size_t lower_count, const void *upper,
+    size_t upper_count);
+
+/// Makes running and later calls of `rocksdb_shim_compact_range` fail. For a database that is about to close.
+void rocksdb_shim_cancel_compact_range(rocksdb_shim_db *db);
+
 /// A table file that is written beside the database, to be ingested.
 typedef struct rocksdb_shim_table rocksdb_shim_table;
 
