@@ -86,6 +86,7 @@ alert-runbook    full  second  Tests/Monitoring/runbook_test.py
 members          full  second  Tests/Clients/member_test.py
 replacement      full  second  Tests/Durability/replacement_test.py
 keyspaces        test  second  Tests/Keyspaces/placement_test.py
+recreation       full  first   Tests/Keyspaces/recreation_test.py
 keyspace-access  full  first   Tests/Keyspaces/access_test.py
 keyspace-backups full  second  Tests/Recovery/keyspaces_test.py
 fhir-bases       full  first   Tests/Keyspaces/fhir_bases_test.py

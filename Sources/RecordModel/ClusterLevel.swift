@@ -11,7 +11,7 @@ package struct ClusterLevel: Hashable, Comparable, Sendable, CustomStringConvert
     package static let one = ClusterLevel(1)
     /// Adds restores that skip a range of revisions, the derived index, actors and expunges.
     package static let two = ClusterLevel(2)
-    /// Adds version 3 of the FHIR index's terms.
+    /// Adds version 3 of the FHIR index's terms, and keyspaces that start above the revisions of deleted ones.
     package static let three = ClusterLevel(3)
     /// The highest level that this program supports.
     package static let latest = three

@@ -1,8 +1,9 @@
 import Primitives
 
-/// The revisions that restores have skipped in a keyspace. The source of a recovery point may have
-/// issued them after the point, so a client that presents one has seen a history that this cluster
-/// does not have. They are independent of the compaction floor: history below a gap stays readable.
+/// The revisions that a keyspace has skipped. The source of a recovery point may have issued them after
+/// the point, or a deleted keyspace of the same name before its deletion. A client that presents one has
+/// seen a history that this keyspace does not have. They are independent of the compaction floor: history
+/// below a gap stays readable.
 ///
 /// Invariant: the gaps are in ascending order and do not overlap; there are at most `gapsMax`.
 package struct SkippedRevisions: Hashable, Sendable {
@@ -39,6 +40,12 @@ package struct SkippedRevisions: Hashable, Sendable {
         self.gaps = gaps
     }
 
+    /// The gap of a keyspace whose first write follows `start`, because an earlier keyspace with its name may have
+    /// issued the revisions below. None if `start` is `Revision.initial`.
+    package init(before start: Revision) {
+        gaps = start > .initial ? [Gap(point: .initial, resumed: start)] : []
+    }
+
     package var isEmpty: Bool { gaps.isEmpty }
 
     /// The lowest current revision that a keyspace with these gaps can have.
@@ -47,6 +54,13 @@ package struct SkippedRevisions: Hashable, Sendable {
     /// If `revision` was skipped, the first valid revision after it; otherwise nil.
     package func resumption(after revision: Revision) -> Revision? {
         gaps.first { $0.point < revision && revision < $0.resumed }?.resumed
+    }
+
+    /// Like `resumption(after:)`, for the position at which a watch or feed starts. A client that has seen the keyspace
+    /// empty starts at revision 2. It has received no change, so it may cross a gap that begins there.
+    package func resumption(startingAt position: VersionPosition) -> Revision? {
+        let isFirst = position == VersionPosition(revision: Revision.initial.next, subRevision: 0)
+        return isFirst ? nil : resumption(after: position.revision)
     }
 
     /// The revision `count` changes before `revision`, not counting gaps. It may be negative.

@@ -41,6 +41,13 @@ struct AppliedState: Hashable, Sendable {
     /// Where the history floor stands when nobody has set a retention, or a hold.
     var impliedHistoryFloor: Revision { keyspace.retainsAllVersions ? .none : compactRevision }
 
+    /// The gaps that requests are checked against. An empty keyspace has not skipped to its start revision yet, but
+    /// rejects the revisions below it already.
+    func gaps(startRevision: Revision) -> SkippedRevisions {
+        revision == .initial && refusal == nil
+            ? SkippedRevisions(before: startRevision) : skippedRevisions
+    }
+
     /// Reads and writes are refused with it while a restore has begun and not been activated, or a transfer is loading.
     var refusal: CommandRefusal? {
         if transfer.phase == .loading { return .closed }

@@ -27,6 +27,12 @@ extension RecordReader {
         restoreProgress.phase == .none ? .none : skippedRevisions.end
     }
 
+    /// Whether the records have come through a restore, here or at a mirror's source. The gap before the first write of
+    /// a re-created keyspace is no sign of one.
+    package var hasRestoredRecords: Bool {
+        restoreMark > .none || skippedRevisions.gaps.contains { $0.point > .initial }
+    }
+
     /// - Parameter leases: the leases to include; nil for all of them.
     package func metadata(leases: [Lease]? = nil) throws(RecordReadFailure) -> KeyspaceMetadata {
         let status = try retentionStatus()

@@ -9,7 +9,11 @@ extension RecordReader {
         if read.from.revision < historyFloor {
             throw .refused(.compacted(floor: historyFloor))
         }
-        if read.isClientPosition { try shard.refuseSkipped(read.from.revision) }
+        if read.isClientPosition,
+            let resumed = shard.skippedRevisions.resumption(startingAt: read.from)
+        {
+            throw .refused(.compacted(floor: resumed))
+        }
         return try reading { () throws(RecordStoreError) in try changes(read, shard) }
     }
 

@@ -20,6 +20,11 @@ extension RecordReader {
     /// Refuses a revision that cannot be read: in the future, compacted, or skipped by a restore.
     package func checkReadable(_ past: Revision) throws(RecordReadFailure) {
         try check(past)
+        try refuseSkipped(past)
+    }
+
+    /// Refuses a revision that a client has from the source of a restore, or from a deleted keyspace of this name.
+    package func refuseSkipped(_ past: Revision) throws(RecordReadFailure) {
         try shard().refuseSkipped(past)
     }
 

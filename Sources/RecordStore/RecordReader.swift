@@ -11,6 +11,7 @@ package struct RecordReader: Sendable {
     let engine: any StorageEngine
     let layout: KeyLayout
     private let state: AppliedState
+    private let startRevision: Revision
     let counter: KeyCounter
     /// `RecordStore.generation` of what is read.
     package let generation: UInt64
@@ -21,13 +22,15 @@ package struct RecordReader: Sendable {
 
     /// - Parameter epoch: of `keyCounts`, asked for before the view was made.
     init(
-        view: any ReadView, of engine: any StorageEngine, layout: KeyLayout, generation: UInt64,
+        view: any ReadView, of engine: any StorageEngine, layout: KeyLayout,
+        startRevision: Revision, generation: UInt64,
         _ keyCounts: SharedKeyCounts,
         epoch: UInt64
     ) throws(RecordStoreError) {
         self.view = view
         self.engine = engine
         self.layout = layout
+        self.startRevision = startRevision
         self.generation = generation
         state = try AppliedState.load(from: view, layout)
         counter = KeyCounter(keyCounts, epoch: epoch, view, at: state.appliedIndex)
@@ -67,7 +70,7 @@ package struct RecordReader: Sendable {
         ShardView(
             layout: layout, tables: tables, counter: counter, revision: state.revision,
             compactRevision: state.compactRevision, historyFloor: state.historyFloor,
-            skippedRevisions: state.skippedRevisions, isAwaited: isAwaited)
+            skippedRevisions: state.gaps(startRevision: startRevision), isAwaited: isAwaited)
     }
 
     /// etcd's Range. `count` is of all keys of the range, whatever the limit: the first that asks walks

@@ -11,6 +11,9 @@ import Synchronization
 package final class RecordStore: Sendable {
     package let group: GroupID
     package let keyspace: KeyspaceID
+    /// The first write gets the revision after this one. Until then the keyspace is at `Revision.initial`, so that a
+    /// restore or a transfer can fill it with revisions of its own.
+    package let startRevision: Revision
 
     let engine: any StorageEngine
     let layout: KeyLayout
@@ -33,17 +36,20 @@ package final class RecordStore: Sendable {
     /// Takes up where the engine's `applied` row of the group stands, or at nothing.
     ///
     /// - Parameters:
+    ///   - startRevision: the same for all replicas of the group, at every start.
     ///   - limits: what entries of this level mean. Others than the default are for tests:
     ///     replicas of a group must have the same.
     ///   - counting: of this replica alone.
     package init(
         engine: any StorageEngine, group: GroupID, keyspace: KeyspaceID,
+        startRevision: Revision = .initial,
         limits: CommandLimits = .first, counting: KeyCountLimits = KeyCountLimits()
     ) throws(RecordStoreError) {
         self.limits = limits
         self.engine = engine
         self.group = group
         self.keyspace = keyspace
+        self.startRevision = startRevision
         layout = KeyLayout(group: group, keyspace: keyspace)
         let view = try storage { () throws(StorageError) in try engine.makeReadView() }
         let state = try AppliedState.load(from: view, layout)
@@ -175,7 +181,7 @@ package final class RecordStore: Sendable {
         let writer = ShardWriter(
             layout: layout, view: view,
             counter: KeyCounter(keyCounts, epoch: epoch, view, at: before.appliedIndex),
-            state: before, limits: limits, capturing: capturing)
+            state: before, startRevision: startRevision, limits: limits, capturing: capturing)
         var applied: [AppliedEntry] = []
         applied.reserveCapacity(fresh.count)
         var marks: [DigestMark] = []
@@ -262,7 +268,8 @@ package final class RecordStore: Sendable {
             try once ? engine.makeReadOnceView() : engine.makeReadView()
         }
         return try RecordReader(
-            view: view, of: engine, layout: layout, generation: generation, keyCounts, epoch: epoch)
+            view: view, of: engine, layout: layout, startRevision: startRevision,
+            generation: generation, keyCounts, epoch: epoch)
     }
 }
 

@@ -20,7 +20,7 @@ extension ShardWriter {
         _ batch: RecordBatch, at timestamp: HybridTimestamp
     ) throws(RecordStoreError) -> PlannedBatch {
         let before = shard
-        let revision = state.revision.next
+        let revision = nextRevision
         var room = limits.changeBytesMax
         var receipts: [WriteReceipt] = []
         var changes: [PlannedBatch.Change] = []
@@ -67,7 +67,7 @@ extension ShardWriter {
     /// What the batch's answer says, if `perform` is called next.
     func answer(to plan: PlannedBatch, at timestamp: HybridTimestamp) -> BatchAnswer {
         BatchAnswer(
-            revision: plan.changes.isEmpty ? state.revision : state.revision.next,
+            revision: plan.changes.isEmpty ? state.revision : nextRevision,
             timestamp: timestamp, outcome: plan.outcome)
     }
 

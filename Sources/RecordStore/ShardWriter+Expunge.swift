@@ -26,7 +26,7 @@ extension ShardWriter {
 
         // Also for a key that was already deleted: a watcher or the archive may have its put and not yet
         // its deletion.
-        state.revision = state.revision.next
+        advanceRevision()
         install(
             RecordVersion(
                 key: key, modRevision: state.revision, subRevision: 0, timestamp: timestamp,

@@ -7,8 +7,8 @@ import StorageEngine
 ///
 /// Invariants, after each entry:
 /// 1. `state.appliedIndex` is the entry's index.
-/// 2. The revision has risen by one if anything changed through an operation or an expunge. Only a restore or a
-///    transfer moves it otherwise.
+/// 2. The revision has risen by one if anything changed through an operation or an expunge. Only a restore, a
+///    transfer or the first write after a start revision moves it otherwise.
 /// 3. A refused command has left nothing pending, and nothing in the state but index, term, stamp
 ///    and digest of the entry.
 final class ShardWriter {
@@ -17,6 +17,7 @@ final class ShardWriter {
     private let counter: KeyCounter
     let pending: PendingWrites
     var state: AppliedState
+    private let startRevision: Revision
     /// What watchers are to be told; nil when nobody watches.
     var changes: ShardChanges?
     /// What the entry in hand has done to leases so far.
@@ -43,11 +44,12 @@ final class ShardWriter {
 
     init(
         layout: KeyLayout, view: any ReadView, counter: KeyCounter, state: AppliedState,
-        limits: CommandLimits, capturing: Bool = false
+        startRevision: Revision = .initial, limits: CommandLimits, capturing: Bool = false
     ) {
         self.layout = layout
         self.counter = counter
         self.state = state
+        self.startRevision = startRevision
         self.limits = limits
         changeRoom = limits.changeBytesMax
         answerRoom = AnswerRoom(limits.answers)
@@ -211,9 +213,19 @@ final class ShardWriter {
     var shard: ShardView {
         ShardView(
             layout: layout, tables: tables, counter: counter,
-            revision: changeCount == 0 ? state.revision : state.revision.next,
+            revision: changeCount == 0 ? state.revision : nextRevision,
             compactRevision: state.compactRevision, historyFloor: state.historyFloor,
-            skippedRevisions: state.skippedRevisions)
+            skippedRevisions: state.gaps(startRevision: startRevision))
+    }
+
+    /// The revision of the next change.
+    var nextRevision: Revision {
+        (state.revision == .initial ? startRevision : state.revision).next
+    }
+
+    func advanceRevision() {
+        state.skippedRevisions = state.gaps(startRevision: startRevision)
+        state.revision = nextRevision
     }
 
     /// What `body` changes is one change of the shard, at one revision, whatever its size: the end of
@@ -224,7 +236,7 @@ final class ShardWriter {
         changeCount = 0
         changeRoom = .max
         let result = try body()
-        if changeCount > 0 { state.revision = state.revision.next }
+        if changeCount > 0 { advanceRevision() }
         changeCount = 0
         return result
     }
@@ -255,7 +267,7 @@ final class ShardWriter {
             walk = path
             result = .txn(try perform(txn, &walk, at: timestamp))
         }
-        if changeCount > 0 { state.revision = state.revision.next }
+        if changeCount > 0 { advanceRevision() }
         changeCount = 0
         return result
     }
@@ -309,7 +321,7 @@ final class ShardWriter {
         if previous == nil, request.ignoresValue || request.ignoresLease {
             throw .refused(.keyNotFound)
         }
-        let revision = state.revision.next
+        let revision = nextRevision
         let lease = request.ignoresLease ? previous?.record.lease ?? 0 : request.lease
         let record = Record(
             key: request.key,
@@ -398,7 +410,7 @@ final class ShardWriter {
         guard changeRoom >= 0 else { throw changeTooLarge }
         install(
             RecordVersion(
-                key: key, modRevision: state.revision.next, subRevision: changeCount,
+                key: key, modRevision: nextRevision, subRevision: changeCount,
                 timestamp: timestamp, kind: kind, actor: actor),
             over: previous)
         try reading { () throws(RecordStoreError) in
@@ -406,7 +418,7 @@ final class ShardWriter {
                 key,
                 new: new == nil
                     ? nil
-                    : VersionPosition(revision: state.revision.next, subRevision: changeCount),
+                    : VersionPosition(revision: nextRevision, subRevision: changeCount),
                 at: timestamp, over: previous)
         }
         changeCount += 1

@@ -97,7 +97,21 @@ final class FeedStream: RPCStreamHandler, ChangeObserver {
         if !isOpen { progress.cancel() }
         // Says where it begins, so that who loses the call can go on.
         write(Spine_V1_FeedResponse([], next: read.from))
-        goOn()
+        guard newest == .initial, read.isClientPosition, context.located.isPlaced else {
+            return goOn()
+        }
+        // The position may be from a deleted keyspace of this name, and no write may come to wake the feed.
+        store.read(.feed, authorized) { [self] result in
+            do throws(RecordReadFailure) {
+                if case .success(let reader) = result { _ = try reader.changes(read) }
+            } catch {
+                if case .refused(let refusal) = error, case .compacted = refusal {
+                    return end(EtcdError(following: refusal, from: read.from.revision))
+                }
+                // Any other failure is reported by the read that follows the first write.
+            }
+            goOn()
+        }
     }
 
     func receivedHalfClose() {

@@ -123,11 +123,7 @@ extension RecordsService {
             // A page without values may still read a thousand large versions.
             call.scan(result.map { $0.0 }, context, store) {
                 reader throws(RecordReadFailure) -> Spine_V1_HistoryResponse in
-                if let below,
-                    let resumed = reader.skippedRevisions.resumption(after: below.revision)
-                {
-                    throw .refused(.compacted(floor: resumed))
-                }
+                if let below { try reader.refuseSkipped(below.revision) }
                 let page = try reader.history(
                     of: key, below: below, limit: size.count, bytesMax: size.bytes, parts)
                 var response = Spine_V1_HistoryResponse()

@@ -142,6 +142,8 @@ package struct Resharding {
     private static func point(of pages: [TransferPage]) -> RestoreCommand.Point {
         var point = pages[0].point
         for other in pages.dropFirst() {
+            // A shard without writes has not skipped to its start revision yet.
+            if point.revision == .initial { point.skippedRevisions = other.point.skippedRevisions }
             point.revision = max(point.revision, other.revision)
             #if PlantedBugs
                 if PlantedBug.active == .mergeTakesOneRevision {
@@ -150,6 +152,7 @@ package struct Resharding {
             #endif
             point.compactRevision = max(point.compactRevision, other.point.compactRevision)
             point.historyFloor = min(pages[0].floor, other.floor)
+            guard other.revision > .initial else { continue }
             let common = point.skippedRevisions.gaps.flatMap { own in
                 other.point.skippedRevisions.gaps.map {
                     SkippedRevisions.Gap(

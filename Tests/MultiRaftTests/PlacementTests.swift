@@ -120,6 +120,18 @@ import Testing
         #expect(isRemoved != stays)
     }
 
+    @Test func aStartRevisionNeedsVersionTwo() throws {
+        var placement = Placement(
+            name: "rx", group: GroupID(0x8000_0007), on: [NodeID(10)], revision: 2)
+        let plain = placement.encoded()
+        placement.startRevision = 0x0102
+        #expect(placement.encoded() == [2] + plain.dropFirst() + [2, 1, 0, 0, 0, 0, 0, 0])
+        #expect(try Placement(decoding: placement.encoded()) == placement)
+        #expect(throws: DecodingFailure.self) {
+            try Placement(decoding: [2] + plain.dropFirst() + [1, 0, 0, 0, 0, 0, 0, 0])
+        }
+    }
+
     @Test func aRecordDecodesOnlyWhole() throws {
         var placement = Placement(
             name: "rx", group: GroupID(0x8000_0007), on: [NodeID(10)], revision: 2)

@@ -64,11 +64,13 @@ final class Shard {
 
     init(
         _ keyspace: KeyspaceID = .default, engine: MemoryEngine = MemoryEngine(),
-        limits: CommandLimits = .first, counting: KeyCountLimits = KeyCountLimits()
+        startRevision: Revision = .initial, limits: CommandLimits = .first,
+        counting: KeyCountLimits = KeyCountLimits()
     ) throws {
         self.engine = engine
         store = try RecordStore(
-            engine: engine, group: keyspace.group, keyspace: keyspace, limits: limits,
+            engine: engine, group: keyspace.group, keyspace: keyspace, startRevision: startRevision,
+            limits: limits,
             counting: counting)
     }
 

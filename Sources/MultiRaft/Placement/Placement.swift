@@ -46,6 +46,9 @@ package struct Placement: Hashable, Sendable {
     package var replicas: [Replica]
     /// The record stays until every node has erased its replica, so that a new keyspace of this name meets none.
     package var isDeleted = false
+    /// The keyspace's first write gets the next revision. It is above 1 if the name may have been used before, which
+    /// needs cluster level 3.
+    package var startRevision: UInt64 = 1
 
     /// - Parameter revision: of group 0, which makes the replicas' IDs unique.
     /// - Parameter wanted: nil for as many as there are nodes.
@@ -96,10 +99,11 @@ package struct Placement: Hashable, Sendable {
 
 extension Placement {
     private static let version: UInt8 = 1
+    private static let versionWithStart: UInt8 = 2
 
     package func encoded() -> Bytes {
         var writer = ByteWriter()
-        writer.write(Self.version)
+        writer.write(startRevision > 1 ? Self.versionWithStart : Self.version)
         writer.writeLengthPrefixed(Bytes(name.utf8))
         writer.write(group.rawValue)
         writer.write(UInt8(replicasWanted))
@@ -116,13 +120,16 @@ extension Placement {
             writer.write(replica.state.rawValue)
             writer.write(replica.replaces?.rawValue ?? 0)
         }
+        if startRevision > 1 { writer.write(startRevision) }
         return writer.bytes
     }
 
     package init(decoding bytes: Bytes) throws(DecodingFailure) {
         var reader = ByteReader(bytes)
         let version = try reader.read(UInt8.self, "version")
-        guard version == Self.version else { throw .unsupportedVersion(UInt64(version)) }
+        guard version == Self.version || version == Self.versionWithStart else {
+            throw .unsupportedVersion(UInt64(version))
+        }
         name = String(decoding: try reader.readLengthPrefixed("name"), as: UTF8.self)
         group = GroupID(try reader.read("group"))
         replicasWanted = Int(try reader.read(UInt8.self, "replicas wanted"))
@@ -143,6 +150,13 @@ extension Placement {
             let replaced = try reader.read(UInt64.self, "replaces")
             replicas.append(
                 Replica(id, on: node, state, replaces: replaced == 0 ? nil : ReplicaID(replaced)))
+        }
+        if version == Self.versionWithStart {
+            let offset = reader.offset
+            startRevision = try reader.read("start revision")
+            guard 2..<(1 << 53) ~= startRevision else {
+                throw .invalid(field: "start revision", offset: offset)
+            }
         }
         try reader.expectEnd()
     }

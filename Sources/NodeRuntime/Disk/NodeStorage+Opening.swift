@@ -131,6 +131,7 @@ extension NodeStorage {
     ) throws(ConfigurationError) -> (RocksDBEngine, KeyspaceRegistry) {
         directory.restrictPermissions(logger: logger)
         directory.warnOfUnnestedVolume(logger: logger)
+        let replicas = try ReplicaList.read(in: directory.path)
         var isAnew = false
         if mark.isEverything {
             try beginAnew(directory, &mark, keyspaces)
@@ -139,7 +140,7 @@ extension NodeStorage {
         while true {
             do throws(RecordStoreError) {
                 let (engine, stores) = try openStores(
-                    directory, keyspaces, settings, mergingLeaves: mergingLeaves,
+                    directory, keyspaces, replicas, settings, mergingLeaves: mergingLeaves,
                     createIfMissing: isAnew || !directory.identity.isInitialized)
                 if !mark.groups.contains(.system) { try checkMembership(stores) }
                 for group in mark.groups { stores[group]?.setTrust(.distrusted) }
@@ -187,7 +188,8 @@ extension NodeStorage {
     }
 
     private static func openStores(
-        _ directory: DataDirectory, _ keyspaces: [KeyspaceID], _ settings: RocksDBSettings,
+        _ directory: DataDirectory, _ keyspaces: [KeyspaceID], _ replicas: ReplicaList,
+        _ settings: RocksDBSettings,
         mergingLeaves: UInt64,
         createIfMissing: Bool
     ) throws(RecordStoreError) -> (RocksDBEngine, KeyspaceRegistry) {
@@ -207,7 +209,9 @@ extension NodeStorage {
         let stores: KeyspaceRegistry = [:]
         for keyspace in keyspaces {
             stores.insert(
-                try RecordStore(engine: engine, group: keyspace.group, keyspace: keyspace))
+                try RecordStore(
+                    engine: engine, group: keyspace.group, keyspace: keyspace,
+                    startRevision: replicas.startRevision(of: keyspace)))
         }
         return (engine, stores)
     }

@@ -2,6 +2,7 @@ import Logging
 import MultiRaft
 import Primitives
 import RecordModel
+import RecordStore
 import StoreAPI
 import WireProtocol
 
@@ -24,7 +25,8 @@ extension PlacementManager {
         do throws(EtcdError) {
             while true {
                 let records = try await refresh(linearizable: true).mapError { EtcdError($0) }.get()
-                let (placements, txn) = try granting(request, records)
+                let (placements, txn) = try granting(
+                    request, records, startRevision: try await startRevision(for: request, records))
                 if try await write(txn).mapError({ EtcdError($0) }).get() {
                     for placement in placements {
                         logger.notice(
@@ -44,8 +46,40 @@ extension PlacementManager {
         }
     }
 
+    /// For the groups that the request creates: above every revision that their keyspace's name may have had.
+    private func startRevision(for request: KeyspaceRequest, _ records: PlacementRecords)
+        async throws(EtcdError) -> UInt64
+    {
+        let name: String
+        switch request {
+        case .create(let keyspace, _, _): name = keyspace.name
+        case .createSharded(let map, _): name = map.keyspace.name
+        case .replace(let old, _):
+            return old.groups.compactMap { records.placement(of: $0.group)?.startRevision }.max()
+                ?? 1
+        case .delete: return 1
+        }
+        let read = await membership.reads.read(.system, linearizable: false, isProbe: true) {
+            reader throws(RecordReadFailure) in
+            (
+                level: try LevelRecord.read(reader),
+                isUsed: try PlacementRecords.mayHaveExisted(name, in: reader)
+            )
+        }
+        let found = try read.mapError { EtcdError($0) }.get()
+        let level = try found.level.mapError { EtcdError($0) }.get().level
+        // A restored cluster does not know the names that its source has used.
+        let isRestored =
+            stores[KeyspaceID.default.group].map { $0.restoreProgress.phase != .none } ?? false
+        guard level >= .three, found.isUsed || isRestored else { return 1 }
+        return UInt64(
+            RevisionJump.target(from: .initial, atMicroseconds: membership.clock.now()).rawValue)
+    }
+
     /// - Returns: the placements that are created or deleted, and the write.
-    private func granting(_ request: KeyspaceRequest, _ records: PlacementRecords) throws(EtcdError)
+    private func granting(
+        _ request: KeyspaceRequest, _ records: PlacementRecords, startRevision: UInt64
+    ) throws(EtcdError)
         -> ([Placement], TxnRequest)
     {
         let placement: Placement
@@ -55,7 +89,8 @@ extension PlacementManager {
                 throw .precondition("keyspace \(keyspace) is built in, and cannot be deleted")
             }
             if let map = records.shardMaps.first(where: { $0.keyspace.name == keyspace.name }) {
-                return try replacing(map, with: nil, allowsFewer: false, records)
+                return try replacing(
+                    map, with: nil, allowsFewer: false, startRevision: startRevision, records)
             }
             guard let found = records.placement(of: keyspace.group), found.name == keyspace.name
             else {
@@ -64,19 +99,24 @@ extension PlacementManager {
             placement = found.deleted()
         case .create(let keyspace, let replicas, let allowsFewer):
             try checkFree(keyspace, records)
-            placement = try placing(keyspace, replicas: replicas, allowsFewer: allowsFewer, records)
+            placement = try placing(
+                keyspace, replicas: replicas, allowsFewer: allowsFewer,
+                startRevision: startRevision, records)
         case .createSharded(let map, let allowsFewer):
             try checkFree(map.keyspace, records)
-            return try replacing(nil, with: map, allowsFewer: allowsFewer, records)
+            return try replacing(
+                nil, with: map, allowsFewer: allowsFewer, startRevision: startRevision, records)
         case .replace(let old, let new):
             guard records.shardMaps.contains(old) else { throw .shardMapChanged }
-            return try replacing(old, with: new, allowsFewer: false, records)
+            return try replacing(
+                old, with: new, allowsFewer: false, startRevision: startRevision, records)
         }
         return ([placement], records.writing(placement, addsReplicas: !placement.isDeleted))
     }
 
     private func replacing(
-        _ old: ShardMap?, with new: ShardMap?, allowsFewer: Bool, _ records: PlacementRecords
+        _ old: ShardMap?, with new: ShardMap?, allowsFewer: Bool, startRevision: UInt64,
+        _ records: PlacementRecords
     )
         throws(EtcdError) -> ([Placement], TxnRequest)
     {
@@ -88,7 +128,8 @@ extension PlacementManager {
         for shard in after where !before.contains(shard) {
             try checkFree(shard, planned)
             let placement = try placing(
-                shard, replicas: new?.replicas ?? 0, allowsFewer: allowsFewer, planned)
+                shard, replicas: new?.replicas ?? 0, allowsFewer: allowsFewer,
+                startRevision: startRevision, planned)
             planned.placements.append(placement)
             changed.append(placement)
         }
@@ -117,7 +158,8 @@ extension PlacementManager {
     }
 
     private func placing(
-        _ keyspace: KeyspaceID, replicas: Int, allowsFewer: Bool, _ records: PlacementRecords
+        _ keyspace: KeyspaceID, replicas: Int, allowsFewer: Bool, startRevision: UInt64,
+        _ records: PlacementRecords
     )
         throws(EtcdError) -> Placement
     {
@@ -131,9 +173,11 @@ extension PlacementManager {
                 "\(replicas) replicas need as many running voters or storage members that are not drained, and there are \(nodes.count)"
             )
         }
-        return Placement(
+        var placement = Placement(
             name: keyspace.name, group: keyspace.group, on: nodes, wanted: replicas,
             revision: records.revision)
+        placement.startRevision = startRevision
+        return placement
     }
 
     private static func conflict(_ keyspace: KeyspaceID, with other: Placement) -> EtcdError {

@@ -49,6 +49,22 @@ struct PlacementRecords: Sendable {
         }
     }
 
+    /// Whether a keyspace of this name, sharded or not, may have existed. Group 0's history tells, unless it has been
+    /// compacted or begins with a restore.
+    static func mayHaveExisted(_ name: String, in reader: RecordReader) throws(RecordReadFailure)
+        -> Bool
+    {
+        guard reader.historyFloor <= .initial else { return true }
+        for key in [
+            prefix + name.utf8, shardsPrefix + name.utf8, RestoredKeyspaces.recordKey,
+            RestoreRelease.key,
+        ]
+        where try !reader.history(of: key, limit: 1).isEmpty {
+            return true
+        }
+        return false
+    }
+
     static func key(of placement: Placement) -> Bytes { prefix + placement.name.utf8 }
 
     static func key(of map: ShardMap) -> Bytes { shardsPrefix + map.keyspace.name.utf8 }

@@ -101,7 +101,9 @@ final class ReplicaHost: NodeComponent {
         list.entries[list.entries.count - 1].isLive = true
         try list.write(in: storage.directory.path)
 
-        let store = try RecordStore(engine: storage.engine, group: group, keyspace: entry.keyspace)
+        let store = try RecordStore(
+            engine: storage.engine, group: group, keyspace: entry.keyspace,
+            startRevision: entry.startRevision)
         var generator = SystemRandomNumberGenerator()
         let raft = try GroupSetup.openGroup(
             known, replica: entry.replica, bootstrap: entry.bootstrap,

@@ -15,6 +15,7 @@ struct ReplicaList: Hashable, Sendable {
         var founders: [Member]
         /// False while it is being created or erased. It then takes no part, and a start erases it.
         var isLive = false
+        var startRevision = Revision.initial
 
         /// Above the terms of an earlier keyspace with this name, whose forwarded proposals may still be in flight.
         var firstTerm: Term { Term((founders.first?.replica.rawValue ?? 0) / 16 * 65_536) }
@@ -31,6 +32,10 @@ struct ReplicaList: Hashable, Sendable {
 
     var live: [Entry] { entries.filter(\.isLive) }
 
+    func startRevision(of keyspace: KeyspaceID) -> Revision {
+        entries.first { $0.keyspace == keyspace }?.startRevision ?? .initial
+    }
+
     static func read(in path: String) throws(ConfigurationError) -> ReplicaList {
         guard let text = try DataDirectory.readFile("\(path)/\(fileName)") else {
             return ReplicaList()
@@ -39,6 +44,9 @@ struct ReplicaList: Hashable, Sendable {
         for words in text.split(separator: "\n").map({ $0.split(separator: " ") })
         where words.count >= 2 {
             if words[0] == "revision" { list.revision = UInt64(words[1]) ?? 0 }
+            if words[0] == "start", let last = list.entries.indices.last {
+                list.entries[last].startRevision = Revision(Int64(words[1]) ?? 0)
+            }
             guard words[0] == "replica", words.count >= 4,
                 let keyspace = KeyspaceID(nameOrShard: String(words[1]))
             else {
@@ -74,6 +82,7 @@ struct ReplicaList: Hashable, Sendable {
             let founders = entry.founders.map { " \($0.replica) \($0.node)" }.joined()
             return text
                 + "replica \(entry.keyspace) \(entry.isLive ? "live" : "unused") \(entry.replica)\(founders)\n"
+                + (entry.startRevision > .initial ? "start \(entry.startRevision.rawValue)\n" : "")
         }
     }
 }
@@ -84,6 +93,6 @@ extension ReplicaList.Entry {
         guard let own = placement.replica(on: node), own.state != .retired else { return nil }
         self.init(
             keyspace: placement.keyspace, replica: own.id, founders: placement.founders,
-            isLive: isLive)
+            isLive: isLive, startRevision: Revision(Int64(placement.startRevision)))
     }
 }

@@ -77,8 +77,11 @@ package final class StoppedNode {
         let engine = try RocksDBEngine.open(
             directory: "\(scratch)/state", settings: settings, keys: keys)
         self.engine = engine
+        let replicas = try ReplicaList.read(in: path)
         let stores = try keyspaces.map {
-            try RecordStore(engine: engine, group: $0.group, keyspace: $0)
+            try RecordStore(
+                engine: engine, group: $0.group, keyspace: $0,
+                startRevision: replicas.startRevision(of: $0))
         }
         do {
             try replay(onto: stores)

@@ -117,7 +117,7 @@ final class WatchLoop {
                 hub: WatchHub(
                     revision: store.watchableRevision,
                     compactRevision: store.watchableCompactRevision,
-                    skippedRevisions: store.skippedRevisions,
+                    skippedRevisions: store.skippedRevisions, startRevision: store.startRevision,
                     progressNanoseconds: environment.progressInterval.nanoseconds,
                     seed: generator.next()),
                 epoch: epoch)

@@ -54,6 +54,9 @@ extension RecordReader {
     private func checkKept(from first: Revision, through last: Revision) throws(RecordReadFailure) {
         // Nothing is written at revision 1.
         if max(first, .initial) < historyFloor { throw .refused(.compacted(floor: historyFloor)) }
+        // The target has copied a keyspace of this name that has been deleted since.
+        try uncheckedShard.refuseSkipped(first)
+        try uncheckedShard.refuseSkipped(last)
         if last > revision, transfer.phase != .loading {
             throw .refused(.futureRevision(current: revision))
         }

@@ -27,6 +27,8 @@ package struct WatchHub {
     package internal(set) var revision: Revision
     package internal(set) var compactRevision: Revision
     var skippedRevisions: SkippedRevisions
+    /// `RecordStore.startRevision`.
+    private let startRevision: Revision
 
     var watchers: [Watcher] = []
     private var freeWatchers: [Int32] = []
@@ -56,6 +58,7 @@ package struct WatchHub {
     ///   added at random for each stream, so that streams made together are not told together.
     package init(
         revision: Revision, compactRevision: Revision, skippedRevisions: SkippedRevisions = .none,
+        startRevision: Revision = .initial,
         limits: WatchLimits = WatchLimits(),
         progressNanoseconds: UInt64, seed: UInt64
     ) {
@@ -63,6 +66,7 @@ package struct WatchHub {
         self.revision = revision
         self.compactRevision = compactRevision
         self.skippedRevisions = skippedRevisions
+        self.startRevision = startRevision
         progressInterval = progressNanoseconds
         index = WatchIndex(seed: seed)
         recent = RecentEvents(after: revision)
@@ -190,7 +194,13 @@ package struct WatchHub {
         answerProgress(stream)
     }
 
-    /// Ends a watcher whose client resumes at a revision that a restore skipped: it may have seen
+    /// Before its first write, a keyspace rejects the revisions that it is going to skip.
+    private var gaps: SkippedRevisions {
+        revision == .initial && skippedRevisions.isEmpty
+            ? SkippedRevisions(before: startRevision) : skippedRevisions
+    }
+
+    /// Ends a watcher whose client resumes at a revision that was skipped: it may have seen
     /// events that this cluster does not have. Watchers that reach a gap from below just cross it.
     ///
     /// - Returns: whether the watcher was ended.
@@ -198,7 +208,7 @@ package struct WatchHub {
     mutating func endIfStartIsSkipped(_ seat: Int32) -> Bool {
         let watcher = watchers[Int(seat)]
         guard watcher.options.contains(.namesStart),
-            skippedRevisions.resumption(after: watcher.next) != nil
+            gaps.resumption(startingAt: .first(of: watcher.next)) != nil
         else { return false }
         endCompacted(seat)
         return true
@@ -214,7 +224,7 @@ package struct WatchHub {
         free(seat)
         // Clients retry from the revision that they are told, so it must be a valid one.
         let lowest = max(compactRevision, watcher.next)
-        let floor = skippedRevisions.resumption(after: lowest) ?? compactRevision
+        let floor = gaps.resumption(after: lowest) ?? compactRevision
         add(.compacted(stream, watch: watcher.id, floor: floor))
         answerProgress(watcher.stream)
     }

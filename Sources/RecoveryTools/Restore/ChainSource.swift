@@ -184,6 +184,13 @@ package final class ChainSource: RestoreSource {
                 .digestMismatch, object: segment.key,
                 "the rows of keyspace \(stated.name) do not have its state digest")
         }
+        let reached = state.keyspace.point.revision
+        if let gaps = stated.point?.skippedRevisions.gaps.filter({ $0.resumed <= reached }),
+            let skipped = SkippedRevisions(gaps),
+            skipped.end > state.keyspace.point.skippedRevisions.end
+        {
+            state.keyspace.point.skippedRevisions = skipped
+        }
         // The segment's metadata was read when it was made, which must be after the point and not after the target.
         guard stated.revision == state.keyspace.point.revision.rawValue,
             segment.manifest.covered > plan.point.covered,
