@@ -105,12 +105,21 @@ extension FHIRService {
     private func replacedVersions(of resources: [KeptResource]) async throws(FHIRFailure)
         -> [Bytes: (version: Revision, tree: JSONObject?)]
     {
-        let keys = resources.filter(\.needsStoredVersion).map { ($0.key, $0.isEdit) }
+        let keys = resources.filter(\.needsStoredVersion).map {
+            ($0.key, $0.isEdit, $0.keepsLabels)
+        }
         guard !keys.isEmpty else { return [:] }
         return try await withView(linearizable: false) { view in
             var versions: [Bytes: (version: Revision, tree: JSONObject?)] = [:]
-            for (key, isEdit) in keys {
+            for (key, isEdit, keepsLabels) in keys {
                 guard let record = try view.reader.record(key) else { continue }
+                guard record.matchesChecksum || !keepsLabels else {
+                    throw FHIRFailure(
+                        409, .conflict,
+                        "The stored version of \(String(decoding: key, as: UTF8.self)) fails its checksum, so its security "
+                            + "labels and tags cannot be kept. Send them in meta, or send meta.versionId if there are none"
+                    )
+                }
                 // A record that is damaged or is no resource can still be replaced.
                 let json = record.matchesChecksum ? try? JSONParser.parse(record.value) : nil
                 // An update inherits from two elements only, and may replace a much larger resource.

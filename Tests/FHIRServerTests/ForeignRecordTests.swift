@@ -41,6 +41,19 @@ import Testing
         }
     }
 
+    @Test func aDamagedVersionIsReplacedOnlyByAnUpdateThatSetsItsLabels() async throws {
+        try await withFHIR { fhir in
+            let stored = #"{"resourceType":"Patient","id":"p","meta":{"security":[{"code":"R"}]}}"#
+            let damaged = PutRequest(
+                key: Array("Patient/p".utf8), value: Array(stored.utf8), checksum: 1)
+            try fhir.service.apply(TxnRequest(success: [.put(damaged)]))
+            #expect(try await fhir.put("Patient/p", patient("p")).status == 409)
+            #expect(
+                try await fhir.put("Patient/p", try JSONParser.parse(Array(stored.utf8))).status
+                    == 200)
+        }
+    }
+
     @Test func termsThatTheContentDoesNotHaveMatchNothing() async throws {
         try await withFHIR { fhir in
             let chalmers = String(decoding: patient().serialized(), as: UTF8.self)
