@@ -44,14 +44,35 @@ package final class Importer: Sendable {
     /// Blocks. Rejected input goes to `notify`; an error means that the import stopped early.
     package func run(_ paths: [String]) throws {
         let reader = FHIRClient(servers)
-        func versions(of name: String) throws -> [JSONValue] {
-            // A token that cannot read gets an error status, which has no entries.
-            let history = try reader.send(.GET, "\(name)/_history?_count=1000").json
-            return (history?["entry"]?.array ?? []).compactMap { $0["resource"] }
+        var hasWarned = false
+        func versions(of name: String, for origin: Origin) throws -> [JSONValue] {
+            let response = try reader.send(.GET, "\(name)/_history?_count=1000")
+            switch response.status {
+            case 200: return (response.json?["entry"]?.array ?? []).compactMap { $0["resource"] }
+            // An entry with an invalid type is rejected when it is sent.
+            case 400, 404, 410: return []
+            // A token that may only write can import.
+            case 403:
+                if !hasWarned {
+                    notify(
+                        Notice(
+                            .warning, origin,
+                            "the token may not read histories, so bundles that release 0.2.0 imported are not recognised, and are stored again"
+                        ))
+                }
+                hasWarned = true
+                return []
+            default:
+                throw ToolError(
+                    "cannot check whether \(origin.file) was imported before: \(response.cause)")
+            }
         }
         try run(.first) { add in
             try InputFiles.read(paths, notify: notify) { [notify] document in
-                try ImportUnit.units(of: document, versions: versions, notify: notify).forEach(add)
+                try ImportUnit.units(
+                    of: document, versions: { try versions(of: $0, for: document.origin) },
+                    notify: notify
+                ).forEach(add)
             }
         }
         var pass = Pass.retry

@@ -174,6 +174,13 @@ def check_identities(checks, tool, server):
                 "transaction", post(person(family), urn + "3"), post(observation("earlier", urn + "3"), urn + "4"))]))
         assert [found["id"] for found in search(server, "Patient?family=Fern")] == [earlier]
         assert owners("earlier") == ["Fern", "Gorse"]
+    with checks.check("if that cannot be checked, the import stops; a token that may not read gets a warning"):
+        text, status = ndjson([bundle("transaction", post(person("Fern"), urn + "3"))]), 500
+        mock = Mock(lambda method, _: (status, {}, b"") if method == "GET" else (200, {}, b'{"resourceType":"Bundle"}'))
+        assert "HTTP 500" in tool("import", "-", "--url", mock.url, stdin=text, code=1)["stderr"]
+        assert not [method for method, _ in mock.requests if method == "POST"]
+        status = 403
+        assert "may not read histories" in tool("import", "-", "--url", mock.url, stdin=text)["stderr"]
 
 
 def check_import(checks, tool, server):
