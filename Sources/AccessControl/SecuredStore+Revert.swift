@@ -8,7 +8,9 @@ extension SecuredStore {
     /// the transaction would need in the key-value API. It is audited whatever the keyspace's settings are.
     ///
     /// - Returns: whether the transaction's conditions held.
-    package func revert(_ txn: TxnRequest, patients: [String], _ context: RequestContext)
+    package func revert(
+        _ txn: TxnRequest, patients: [String], omission: String?, _ context: RequestContext
+    )
         async throws(NodeError) -> Bool
     {
         guard let admission = context.ticket as? Admission, let principal = admission.principal
@@ -24,6 +26,7 @@ extension SecuredStore {
             .write, actor: principal.name, operation: admission.entry.name, context
         ).completed(access, result)
         entry.patients = patients
+        if let omission { entry.detail = "patients may be missing: \(omission)" }
         if (try? Self.succeeded(result)) == false { entry.outcome = "refused" }
         controller.audit.append(entry)
         return try Self.succeeded(result)

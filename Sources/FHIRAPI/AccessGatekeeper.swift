@@ -123,7 +123,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
             event.resources.map { .key(Bytes($0.utf8)) }, event.patients
         )
         if let destination = event.destination { entry.address = destination }
-        if let cause = event.lookupFailure { entry.detail = "patients may be missing: \(cause)" }
+        if let cause = event.omission { entry.detail = "patients may be missing: \(cause)" }
         let isAudited = event.isWrite ? admission.auditsWrites : admission.auditsReads
         if event.isDenied, isAudited, !entry.patients.isEmpty, !access.isAuditFull {
             // Other denials are cut short and counted together, which would lose these patients.

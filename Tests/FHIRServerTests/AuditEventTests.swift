@@ -1,5 +1,6 @@
 import FHIRServer
 import JSON
+import RecordModel
 import Synchronization
 import Testing
 
@@ -40,6 +41,17 @@ import Testing
                 _ = try await admin.run(line)
                 #expect(gatekeeper.takeEvents() == expected, "\(line)")
             }
+        }
+    }
+
+    @Test func anEventSaysWhenAStoredVersionCannotNameItsPatients() async throws {
+        try await withAccess { admin, gatekeeper in
+            let junk = PutRequest(key: Array("Observation/a1".utf8), value: Array("{".utf8))
+            try admin.service.apply(TxnRequest(success: [.put(junk)]))
+            gatekeeper.state.withLock { $0.audits = true }
+            #expect(try await admin.delete("Observation/a1").status == 204)
+            let omissions = gatekeeper.state.withLock { $0.events.map(\.omission) }
+            #expect(omissions == ["the stored Observation/a1 is not a resource"])
         }
     }
 

@@ -13,7 +13,9 @@ import WireProtocol
 package struct RevertService: StoreService {
     /// The patients of a resource's new value and of its stored one; nil if the key is not a resource's.
     package typealias Patients =
-        @Sendable (_ key: Bytes, _ value: Bytes?, RecordReader) throws -> Set<String>?
+        @Sendable (_ key: Bytes, _ value: Bytes?, RecordReader) throws -> (
+            ids: [String], omission: String?
+        )?
 
     private let secured: SecuredStore
     private let patients: Patients
@@ -66,7 +68,7 @@ package struct RevertService: StoreService {
             value = record.value
         }
         // The replaced version may be filed under another patient, whose record changes too.
-        let found: Set<String>? = try await store.reading(.linearizable, context) { [value] in
+        let found = try await store.reading(.linearizable, context) { [value] in
             try self.patients(key, value, $0)
         }
         guard let patients = found else { throw malformed }
@@ -75,7 +77,8 @@ package struct RevertService: StoreService {
             target: .modRevision(Revision(request.expectedModRevision)))
         var response = Spine_V1_ReinstateResponse()
         response.written = try await secured.revert(
-            TxnRequest(compares: [unchanged], success: [write]), patients: patients.sorted(),
+            TxnRequest(compares: [unchanged], success: [write]), patients: patients.ids,
+            omission: patients.omission,
             context)
         return response
     }

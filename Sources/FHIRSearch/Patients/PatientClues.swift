@@ -82,36 +82,54 @@ package struct PatientClues: Sendable {
     }
 }
 
+/// The patients that an audit entry names.
+package struct FoundPatients: Sendable {
+    /// Sorted.
+    package var ids: [String]
+    /// Why there may be more.
+    package var omission: String?
+}
+
 extension PatientRecords {
-    /// The ids of the patients to whom the clues lead.
+    /// The patients to whom the clues lead.
     ///
     /// - Parameter withReferrers: false needs no search index.
-    package func patients(from given: PatientClues, withReferrers: Bool = true) throws -> Set<
-        String
-    > {
-        var clues = given
+    package func patients(from given: PatientClues, withReferrers: Bool = true) throws
+        -> FoundPatients
+    {
+        var (clues, omission) = (given, String?.none)
+        func content(of key: Bytes) throws -> JSONObject? {
+            guard let value = try lastValue(of: key) else { return nil }
+            let content = (try? JSONParser.parse(value))?.object
+            if content == nil {
+                omission = "the stored \(String(decoding: key, as: UTF8.self)) is not a resource"
+            }
+            return content
+        }
         for key in given.unread {
-            if let content = try lastContent(of: key) { clues.add(content, key: key) }
+            if let content = try content(of: key) { clues.add(content, key: key) }
         }
         for key in clues.targets {
-            if let content = try lastContent(of: key) { clues.addMentions(in: content) }
+            if let content = try content(of: key) { clues.addMentions(in: content) }
         }
+        if !withReferrers, !clues.unfiled.isEmpty { omission = "the search index is being built" }
         for key in clues.unfiled where withReferrers {
             for referrer in try referrers(of: key, anyBase: true) ?? [] {
                 clues.addMentions(in: referrer.tree)
             }
         }
-        return try clues.ids.union(
+        let ids = try clues.ids.union(
             clues.identifiers.flatMap { try patients(withIdentifier: $0).map(\.key.id) })
+        return FoundPatients(ids: ids.sorted(), omission: omission)
     }
 
-    private func lastContent(of key: Bytes) throws -> JSONObject? {
+    private func lastValue(of key: Bytes) throws -> Bytes? {
         try view.charge(SearchLimits.resourceWork)
         var last = try view.reader.history(of: key, limit: 1).first
         if let deletion = last, deletion.kind == .deletion {
             last = try view.reader.history(of: key, limit: 1, before: deletion.modRevision).first
         }
         guard case .put(let record)? = last?.kind else { return nil }
-        return (try? JSONParser.parse(record.value))?.object
+        return record.value
     }
 }

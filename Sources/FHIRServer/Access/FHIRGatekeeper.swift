@@ -108,8 +108,8 @@ package struct FHIRAuditEvent: Equatable, Sendable {
     package var patients: [String]
     /// The host of a notification's endpoint.
     package var destination: String?
-    /// Why `patients` may be incomplete. The data of a read is withheld then.
-    package var lookupFailure: String?
+    /// Why `patients` may be incomplete.
+    package var omission: String?
 }
 
 extension FHIRFailure {

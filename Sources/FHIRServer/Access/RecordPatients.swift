@@ -9,7 +9,7 @@ package enum RecordPatients {
     /// - Parameter value: the version that the write stores; nil for a deletion. The version that it replaces counts too.
     /// - Returns: nil if the key is not a resource's.
     @Sendable package static func ids(of key: Bytes, value: Bytes?, in reader: RecordReader) throws
-        -> Set<String>?
+        -> (ids: [String], omission: String?)?
     {
         guard ResourceKey(key) != nil else { return nil }
         var clues = PatientClues()
@@ -19,11 +19,13 @@ package enum RecordPatients {
         }
         let view = try SearchView(reader)
         defer { withExtendedLifetime(view) {} }
+        let found: FoundPatients
         do {
-            return try view.patientRecords.patients(from: clues)
+            found = try view.patientRecords.patients(from: clues)
         } catch let error as SearchError where error.kind == .indexing {
-            // A recovery cannot wait for the index. The entry then lacks only the patients of an attachment's referrers.
-            return try view.patientRecords.patients(from: clues, withReferrers: false)
+            // A recovery cannot wait for the index.
+            found = try view.patientRecords.patients(from: clues, withReferrers: false)
         }
+        return (found.ids, found.omission)
     }
 }

@@ -177,21 +177,21 @@ final class RequestAudit: Sendable {
             interaction: kind.interaction, isWrite: kind.isWrite, isDenied: isDenied,
             status: kind.status, resources: subjects.resources.sorted(),
             patients: clues.ids.sorted(), destination: destination)
+        var failure: FHIRDenial?
         if clues.needsLookup {
             do throws(FHIRFailure) {
                 // This node has applied all that the request has read or written.
-                event.patients = try await service.withView(linearizable: false) { [clues] in
-                    try $0.patientRecords.patients(from: clues).sorted()
+                let found = try await service.withView(linearizable: false) { [clues] in
+                    try $0.patientRecords.patients(from: clues)
                 }
+                (event.patients, event.omission) = (found.ids, found.omission)
             } catch {
-                event.lookupFailure = error.diagnostics
+                event.omission = error.diagnostics
+                failure = FHIRDenial(
+                    .unavailable, "The audit log cannot name the patients: \(error.diagnostics)")
             }
         }
-        let denial = await gatekeeper.record(event, admission)
-        return denial
-            ?? event.lookupFailure.map {
-                FHIRDenial(.unavailable, "The audit log cannot name the patients: \($0)")
-            }
+        return await gatekeeper.record(event, admission) ?? failure
     }
 
     private static func name(_ request: FHIRRequest) -> String {
