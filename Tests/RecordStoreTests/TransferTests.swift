@@ -159,4 +159,18 @@ import Testing
         #expect(try splitKey(["a"], .wholeKey) == nil)
         #expect(try splitKey([], .wholeKey) == nil)
     }
+
+    @Test func historyCountsTowardsTheSplitKey() throws {
+        let shard = try Shard()
+        func splitKey() throws -> Bytes? {
+            try shard.store.makeReader().page(.splitKey(.wholeKey)).nextKey
+        }
+        for key in ["a", "b", "c", "d"] { try shard.run(put(key, "v")) }
+        for key in ["a", "b", "c", "d"] {
+            try shard.run(.deleteRange(DeleteRangeRequest(range: .key(bytes(key)))))
+        }
+        #expect(try splitKey() == bytes("c"))
+        for _ in 0..<20 { try shard.run(put("a", "v")) }
+        #expect(try splitKey() == bytes("b"))
+    }
 }

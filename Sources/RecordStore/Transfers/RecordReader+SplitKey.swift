@@ -3,22 +3,24 @@ import RecordModel
 import StorageEngine
 
 extension RecordReader {
-    /// Up to this many live keys are read to find their median. With more, the engine's estimates are used.
-    private static let exactKeysMax = 10_000
+    /// Up to this many versions are read to find their median. With more, the engine's estimates are used.
+    private static let exactRowsMax = 10_000
 
-    /// The start of a partition near the middle of the data, with live keys on both sides; nil if there is none.
+    /// The start of a partition near the middle of the data, with versions on both sides; nil if there is none.
+    /// History counts, because it takes space and is copied.
     func splitKey(_ rule: PartitionRule) throws(RecordStoreError) -> Bytes? {
         var sizes: [(key: Bytes, bytesBefore: Int)] = []
         var total = 0
-        let cursor = try tables.cursor(layout.keysRange)
-        while let row = cursor.key, sizes.count < Self.exactKeysMax, total < 64 << 20 {
-            sizes.append((try layout.key(ofCurrent: row), total))
-            total += row.count + cursor.value.count
-            try cursor.advance()
+        let scan = try RowScan(layout, tables, hidingThrough: historyFloor)
+        var next = try scan.next()
+        while let row = next, sizes.count < Self.exactRowsMax, total < 64 << 20 {
+            sizes.append((row.key, total))
+            total += row.key.count + row.fields.count
+            next = try scan.next()
         }
         guard let first = sizes.first?.key, let last = sizes.last?.key else { return nil }
         var middle = sizes.first { $0.bytesBefore >= total / 2 }?.key ?? last
-        if cursor.key != nil, let estimated = try estimatedMedian(from: first) {
+        if next != nil, let estimated = try estimatedMedian(from: first) {
             middle = estimated
         }
 
@@ -31,13 +33,13 @@ extension RecordReader {
         guard let end = rule.prefix(of: first).map(\.prefixSuccessor) ?? first + [0] else {
             return nil
         }
-        return try liveKey(from: end).flatMap(boundary)
+        return try storedKey(from: end).flatMap(boundary)
     }
 
-    private func liveKey(from key: Bytes) throws(RecordStoreError) -> Bytes? {
-        let cursor = try tables.cursor(layout.current(in: KeyRange(lower: key, end: .unbounded)))
-        guard let row = cursor.key else { return nil }
-        return try layout.key(ofCurrent: row)
+    /// The first key from this one on that has a version, live or in the history.
+    private func storedKey(from key: Bytes) throws(RecordStoreError) -> Bytes? {
+        let start = RowScan.Place(key: key, revision: .none, subRevision: 0, isCurrent: false)
+        return try RowScan(layout, tables, hidingThrough: historyFloor, after: start).next()?.key
     }
 
     /// Finds the median byte by byte. nil while all rows are in memory.
@@ -56,10 +58,10 @@ extension RecordReader {
             for bit in (0..<8).reversed() where bytes(.before(prefix + [byte | 1 << bit])) <= half {
                 byte |= 1 << bit
             }
-            guard let key = try liveKey(from: prefix + [byte]), key.starts(with: prefix + [byte])
+            guard let key = try storedKey(from: prefix + [byte]), key.starts(with: prefix + [byte])
             else { break }
             prefix.append(byte)
         }
-        return try liveKey(from: prefix)
+        return try storedKey(from: prefix)
     }
 }
