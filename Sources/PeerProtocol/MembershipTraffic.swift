@@ -189,6 +189,12 @@ extension GroupOrder {
             for member in members { member.encode(into: &writer) }
             writer.write(rule.zonesMin)
             writer.write(UInt8(rule.isOverridden ? 1 : 0))
+        case .exchange(let promoted, let demoted):
+            writer.write(UInt8(5))
+            for members in [promoted, demoted] {
+                writer.writeVarint(UInt64(members.count))
+                for member in members { member.encode(into: &writer) }
+            }
         }
     }
 
@@ -211,16 +217,23 @@ extension GroupOrder {
         case 2: change = .promote(try Member(from: &reader))
         case 3: change = .remove(ReplicaID(try reader.read("replica")))
         case 4:
-            var members: [Member] = []
-            for _ in 0..<(try reader.readCount("members")) {
-                members.append(try Member(from: &reader))
-            }
+            let members = try Self.members(from: &reader)
             let zonesMin = try reader.read(UInt8.self, "zones")
             let isOverridden = try reader.readBool("overridden")
             change = .arrange(members, ZoneRule(zonesMin: zonesMin, isOverridden: isOverridden))
+        case 5:
+            change = .exchange(
+                promoting: try Self.members(from: &reader),
+                demoting: try Self.members(from: &reader))
         default: throw .invalid(field: "change", offset: at)
         }
         self.init(group: group, basis: basis, change: change)
+    }
+
+    private static func members(from reader: inout ByteReader) throws(DecodingFailure) -> [Member] {
+        var members: [Member] = []
+        for _ in 0..<(try reader.readCount("members")) { members.append(try Member(from: &reader)) }
+        return members
     }
 }
 

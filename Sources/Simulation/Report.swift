@@ -58,6 +58,8 @@ package enum Sabotage: String, CaseIterable, Hashable, Sendable {
     case earlyAnswers
     /// Replicas do not detect that their log or state machine has stalled.
     case undetectedStalls
+    /// A move promotes the new replica, and removes the old one in a later change.
+    case movesInTwoSteps
 }
 
 /// What a run found.

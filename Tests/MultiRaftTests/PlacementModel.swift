@@ -126,6 +126,7 @@ struct PlacementModel {
         case .order(let order):
             Self.apply(order.change, to: &group)
             #expect(group.voters.count >= votersMin)
+            #expect(group.voters.count != 4, "half of four voters may be in one zone")
             groups[placement.group] = group
         }
         return !steps.isEmpty || !erased.isEmpty
@@ -149,6 +150,10 @@ struct PlacementModel {
             group.learners.removeAll { $0 == member.replica }
             group.voters.append(member.replica)
         case .remove(let replica): remove(replica)
+        case .exchange(let promoted, let demoted):
+            let (up, down) = (promoted.map(\.replica), demoted.map(\.replica))
+            group.voters = group.voters.filter { !down.contains($0) } + up
+            group.learners = group.learners.filter { !up.contains($0) } + down
         case .arrange: Issue.record("nothing is to be arranged without zones")
         }
     }

@@ -306,6 +306,7 @@ import PeerProtocol
             .seat([.setLearner(member), .remove(ReplicaID(8))]), .promote(member),
             .remove(ReplicaID(9)), .arrange([member], ZoneRule(zonesMin: 2, isOverridden: true)),
             .arrange([], .none),
+            .exchange(promoting: [member], demoting: [Member(ReplicaID(2)), Member(ReplicaID(3))]),
         ]
         return [
             .rosterWanted, .rebuildWanted,

@@ -12,6 +12,8 @@ package struct GroupOrder: Hashable, Sendable {
         case remove(ReplicaID)
         /// Members take the attributes given, and the group the zone rule, once that can be met.
         case arrange([Member], ZoneRule)
+        /// Learners become voters and voters become learners, in one joint change. Needs cluster level 3.
+        case exchange(promoting: [Member], demoting: [Member])
     }
 
     package var group: GroupID
@@ -65,10 +67,15 @@ extension MultiRaft {
             guard slots[place].raft.canSpare(voter),
                 !rule.holdsCommit || zonesInStep(without: voter, at: place) >= rule.zonesNeeded
             else { return .needed }
-            if let successor = transferBeforeRemoval(of: voter, at: place) {
+            if let successor = transferBeforeRemoval(of: [voter], at: place) {
                 return .refused(.transferInProgress(to: successor))
             }
             changes = [.remove(voter)]
+        case .exchange(let promoted, let demoted):
+            if let obstacle = prepareExchange(promoted, demoted.map(\.replica), at: place) {
+                return obstacle
+            }
+            changes = promoted.map(MemberChange.setVoter) + demoted.map(MemberChange.setLearner)
         case .arrange(let members, let rule):
             guard !rule.holdsCommit || zonesInStep(members, at: place) >= rule.zonesNeeded else {
                 return .zonesMissing
@@ -81,12 +88,31 @@ extension MultiRaft {
         }
     }
 
+    /// - Returns: nil once the new voters could commit by themselves, and the leader has tried to hand over if it is
+    ///   not among them.
+    private mutating func prepareExchange(
+        _ promoted: [Member], _ demoted: [ReplicaID], at place: Int
+    ) -> OrderOutcome? {
+        guard promoted.allSatisfy({ isCaughtUp($0.node, at: place) }) else { return .notInStep }
+        let configuration = slots[place].raft.configuration
+        let voters = configuration.voters(without: demoted) + promoted
+        let ready = voters.filter { isInStep($0.node, at: place) }
+        guard ready.count > voters.count / 2, configuration.zoneRule.isMet(by: ready) else {
+            return .needed
+        }
+        return transferBeforeRemoval(of: demoted, at: place).map {
+            .refused(.transferInProgress(to: $0))
+        }
+    }
+
     /// What keeps an order from being carried out, as far as it shows while the group sleeps: who is to vote, or to
     /// have each entry, is on a node that is not heard.
     private func lack(for change: GroupOrder.Change, at place: Int) -> OrderOutcome? {
         switch change {
         case .seat, .remove: return nil
         case .promote(let member): return isHeard(member.node) ? nil : .notInStep
+        case .exchange(let promoted, _):
+            return promoted.allSatisfy { isHeard($0.node) } ? nil : .notInStep
         case .arrange(let members, let rule):
             guard rule.holdsCommit else { return nil }
             return zones(of: members, at: place, where: isHeard) < rule.zonesNeeded

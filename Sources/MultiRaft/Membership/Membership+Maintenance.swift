@@ -131,16 +131,24 @@ extension Membership {
         }
     }
 
-    /// A step of the reconciler. A voter stays while an operator's zone rule needs it.
+    /// Each successor, and the voter that it replaces. A voter stays while an operator's zone rule needs it.
+    func replacedVoters(_ zones: [NodeID: ZoneID], isOverridden: Bool) -> [NodeID: NodeID] {
+        let health = MembershipHealth(
+            started: [], alive: [], zones: zones, isOverridden: isOverridden)
+        return voters.reduce(into: [:]) { replaced, successor in
+            guard let old = successor.replaces, (try? checkSparingZone(of: old, health)) != nil
+            else { return }
+            replaced[successor.node] = old
+        }
+    }
+
+    /// A step of the reconciler.
     mutating func retireReplaced(
         _ views: [GroupView], _ zones: [NodeID: ZoneID], isOverridden: Bool
     ) {
-        let health = MembershipHealth(
-            started: [], alive: [], zones: zones, isOverridden: isOverridden)
         for successor in voters {
-            guard let old = successor.replaces,
-                views.allSatisfy({ $0.isSettled && $0.hasVoter(on: successor.node) }),
-                (try? checkSparingZone(of: old, health)) != nil
+            guard let old = replacedVoters(zones, isOverridden: isOverridden)[successor.node],
+                views.allSatisfy({ $0.isSettled && $0.hasVoter(on: successor.node) })
             else { continue }
             set(.leaving, of: old)
         }
@@ -170,7 +178,7 @@ extension Membership {
 }
 
 extension GroupView {
-    fileprivate func hasVoter(on node: NodeID) -> Bool {
+    func hasVoter(on node: NodeID) -> Bool {
         configuration.seat(of: node).map { configuration.voters.incoming.contains($0.replica) }
             ?? false
     }

@@ -40,7 +40,8 @@ package enum MembershipStep: Hashable, Sendable {
 // between two looks, so whoever leads group 0 goes on where another has stopped.
 //
 // Growing may happen in many groups at once: a learner costs no majority anything, and becomes a voter
-// only when it can vote at once. Voters leave one group after the other. What keeps two reconcilers
+// only when it can vote at once. An exchange leaves a group as many voters as it had. Other voters leave
+// one group after the other. What keeps two reconcilers
 // from taking voters out of two groups is not that one of them is the leader, which it may only
 // believe: it is `shrinking`, which group 0 gives to one group at a time, and the configuration entry
 // that an order names, which only one order can replace.
@@ -59,10 +60,13 @@ extension Membership {
     ///   - views: of all groups of the cluster.
     ///   - zones: where members stand, of those that have said so; `unknown`: they were not told.
     ///   - isOverridden: whether group 0's own zone rule is, read after the groups like this record.
+    ///   - exchanges: whether a successor takes a voter's place in one change, which needs cluster level 3.
     /// - Returns: nothing when the groups are as desired, or when something must end first.
     package func nextSteps(
-        seeing views: [GroupView], zones: [NodeID: ZoneID] = [:], isOverridden: Bool = false
+        seeing views: [GroupView], zones: [NodeID: ZoneID] = [:], isOverridden: Bool = false,
+        exchanges: Bool = true
     ) -> [MembershipStep] {
+        let replaced = exchanges ? replacedVoters(zones, isOverridden: isOverridden) : nil
         var steps: [MembershipStep] = []
         // Of thousands of groups most have the same members, and lack the same.
         var last: (view: GroupView, lacks: GroupOrder.Change?, awaitsRule: Bool)?
@@ -82,8 +86,11 @@ extension Membership {
                     .order(GroupOrder(group: view.group, basis: view.index, change: lacks)))
             }
             guard view.isSettled else { continue }
-            for order in growth(of: view, zones) {
-                if case .promote = order.change, last?.awaitsRule == true { continue }
+            for order in growth(of: view, zones, replaced: replaced) {
+                switch order.change {
+                case .promote, .exchange: if last?.awaitsRule == true { continue }
+                case .seat, .remove, .arrange: break
+                }
                 steps.append(.order(order))
             }
         }
@@ -138,7 +145,10 @@ extension Membership {
 
     // MARK: Growing
 
-    private func growth(of view: GroupView, _ zones: [NodeID: ZoneID]) -> [GroupOrder] {
+    /// - Parameter replaced: `replacedVoters`; nil if voters come and go one at a time.
+    private func growth(of view: GroupView, _ zones: [NodeID: ZoneID], replaced: [NodeID: NodeID]?)
+        -> [GroupOrder]
+    {
         let configuration = view.configuration
         var seating: [MemberChange] = []
         for member in staying where configuration.seat(of: member.node) == nil {
@@ -153,12 +163,24 @@ extension Membership {
         if !seating.isEmpty {
             return [GroupOrder(group: view.group, basis: view.index, change: .seat(seating))]
         }
+        let unwanted = configuration.members.filter { member($0.node)?.role != .voter }
         return voters.compactMap { voter in
             guard let seat = configuration.seat(of: voter.node),
                 configuration.learners.contains(seat.replica)
             else { return nil }
+            var candidates: [Member] = []
+            if let replaced {
+                // It has given its vote to its successor.
+                if replaced.contains(where: { $1 == voter.node && view.hasVoter(on: $0) }) {
+                    return nil
+                }
+                candidates =
+                    configuration.members.filter { $0.node == replaced[voter.node] } + unwanted
+            }
             return GroupOrder(
-                group: view.group, basis: view.index, change: .promote(placed(seat, zones)))
+                group: view.group, basis: view.index,
+                change: configuration.promoting(
+                    placed(seat, zones), inPlaceOf: candidates.map(\.replica)))
         }
     }
 

@@ -13,9 +13,12 @@ extension Placement {
     ///
     /// The record must be read after the view was taken, or an older one would bring back a replica that has left.
     ///
-    /// - Parameter isOverridden: whether group 0's zone rule is.
+    /// - Parameters:
+    ///   - isOverridden: whether group 0's zone rule is.
+    ///   - exchanges: whether voters come and go in one joint change, which needs cluster level 3.
     package func nextSteps(
-        seeing view: GroupView, in cluster: Membership, zones: [NodeID: ZoneID], isOverridden: Bool
+        seeing view: GroupView, in cluster: Membership, zones: [NodeID: ZoneID], isOverridden: Bool,
+        exchanges: Bool = true
     ) -> [PlacementStep] {
         guard !isDeleted else { return [] }
         let configuration = view.configuration
@@ -42,10 +45,21 @@ extension Placement {
         guard seating.isEmpty else { return steps + [order(.seat(seating))] }
         guard !own.awaitsRule(configuration, lacking: lack, zones) else { return steps }
         // The leader takes the first order that it can carry out, which makes the others void.
-        steps += staying.filter { configuration.learners.contains($0.id) }.map {
-            order(.promote(member($0)))
+        let learners = staying.filter { configuration.learners.contains($0.id) }
+        let unwanted = configuration.voters.incoming.filter(isUnwanted)
+        steps += learners.map { learner in
+            let candidates = exchanges ? [learner.replaces].compactMap(\.self) + unwanted : []
+            return order(configuration.promoting(member(learner), inPlaceOf: candidates))
         }
-        return steps + configuration.voters.incoming.filter(isUnwanted).map { order(.remove($0)) }
+        // The planner has given up a move that the group had made already. The old replica takes its vote back.
+        if learners.contains(where: { $0.state == .serving }) { return steps }
+        // One at a time, five voters would pass through four on their way to three.
+        let rest = configuration.voters(without: unwanted)
+        if exchanges, unwanted.count > 1, rest.count > 2, configuration.zoneRule.isMet(by: rest) {
+            let demoted = unwanted.compactMap(configuration.member)
+            return steps + [order(.exchange(promoting: [], demoting: demoted))]
+        }
+        return steps + unwanted.map { order(.remove($0)) }
     }
 
     /// The record once the replicas that the group has promoted serve, and those that it has removed are retired; nil
@@ -104,7 +118,7 @@ extension Membership {
     package func nextSteps(
         seeing views: [GroupView], zones: [NodeID: ZoneID], isOverridden: Bool,
         placements: [Placement],
-        reachable: Set<NodeID>
+        reachable: Set<NodeID>, exchanges: Bool = true
     ) -> [MembershipStep] {
         let waiting = members.filter { member in
             member.role == .leaving
@@ -117,7 +131,9 @@ extension Membership {
         }.map(\.node)
         var held = self
         for node in waiting { held.modify(node) { $0.role = .learner } }
-        return held.nextSteps(seeing: views, zones: zones, isOverridden: isOverridden).map { step in
+        return held.nextSteps(
+            seeing: views, zones: zones, isOverridden: isOverridden, exchanges: exchanges
+        ).map { step in
             guard case .record(var record) = step else { return step }
             for node in waiting { record.modify(node) { $0.role = .leaving } }
             return .record(record)

@@ -90,7 +90,7 @@ package struct Placement: Hashable, Sendable {
         return next
     }
 
-    mutating func set(_ state: State, of replica: ReplicaID) {
+    package mutating func set(_ state: State, of replica: ReplicaID) {
         for index in replicas.indices where replicas[index].id == replica {
             (replicas[index].state, replicas[index].replaces) = (state, nil)
         }

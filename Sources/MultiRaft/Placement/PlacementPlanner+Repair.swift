@@ -42,19 +42,21 @@ extension PlacementPlanner {
 
     /// An offline restore starts a keyspace on every founding member.
     private func shrunk(_ placement: Placement) -> Placement? {
+        var next = placement
         func worth(_ replica: Placement.Replica) -> (Int, Int, Int64) {
             (
                 condition(of: replica.node) == .available ? 1 : 0,
-                -Set(zones(of: placement, without: replica)).count, -weight(of: replica.node)
+                -Set(zones(of: next, without: replica)).count, -weight(of: replica.node)
             )
         }
-        guard placement.nodes(.leaving).isEmpty,
-            let spare = placement.replicas.filter({ $0.state == .serving }).min(by: {
+        guard placement.nodes(.leaving).isEmpty else { return nil }
+        while next.nodes(.serving).count > next.replicasWanted,
+            let spare = next.replicas.filter({ $0.state == .serving }).min(by: {
                 worth($0) < worth($1)
             })
-        else { return nil }
-        var next = placement
-        next.set(.leaving, of: spare.id)
+        {
+            next.set(.leaving, of: spare.id)
+        }
         return next
     }
 

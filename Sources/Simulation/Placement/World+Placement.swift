@@ -118,7 +118,9 @@ extension World {
                 return member
             }, zonePolicy: ZonePolicy(preferred: placing?.preferred ?? .unknown))
         let zones = Dictionary(uniqueKeysWithValues: nodes.map { ($0.id, $0.zone) })
-        return placement.nextSteps(seeing: view, in: cluster, zones: zones, isOverridden: false)
+        return placement.nextSteps(
+            seeing: view, in: cluster, zones: zones, isOverridden: false,
+            exchanges: options.sabotage != .movesInTwoSteps)
     }
 
     private func read(_ group: GroupID, at node: Node, then next: PlacementProcess.Read) {

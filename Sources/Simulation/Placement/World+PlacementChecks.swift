@@ -6,15 +6,40 @@ import Primitives
 extension World {
     /// A move adds before it removes, and keeps the zones. Called for each entry when it is first committed.
     func checkPlaced(_ entry: Checks.EntryName, of group: Int) {
-        guard specs[group].id.isPlaced, placing?.removesMembers == false,
+        guard specs[group].id.isPlaced, placing != nil,
             let configuration = checks.groups[group].configurations[entry]
         else { return }
+        checkSurvivesZoneLoss(configuration, at: entry.index, of: group)
+        guard placing?.removesMembers == false else { return }
         let voters = configuration.voters.incoming.compactMap { configuration.member($0)?.node }
         let zones = Set(voters.map { nodes[Int($0.rawValue) - 1].zone }).count
         guard voters.count < Placing.founders || zones < Placing.founders else { return }
         fail(
             "group \(specs[group].id): a move leaves \(voters.count) voters in \(zones) zones at "
                 + "\(entry.index)")
+    }
+
+    /// Voters in all three zones keep a majority, and meet the zone rule, without any one zone. Only the removal of a
+    /// member leaves a group in fewer zones, and the start or the goal of such a move survives no loss either.
+    private func checkSurvivesZoneLoss(
+        _ configuration: Configuration, at index: LogIndex, of group: Int
+    ) {
+        for voters in [configuration.voters.incoming, configuration.voters.outgoing] {
+            let zones = voters.compactMap(configuration.member).map {
+                nodes[Int($0.node.rawValue) - 1].zone
+            }
+            guard Set(zones).count == Placing.founders else { continue }
+            for lost in zones {
+                let left = zones.filter { $0 != lost }
+                guard
+                    left.count <= zones.count / 2
+                        || Set(left).count < configuration.zoneRule.zonesNeeded
+                else { continue }
+                return fail(
+                    "group \(specs[group].id): a move leaves \(left.count) of \(zones.count) voters "
+                        + "if zone \(lost) is lost at \(index)")
+            }
+        }
     }
 
     /// A replica is erased only after its removal has been committed.

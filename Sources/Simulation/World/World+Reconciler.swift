@@ -156,6 +156,8 @@ extension World {
         switch order.change {
         case .seat(let seating): changes = seating
         case .promote(let member): changes = [.setVoter(member)]
+        case .exchange(let promoted, let demoted):
+            changes = promoted.map(MemberChange.setVoter) + demoted.map(MemberChange.setLearner)
         // No rare path: who belongs to the group stays as it is.
         case .arrange: changes = []
         case .remove(let voter):
