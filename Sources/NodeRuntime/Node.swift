@@ -32,6 +32,7 @@ package final class Node: Sendable {
     private let zones: ZoneMonitor
     private let healing: SelfHealing
     private let snapshots: SnapshotManager
+    private let reclaimer: SpaceReclaimer
     private let integrity: IntegrityChecker
     private let activator: RestoreActivator
     /// nil without encryption at rest.
@@ -93,7 +94,8 @@ package final class Node: Sendable {
             disputes: recovered.disputes, consensus: context.mailboxes.consensus, roster: roster,
             own: context.id, metrics: context.metrics, logger: context.logger,
             untrusted: { later.node?.endWatches(of: $0) }, fatal: context.fatal)
-        snapshots = SnapshotManager(context, storage: storage, stateGuard: stateGuard)
+        let gauge = SpaceGauge(context, storage: storage)
+        snapshots = SnapshotManager(context, storage: storage, stateGuard: stateGuard, gauge: gauge)
         integrity = IntegrityChecker(
             context, storage: storage, stateGuard: stateGuard, trimmer: snapshots.trimmer)
         rotation = KeyRotation(context, storage: storage, trimmer: snapshots.trimmer)
@@ -141,12 +143,16 @@ package final class Node: Sendable {
             roster: roster, levels: level.levels, directory: directory, directories: directories,
             eventLoops: eventLoops,
             removed: removed)
+        reclaimer = try SpaceReclaimer(context, storage: storage, trimmer: snapshots.trimmer) {
+            [membership] in
+            membership.reachable.isSuperset(of: roster.current.membership.staying.map(\.node))
+        }
         let host = ReplicaHost(
             context, storage: storage, list: recovered.replicas, stateGuard: stateGuard,
-            logTasks: replicator.logTasks,
+            logTasks: replicator.logTasks, reclaimer: reclaimer,
             changed: { [placementKeeper] in placementKeeper.wake() })
         placements = PlacementManager(
-            context, membership: membership, host: host, keeper: placementKeeper)
+            context, membership: membership, host: host, gauge: gauge, keeper: placementKeeper)
         let monitor = UsageMonitor(context, storage: storage, placements: placements)
         usage = monitor
         prober = PeerProber(
@@ -209,6 +215,7 @@ package final class Node: Sendable {
             mayRebuild: { [membership] in membership.mayRebuild }, in: threads.consensus)
         await replicator.replayed()
         threads.repair.start("spine-replicas") { [host = placements.host] in host.run() }
+        threads.repair.start("spine-reclaim") { [reclaimer] in reclaimer.run() }
         _ = await placements.refresh(linearizable: false)
         rotation?.start(in: threads.repair)
         startTasks()
@@ -223,7 +230,8 @@ package final class Node: Sendable {
         }
         membership.keeper.wake()
         Task { await membership.publishMember() }
-        let space = SpaceMonitor(context: context, alarms: alarms, storage: storage)
+        let space = SpaceMonitor(
+            context: context, alarms: alarms, storage: storage, reclaimer: reclaimer)
         let corruption = IntegrityMonitor(context: context, alarms: alarms, stateGuard: stateGuard)
         let retention = RetentionScheduler(
             context: context, proposer: proposer, reads: reads, clock: prober.clock)
@@ -296,6 +304,7 @@ package final class Node: Sendable {
         for task in periodicTasks.withLock(\.self) { task.cancel() }
         // First, because a snapshot that is being installed needs the other threads until it is done.
         placements.host.close()
+        reclaimer.close()
         snapshots.close()
         integrity.close()
         rotation?.close()

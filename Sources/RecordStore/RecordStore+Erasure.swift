@@ -8,7 +8,7 @@ extension RecordStore {
     package static func erase(_ keyspace: KeyspaceID, in engine: any StorageEngine)
         throws(RecordStoreError)
     {
-        let spans = KeyLayout(group: keyspace.group, keyspace: keyspace).replacedSpans
+        let spans = spans(of: keyspace)
         try storage { () throws(StorageError) in
             let view = try engine.makeReadView()
             var batch = WriteBatch()
@@ -22,6 +22,11 @@ extension RecordStore {
             try engine.commit(batch)
             try engine.flush()
         }
+    }
+
+    /// The engine's keys that belong to a keyspace's replica.
+    package static func spans(of keyspace: KeyspaceID) -> [KeySpan] {
+        KeyLayout(group: keyspace.group, keyspace: keyspace).replacedSpans
     }
 
     /// For a store that has been distrusted, which starts no further step.

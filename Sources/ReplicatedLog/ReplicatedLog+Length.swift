@@ -27,6 +27,9 @@ extension ReplicatedLog {
 
     package var oldestSegment: SegmentNumber { writer.withLock { $0.segments[0] } }
 
+    /// The one that is being written.
+    package var newestSegment: SegmentNumber { writer.withLock { $0.segment } }
+
     /// Continues in a new segment, so that the present one can be removed before it is full. Durable when it
     /// returns.
     package func beginSegment() throws(LogError) -> SegmentNumber {

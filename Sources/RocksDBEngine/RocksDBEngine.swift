@@ -27,6 +27,7 @@ package final class RocksDBEngine: StorageEngine {
     private let isClosed = Atomic(false)
     private let replacements = Atomic<UInt64>(0)
     private let replacementFileBytes: Int
+    let staged = Atomic(0)
     /// RocksDB's threads call it until the handle is released.
     private let room: Room
     /// Likewise.
@@ -225,6 +226,9 @@ package final class RocksDBEngine: StorageEngine {
         requireOpen()
         return rocksdb_shim_int_property(handle, "rocksdb.live-sst-files-size")
     }
+
+    /// Bytes of the tables that replacements have gathered, and not yet installed.
+    package var stagedBytes: Int { staged.load(ordering: .relaxed) }
 
     /// Bytes of the memtables: what a crash now would leave to the log.
     package var memtableBytes: UInt64 {

@@ -1,6 +1,7 @@
 import Primitives
 import RocksDBShim
 import StorageEngine
+import Synchronization
 
 /// Table files that are gathered beside the store and ingested together. Each has a range tombstone
 /// over its own span, and the spans cover all that is replaced: so the files hide what was there
@@ -18,6 +19,8 @@ final class RocksDBReplacement: Replacement {
     private var start: Bytes
     /// The span that `start` lies in.
     private var position = 0
+    /// This replacement's share of the engine's `stagedBytes`, and the open file's share of that.
+    private var staged = (all: 0, open: 0)
 
     init(
         engine: RocksDBEngine, spans: [KeySpan], directory: String, number: UInt64, fileBytes: Int
@@ -35,6 +38,7 @@ final class RocksDBReplacement: Replacement {
     deinit {
         if let table { rocksdb_shim_table_free(table) }
         for path in paths { _ = failure(rocksdb_shim_remove_file(path)) }
+        engine.staged.subtract(staged.all, ordering: .relaxed)
     }
 
     func add(_ key: Bytes, _ value: Bytes) throws(StorageError) {
@@ -53,6 +57,10 @@ final class RocksDBReplacement: Replacement {
             }
         }
         try check(status, engine.directory)
+        let grown = Int(rocksdb_shim_table_bytes(table)) - staged.open
+        guard grown > 0 else { return }
+        staged = (staged.all + grown, staged.open + grown)
+        engine.staged.add(grown, ordering: .relaxed)
     }
 
     func install(below upper: Bytes?) throws(StorageError) {
@@ -67,6 +75,8 @@ final class RocksDBReplacement: Replacement {
                     engine.handle, pointers, pointers.count, key.baseAddress, key.count)
             }
         }
+        engine.staged.subtract(staged.all, ordering: .relaxed)
+        staged = (0, 0)
         try check(status, engine.directory)
     }
 
@@ -95,7 +105,7 @@ final class RocksDBReplacement: Replacement {
     /// Also one without a key: what was in its span must go.
     private func finishFile(at end: Bytes) throws(StorageError) {
         let finished = try openFile()
-        table = nil
+        (table, staged.open) = (nil, 0)
         defer { rocksdb_shim_table_free(finished) }
         let status = start.withUnsafeBytes { start in
             end.withUnsafeBytes { end in

@@ -153,7 +153,7 @@ struct ShardCommand: AsyncParsableCommand {
                 "partition prefix: \(partition); shards split \(splitBytes == 0 ? "on command" : "above \(splitBytes) bytes")"
             ])
             if let lastFailure {
-                rows.append(["the last change was given up: \(printable(lastFailure))"])
+                rows.append(["last failure: \(printable(lastFailure))"])
             }
             try output.print(
                 columns: ["SHARD", "STATE", "FROM", "UP TO", "BYTES"], rows: rows, json: self,

@@ -43,6 +43,29 @@ import Testing
         try failure { try open(path, create: create).close() }
     }
 
+    @Test func compactingADeletedRangeFreesItOnceNoViewSeesIt() throws {
+        try makeStore()
+        let engine = try open()
+        let (span, full) = (KeySpan(lower: [10], upper: [200]), engine.diskBytes)
+        var view: (any ReadView)? = try engine.makeReadView()
+        var batch = WriteBatch()
+        batch.deleteRange(from: span.lower, to: span.upper)
+        try engine.commit(batch)
+        #expect(engine.hasView(before: engine.sequence))
+        try engine.compactRange(span)
+        #expect(try view?.value(for: [10]) != nil && engine.diskBytes >= full)
+
+        view = nil
+        #expect(!engine.hasView(before: engine.sequence))
+        try engine.compactRange(span)
+        #expect(engine.diskBytes < full / 4)
+        #expect(try engine.makeReadView().value(for: [9]) != nil)
+
+        engine.cancelCompactRange()
+        #expect(throws: StorageError.self) { try engine.compactRange(span) }
+        try engine.close()
+    }
+
     // Opening.
 
     @Test func aDirectoryThatIsOpenIsLocked() throws {

@@ -81,13 +81,15 @@ package struct BalancingService: StoreService {
 
     /// Measures all reachable members, and records the results.
     ///
-    /// - Parameter earlier: measurements for the others to record.
-    func poll(sharing earlier: [MemberUsage]) async -> [MemberUsage] {
+    /// - Parameters:
+    ///   - earlier: measurements for the others to record.
+    ///   - only: leaves out all other members.
+    func poll(sharing earlier: [MemberUsage], only: Set<NodeID>? = nil) async -> [MemberUsage] {
         var building = Spine_V1_MeasureRequest()
         building.members = earlier.map(\.wire)
         let request = building
         let polled = await withTaskGroup(of: MemberUsage?.self) { tasks in
-            for node in usage.reachable {
+            for node in usage.reachable where only?.contains(node) != false {
                 tasks.addTask {
                     guard node != store.member else { return await usage.measure() }
                     let response: Spine_V1_MemberMeasurement? = await call(

@@ -13,6 +13,7 @@ extension MemberUsage {
         (applyBusy, hasStalled) = (amount(wire.applyBusy), wire.hasStalled_p)
         diskTotalBytes = min(wire.diskTotalBytes, Self.bytesMax)
         diskFreeBytes = min(wire.diskFreeBytes, Self.bytesMax)
+        isShortOfSpace = wire.shortOfSpace
         replicas = wire.replicas.map {
             Replica(
                 GroupID($0.group), bytes: min($0.bytes, Self.bytesMax),
@@ -27,6 +28,7 @@ extension MemberUsage {
         (wire.memberID, wire.cores, wire.coresUsed) = (node.rawValue, cores, coresUsed)
         (wire.applyBusy, wire.hasStalled_p) = (applyBusy, hasStalled)
         (wire.diskTotalBytes, wire.diskFreeBytes) = (diskTotalBytes, diskFreeBytes)
+        wire.shortOfSpace = isShortOfSpace
         wire.replicas = replicas.map { replica in
             var wire = Spine_V1_ReplicaMeasurement()
             (wire.group, wire.bytes) = (replica.group.rawValue, replica.bytes)

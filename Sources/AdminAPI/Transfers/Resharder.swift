@@ -20,11 +20,15 @@ package final class Resharder: Sendable {
     private static let retirementDelay: Duration = .seconds(1)
     /// A change is given up after so many failures while its sources serve.
     private static let attemptsMax = 12
-    /// After a change that was given up, before a split by size.
-    private static let backOff: Duration = .seconds(60)
+    /// After a change that was given up, before a split by size. It doubles with each further one.
+    private static let backOff: ClosedRange<Duration> = .seconds(60) ... .seconds(3_600)
+    /// After a split by size that could not begin.
+    private static let refusalPause: Duration = .seconds(15)
+    private static let refusalPrefix = "a split by size cannot begin: "
 
     private let store: any Store
     private let connections: @Sendable (NodeID) -> RPCClient?
+    private let balancing: BalancingService
     private let logger: Logger
     private let isStopping = Atomic(false)
     /// The keyspaces that have a task.
@@ -32,8 +36,10 @@ package final class Resharder: Sendable {
 
     /// - Parameter store: without access control.
     package init(
-        store: any Store, connections: @escaping @Sendable (NodeID) -> RPCClient?, logger: Logger
+        store: any Store, connections: @escaping @Sendable (NodeID) -> RPCClient?,
+        balancing: BalancingService, logger: Logger
     ) {
+        self.balancing = balancing
         self.store = store
         self.connections = connections
         self.logger = logger
@@ -46,6 +52,9 @@ package final class Resharder: Sendable {
     func client(of keyspace: KeyspaceID) -> ShardClient {
         ShardClient(store: store, connections: connections, keyspace: keyspace)
     }
+
+    /// Updates this member's figures of sizes and free space, by which it admits a split or merge.
+    func measure() async { _ = await balancing.poll(sharing: []) }
 
     /// Returns after the task is cancelled, once nothing uses the store any more.
     package func run() async {
@@ -76,6 +85,9 @@ package final class Resharder: Sendable {
         var client = client(of: keyspace)
         client.isWanted = { [self] in isWanted }
         var (nextInspection, nextSplit) = (ContinuousClock.now, ContinuousClock.now)
+        var backOff = Self.backOff.lowerBound
+        // An earlier leader may just have given up.
+        if store.shards(of: keyspace)?.failure.isEmpty == false { nextSplit += backOff }
         while isWanted, !Task.isCancelled, let map = store.shards(of: keyspace) {
             if !map.retired.isEmpty {
                 try? await Task.sleep(for: Self.retirementDelay)
@@ -84,11 +96,16 @@ package final class Resharder: Sendable {
                     _ = await store.change(.replace(old, with: next), .system)
                 }
             } else if map.transferID != nil {
-                if await !carryOut(map, client) { nextSplit = .now + Self.backOff }
+                if await carryOut(map, client) {
+                    backOff = Self.backOff.lowerBound
+                } else {
+                    nextSplit = .now + backOff
+                    backOff = min(backOff * 2, Self.backOff.upperBound)
+                }
                 nextInspection = .now
             } else if nextInspection <= .now {
                 if await !inspect(map, client, maySplit: nextSplit <= .now) {
-                    nextSplit = .now + Self.backOff
+                    nextSplit = .now + Self.refusalPause
                 }
                 nextInspection = .now + Self.inspectionInterval
             }
@@ -103,6 +120,7 @@ package final class Resharder: Sendable {
             "targets": "\(map.targets.map(\.number))",
         ]
         var client = client
+        client.budget = CopyBudget(for: map, balancing: balancing)
         client.isWanted = { [self] in
             isWanted && store.shards(of: map.keyspace)?.transferID == map.transferID
         }
@@ -148,6 +166,7 @@ package final class Resharder: Sendable {
                 guard attempt < attemptsMax else { throw error }
             }
         }
+        client.budget?.lift()
         let began = ContinuousClock.now
         return try change.commit() ? .now - began : nil
     }
@@ -157,7 +176,8 @@ package final class Resharder: Sendable {
     /// - Returns: false if a shard should be split and cannot be.
     private func inspect(_ map: ShardMap, _ client: ShardClient, maySplit: Bool) async -> Bool {
         var large: [(number: UInt32, bytes: UInt64)] = []
-        for (number, page) in await client.sizes(of: map.shards) {
+        let sizes = await client.sizes(of: map.shards)
+        for (number, page) in sizes {
             if page.state.phase == .fenced {
                 try? await offload { try Resharding.releaseIfOrphaned(number, in: client) }
             }
@@ -165,8 +185,13 @@ package final class Resharder: Sendable {
                 large.append((number, page.count))
             }
         }
+        if large.isEmpty, sizes.count == map.shards.count, map.failure.hasPrefix(Self.refusalPrefix)
+        {
+            _ = await store.change(.replace(map, with: map.aborted(because: "")), .system)
+        }
         guard maySplit, !large.isEmpty, await isQuiet() else { return true }
-        var reason = "each is one partition"
+        await measure()
+        var reason = "each shard above the size is one partition"
         for shard in large.sorted(by: { $0.bytes > $1.bytes }) {
             guard let page = try? await client.call(.read(.splitKey(map.partition)), shard.number)
             else { return true }
@@ -180,6 +205,10 @@ package final class Resharder: Sendable {
                 reason = (error as? EtcdError)?.message ?? "\(error)"
             }
         }
+        let refused = map.aborted(because: Self.refusalPrefix + reason)
+        guard refused != map else { return false }
+        // If the map has changed, the next inspection finds out again.
+        _ = await store.change(.replace(map, with: refused), .system)
         logger.warning(
             "shards are above their size, and cannot be split",
             metadata: [

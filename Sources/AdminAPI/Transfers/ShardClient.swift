@@ -20,6 +20,8 @@ struct ShardClient: Sendable {
     let keyspace: KeyspaceID
     /// Whether a blocking call may begin.
     var isWanted: @Sendable () -> Bool = { true }
+    /// Asked before each blocking call that copies rows.
+    var budget: CopyBudget?
 
     /// Tries each member that serves the shard once.
     func call(_ request: TransferRequest, _ number: UInt32, timeout: Duration = Self.timeout)
@@ -44,6 +46,9 @@ struct ShardClient: Sendable {
                     MethodPath.trusted(request.path), message, metadata: metadata, timeout: timeout)
             } catch {
                 status = error.status
+                guard status.message != EtcdError(.noSpace as CommandRefusal).message else {
+                    throw TransferFailure("the NOSPACE alarm is raised; see `spinectl alarm list`")
+                }
                 guard [.failedPrecondition, .invalidArgument, .outOfRange].contains(status.code)
                 else { continue }
                 throw TransferFailure("shard \(number): \(status.message)")
@@ -70,6 +75,9 @@ extension ShardClient: ShardCluster {
 
         func call(_ request: TransferRequest) throws -> TransferPage {
             try waitFor {
+                if case .apply(let command) = request, case .copy(let rows, _, _) = command.step {
+                    try await client.budget?.spend(rows.count)
+                }
                 let deadline = ContinuousClock.now + Self.patience
                 while true {
                     guard client.isWanted() else { throw CancellationError() }

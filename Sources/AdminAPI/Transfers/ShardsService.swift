@@ -62,6 +62,7 @@ package struct ShardsService: StoreService {
         for _ in 0..<5 {
             let old = try await map(named: request.name, call)
             let new = try await changing(old, request)
+            if new.targets != old.targets, !new.targets.isEmpty { await resharder.measure() }
             switch await store.change(.replace(old, with: new), call.context(.system)) {
             case .success: return new
             case .failure(let error): guard error == .shardMapChanged else { throw error }

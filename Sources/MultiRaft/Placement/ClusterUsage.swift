@@ -72,6 +72,11 @@ package struct ClusterUsage: Sendable {
         (groups, seconds) = (next, now)
     }
 
+    /// Of the group's largest replica as last measured, without smoothing.
+    package func measuredBytes(of group: GroupID) -> UInt64 {
+        members.flatMap(\.replicas).filter { $0.group == group }.map(\.bytes).max() ?? 0
+    }
+
     /// A transfer that fails is then not tried again at once.
     package mutating func noteOrdered(_ transfers: [LeaderMove]) {
         for transfer in transfers { groups[transfer.group]?.disturbedAt = seconds }

@@ -37,9 +37,31 @@ package struct MemberUsage: Hashable, Sendable {
     package var diskFreeBytes: UInt64 = 0
     /// Its log or state machine has stalled lately (docs/operations/stalls.md).
     package var hasStalled = false
+    /// It has lately given up a replica for lack of space, and takes none.
+    package var isShortOfSpace = false
     package var replicas: [Replica] = []
 
     package init(_ node: NodeID) { self.node = node }
 
     package var dataBytes: UInt64 { replicas.reduce(0) { $0 + $1.bytes } }
+}
+
+// The space for the copies of moves, splits and merges. Sizes are estimates, so a copy may take more than planned.
+extension MemberUsage {
+    /// The share of a member's capacity that must be expected to stay free for a copy to begin.
+    package static let percentFreeAfterCopy: UInt64 = 10
+    /// With less free, a copy is given up.
+    package static let percentFreeDuringCopy: UInt64 = 5
+
+    /// The bytes that a copy may take. Negative if the member has less than that share free already.
+    package func spareBytes(keepingPercent percent: UInt64) -> Int64 {
+        guard diskTotalBytes > 0 else { return .max }
+        return Self.spareBytes(free: diskFreeBytes, used: dataBytes, keepingPercent: percent)
+    }
+
+    package static func spareBytes(free: UInt64, used: UInt64, keepingPercent percent: UInt64)
+        -> Int64
+    {
+        Int64(clamping: free) - Int64(clamping: (free / 100 + used / 100) * percent)
+    }
 }

@@ -44,7 +44,7 @@ package struct PlacementPlanner: Sendable {
         var joining = 0
         /// False if it has not reported lately. Its weight is then a guess.
         var isMeasured = true
-        /// The size of the largest replica that it can take.
+        /// The size of the largest replica that it can take; negative if it can take none.
         var roomBytes = Int64.max
     }
 
@@ -54,8 +54,6 @@ package struct PlacementPlanner: Sendable {
     static let joiningPerNodeMax = 1
     /// The weight of a smaller replica, so that empty keyspaces are spread by their number.
     package static let weightMin: Int64 = 32 << 20
-    /// The share of a disk that no new replica may use.
-    static let diskSparePercent: UInt64 = 10
 
     let usage: ClusterUsage?
     /// In ascending order of their IDs.
@@ -103,10 +101,9 @@ package struct PlacementPlanner: Sendable {
         }
         host.weight = max(0, builtIn - weightMin)
         host.measuredWeight = host.weight
-        if member.diskTotalBytes > 0 {
-            let usable = member.dataBytes + member.diskFreeBytes
-            host.roomBytes = Int64(member.diskFreeBytes) - Int64(usable / 100 * diskSparePercent)
-        }
+        host.roomBytes =
+            member.isShortOfSpace
+            ? -1 : member.spareBytes(keepingPercent: MemberUsage.percentFreeAfterCopy)
         return host
     }
 
@@ -114,14 +111,43 @@ package struct PlacementPlanner: Sendable {
     ///
     /// - Returns: fewer than `count` if fewer nodes are available.
     package func nodes(forNew count: Int) -> [NodeID] {
+        choose(count, withRoom: .min).map(\.id)
+    }
+
+    /// A node that a new shard needs, and that lacks the space for it.
+    package struct Shortage: Error, Hashable, Sendable {
+        package var node: NodeID
+        package var spareBytes: Int64
+    }
+
+    /// The same for a shard that a split or merge fills. It does not give up a zone to find the space.
+    ///
+    /// - Parameter bytes: that each of its replicas may take.
+    package func nodes(forNew count: Int, copying bytes: UInt64) throws(Shortage) -> [NodeID] {
+        let (ideal, chosen) = (
+            choose(count, withRoom: .min), choose(count, withRoom: Int64(clamping: bytes))
+        )
+        let zones = Set(chosen.map(\.zone))
+        guard chosen.count < ideal.count || zones.count < Set(ideal.map(\.zone)).count else {
+            return chosen.map(\.id)
+        }
+        let short = hosts.filter { ideal.contains($0.node) && $0.roomBytes < bytes }
+        guard let host = short.first(where: { !zones.contains($0.node.zone) }) ?? short.first else {
+            preconditionFailure("\(chosen) were chosen, though all of \(ideal) have the space")
+        }
+        throw Shortage(node: host.node.id, spareBytes: max(0, host.roomBytes))
+    }
+
+    private func choose(_ count: Int, withRoom bytes: Int64) -> [Node] {
         var chosen: [Node] = []
         while chosen.count < count,
             let next = best(
-                beside: chosen.map(\.zone), where: { !chosen.contains($0.node) })
+                beside: chosen.map(\.zone),
+                where: { !chosen.contains($0.node) && $0.roomBytes >= bytes })
         {
             chosen.append(hosts[next].node)
         }
-        return chosen.map(\.id)
+        return chosen
     }
 
     /// The placements to write, with at most one change each. Repairs come first, and balance last.
@@ -177,9 +203,10 @@ package struct PlacementPlanner: Sendable {
 
     /// The offset of the best node for another replica of a placement.
     func target(for index: Int, replacing old: Placement.Replica? = nil) -> Int? {
-        let (placement, weight) = (placements[index], weights[index])
+        let placement = placements[index]
+        let bytes = usage?.groups[placement.group]?.bytes ?? 0
         return best(beside: zones(of: placement, without: old)) {
-            (weight == Self.weightMin || weight <= $0.roomBytes)
+            bytes <= $0.roomBytes
                 && placement.replica(on: $0.node.id) == nil
         }
     }

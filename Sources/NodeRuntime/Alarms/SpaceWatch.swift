@@ -43,13 +43,27 @@ struct SpaceWatch: Sendable {
     /// Bytes, those of the reserve included, that writes leave alone.
     var leftMin: UInt64 { diskReserve + margin }
 
+    /// Likewise, the bytes with which the alarm clears.
+    var leftToClear: UInt64 { leftMin + margin }
+
+    /// By how many bytes the state can grow before the alarm; nil if nothing is known to limit it.
+    func growthLeft(disks: [DiskSpace?], used: UInt64) -> UInt64? {
+        var limits = disks.compactMap { $0.map { $0.left - min($0.left, leftMin) } }
+        if quota > 0 { limits.append(quota - min(quota, used)) }
+        return limits.min()
+    }
+
     /// - Parameters:
     ///   - disks: each that the member writes to; nil: unknown.
     ///   - used: bytes of the state.
     ///   - alarm: this member's own, of the kind `noSpace`.
-    func verdict(disks: [DiskSpace?], used: UInt64, alarm: Alarm?) -> Verdict {
+    ///   - hasErased: an erased replica has just given back its space.
+    func verdict(disks: [DiskSpace?], used: UInt64, alarm: Alarm?, hasErased: Bool = false)
+        -> Verdict
+    {
         if let alarm {
-            // Data above the quota is an operator's to look at, as in etcd.
+            if alarm.cause == .quota, hasErased, quota == 0 || used <= quota { return .clear }
+            // Otherwise data above the quota is an operator's to look at, as in etcd.
             guard alarm.cause == .disk, disks.allSatisfy(hasRoomAgain) else { return .fine }
             return .clear
         }
@@ -62,7 +76,7 @@ struct SpaceWatch: Sendable {
     /// for the next time.
     private func hasRoomAgain(_ disk: DiskSpace?) -> Bool {
         guard let disk else { return false }
-        return disk.left >= leftMin + margin && (disk.held >= diskReserve || !disk.canHold)
+        return disk.left >= leftToClear && (disk.held >= diskReserve || !disk.canHold)
     }
 
     /// How long the reserve is to be now: it grows with what is free, and leaves others the margin.
@@ -78,6 +92,7 @@ struct SpaceMonitor: NodeComponent {
     let context: NodeContext
     let alarms: AlarmManager
     let storage: NodeStorage
+    let reclaimer: SpaceReclaimer
 
     /// Until the task is cancelled.
     func run() async {
@@ -104,8 +119,11 @@ struct SpaceMonitor: NodeComponent {
                 }
                 disks.append(disk)
             }
-            switch watch.verdict(disks: disks, used: UInt64(storage.stateBytes), alarm: own) {
-            case .fine: continue
+            let freed = reclaimer.freed
+            switch watch.verdict(
+                disks: disks, used: UInt64(storage.stateBytes), alarm: own, hasErased: freed != nil)
+            {
+            case .fine: if let freed { reclaimer.acknowledge(freed) }
             case .raise(let cause):
                 let left = disks.map { $0.map { "\($0.free)+\($0.held)" } ?? "unknown" }
                 logger.warning(
@@ -117,7 +135,7 @@ struct SpaceMonitor: NodeComponent {
                 _ = await alarms.change(.raise(Alarm(member: id, kind: .noSpace, cause: cause)))
             case .clear:
                 logger.notice("there is space again")
-                _ = await alarms.change(.clear(member: id, .noSpace, raisedBy: .disk))
+                _ = await alarms.change(.clear(member: id, .noSpace, raisedBy: own?.cause))
             }
         }
     }

@@ -66,7 +66,7 @@ final class LogTrimmer: Sendable {
     /// Truncates the entries of earlier segments, once neither the state nor a live follower needs them. From any
     /// thread.
     func releaseSegments(below segment: SegmentNumber) {
-        firstKept.store(segment.rawValue, ordering: .relaxed)
+        firstKept.max(segment.rawValue, ordering: .relaxed)
     }
 
     /// The thread's body.

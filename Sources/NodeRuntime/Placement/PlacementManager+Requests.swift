@@ -125,11 +125,19 @@ extension PlacementManager {
         var changed = before.filter { !after.contains($0) }.compactMap {
             records.placement(of: $0.group)?.deleted()
         }
+        let measured = usage.current
+        let copied = new.flatMap { map in
+            map.targets.isEmpty
+                ? nil
+                : map.sources.reduce(0) {
+                    $0 + measured.measuredBytes(of: map.keyspace.shard($1.number).group)
+                }
+        }
         for shard in after where !before.contains(shard) {
             try checkFree(shard, planned)
             let placement = try placing(
                 shard, replicas: new?.replicas ?? 0, allowsFewer: allowsFewer,
-                startRevision: startRevision, planned)
+                startRevision: startRevision, copying: copied, planned)
             planned.placements.append(placement)
             changed.append(placement)
         }
@@ -159,7 +167,7 @@ extension PlacementManager {
 
     private func placing(
         _ keyspace: KeyspaceID, replicas: Int, allowsFewer: Bool, startRevision: UInt64,
-        _ records: PlacementRecords
+        copying bytes: UInt64? = nil, _ records: PlacementRecords
     )
         throws(EtcdError) -> Placement
     {
@@ -167,7 +175,7 @@ extension PlacementManager {
             throw .precondition(
                 "a cluster can have at most \(Placement.keyspacesMax) created keyspaces and shards")
         }
-        let nodes = planner(records).nodes(forNew: replicas)
+        let nodes = try nodes(forNew: replicas, copying: bytes, records)
         guard nodes.count >= (allowsFewer ? 1 : replicas) else {
             throw .precondition(
                 "\(replicas) replicas need as many running voters or storage members that are not drained, and there are \(nodes.count)"
@@ -178,6 +186,23 @@ extension PlacementManager {
             revision: records.revision)
         placement.startRevision = startRevision
         return placement
+    }
+
+    /// - Parameter bytes: of the shards that a split or merge copies. A member may get all of them.
+    private func nodes(forNew count: Int, copying bytes: UInt64?, _ records: PlacementRecords)
+        throws(EtcdError) -> [NodeID]
+    {
+        guard let bytes else { return planner(records).nodes(forNew: count) }
+        do throws(PlacementPlanner.Shortage) {
+            return try planner(records).nodes(forNew: count, copying: bytes)
+        } catch {
+            let name =
+                records.cluster.members.first { $0.id == error.node }?.name ?? "\(error.node)"
+            throw .precondition(
+                "the copy needs \((bytes >> 20) + 1) MiB of free space, and member \(name) can spare "
+                    + "\(error.spareBytes >> 20) MiB; free disk space, raise the quota or add a storage member"
+            )
+        }
     }
 
     private static func conflict(_ keyspace: KeyspaceID, with other: Placement) -> EtcdError {

@@ -19,17 +19,19 @@ final class PlacementManager: NodeComponent {
     let membership: MembershipManager
     let host: ReplicaHost
     let usage: UsageBoard
+    let gauge: SpaceGauge
     private let keeper: MembershipKeeper
     private let silentSince = Mutex<[NodeID: ContinuousClock.Instant]>([:])
 
     /// - Parameter keeper: wakes this manager.
     init(
         _ context: NodeContext, membership: MembershipManager, host: ReplicaHost,
-        keeper: MembershipKeeper
+        gauge: SpaceGauge, keeper: MembershipKeeper
     ) {
         self.context = context
         self.membership = membership
         self.host = host
+        self.gauge = gauge
         self.keeper = keeper
         usage = UsageBoard(roster: membership.roster)
     }
@@ -134,9 +136,10 @@ final class PlacementManager: NodeComponent {
             return false
         }
         await introduceReplicas(records)
+        let isJoining = await abandonJoinsWithoutSpace(records)
         let isErasing = await acknowledgeErasures(records)
         let isChanging = await reconcileLedGroups(records)
-        return await plan(records) || isErasing || isChanging
+        return await plan(records) || isJoining || isErasing || isChanging
     }
 
     /// Tells a joining replica where the others are, so that it can fetch its snapshot from the nearest.
@@ -151,6 +154,24 @@ final class PlacementManager: NodeComponent {
             }
             return true
         }
+    }
+
+    /// The planner's measurements are seconds old, so the member that runs short ends the move itself.
+    ///
+    /// - Returns: whether a replica is joining here.
+    private func abandonJoinsWithoutSpace(_ records: PlacementRecords) async -> Bool {
+        let joined = records.placements.filter { $0.replica(on: id)?.state == .joining }
+        guard !joined.isEmpty, !context.isStopping else { return false }
+        guard gauge.isBackingOff || !gauge.admitsCopy(of: 0) else { return true }
+        for var placement in joined {
+            guard let own = placement.replica(on: id) else { continue }
+            placement.set(.leaving, of: own.id)
+            guard case .success(true) = await write(records.writing(placement)) else { continue }
+            logger.warning(
+                "a move to this member was given up for lack of space; free disk space or raise the quota",
+                metadata: ["keyspace": "\(placement.name)"])
+        }
+        return true
     }
 
     private func acknowledgeErasures(_ records: PlacementRecords) async -> Bool {
@@ -177,7 +198,8 @@ final class PlacementManager: NodeComponent {
                 records.placement(of: $0.group)?.nextSteps(
                     seeing: $0, in: records.cluster.membership ?? membership.founding,
                     zones: records.cluster.zones,
-                    isOverridden: isOverridden) ?? []
+                    isOverridden: isOverridden, exchanges: membership.levels.durable >= .three)
+                    ?? []
             }
         }
         guard !steps(known).isEmpty else { return !views.allSatisfy(\.isSettled) }

@@ -20,6 +20,7 @@ final class ReplicaHost: NodeComponent {
     private let storage: NodeStorage
     private let stateGuard: StateGuard
     private let logTasks: LogTasks
+    private let reclaimer: SpaceReclaimer
     private let changed: @Sendable () -> Void
     private let wishes = Mailbox<(revision: UInt64, entries: [ReplicaList.Entry])>(capacity: 1)
     private let reached: Mutex<ReplicaList>
@@ -27,13 +28,14 @@ final class ReplicaHost: NodeComponent {
     /// - Parameter changed: called after a replica has been opened or erased.
     init(
         _ context: NodeContext, storage: NodeStorage, list: ReplicaList, stateGuard: StateGuard,
-        logTasks: LogTasks,
+        logTasks: LogTasks, reclaimer: SpaceReclaimer,
         changed: @escaping @Sendable () -> Void
     ) {
         self.context = context
         self.storage = storage
         self.stateGuard = stateGuard
         self.logTasks = logTasks
+        self.reclaimer = reclaimer
         self.changed = changed
         reached = Mutex(list)
     }
@@ -135,6 +137,7 @@ final class ReplicaHost: NodeComponent {
         // Retired first, or the integrity monitor would take it for damaged.
         let store = stores.retire(group)
         stateGuard.closed(group)
+        mailboxes.snapshotSource.postRegardless(.forget(group))
         try wait { mailboxes.apply.postRegardless(.hold(group, isHeld: $0)) }
         mailboxes.apply.postRegardless(.discard(group))
         mailboxes.leases.postRegardless(.closed(group))
@@ -149,6 +152,7 @@ final class ReplicaHost: NodeComponent {
     private func erase(_ entry: ReplicaList.Entry, _ list: inout ReplicaList) throws {
         try append(GroupAppend(group: entry.keyspace.group, isReset: true))
         try RecordStore.erase(entry.keyspace, in: storage.engine)
+        try reclaimer.add(entry.keyspace)
         stateGuard.forget(entry.keyspace.group)
         list.entries.removeAll { $0.keyspace == entry.keyspace }
         try list.write(in: storage.directory.path)

@@ -48,13 +48,10 @@ final class UsageMonitor: NodeComponent, UsageAccounting {
                 group, bytes: store.approximateBytes,
                 leaderTerm: status?.role == .leader ? status?.term : nil)
         }
-        if let disk = storage.directory.fullestFileSystem {
-            (usage.diskTotalBytes, usage.diskFreeBytes) = (disk.totalBytes, disk.freeBytes)
-        }
-        if configuration.quotaBytes > 0 {
-            let left = UInt64(clamping: Int(configuration.quotaBytes) - storage.stateBytes)
-            usage.diskFreeBytes = min(usage.diskFreeBytes, left)
-        }
+        usage.diskTotalBytes =
+            storage.directory.fullestFileSystem?.totalBytes ?? UInt64(configuration.quotaBytes)
+        usage.diskFreeBytes = placements.gauge.growthLeft ?? 0
+        usage.isShortOfSpace = placements.gauge.isBackingOff
         return usage
     }
 

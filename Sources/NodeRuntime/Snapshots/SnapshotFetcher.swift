@@ -37,6 +37,7 @@ final class SnapshotFetcher {
         var bytesLeft: @Sendable () -> UInt64?
         /// Of which so many are not for snapshots.
         var bytesLeftMin: UInt64
+        var gauge: SpaceGauge
         /// The node cannot go on.
         var fatal: @Sendable (String) -> Void
     }
@@ -186,7 +187,7 @@ final class SnapshotFetcher {
             return end(group, "a part cannot be read: \(error)")
         }
         // The next part travels while this one is written.
-        if let why = lackOfSpace(for: found.part.count) { return end(group, why) }
+        if let why = lackOfSpace(for: found.part.count, of: group) { return end(group, why) }
         if !part.isLast { askForNext(group, from: part.next) }
         do throws(RecordStoreError) {
             try fetches[group]?.incoming.add(part)
@@ -201,7 +202,13 @@ final class SnapshotFetcher {
     }
 
     /// A full disk would stop the node, and with it the groups that are well: this one waits instead.
-    private func lackOfSpace(for bytes: Int) -> String? {
+    private func lackOfSpace(for bytes: Int, of group: GroupID) -> String? {
+        // A first copy adds to the state for good. Other snapshots replace as much as they bring.
+        if group.isPlaced, environment.stores[group]?.appliedIndex == .zero,
+            !environment.gauge.admitsCopy(of: bytes)
+        {
+            return "the disk or the quota has too little free space for another replica"
+        }
         let needed = environment.bytesLeftMin + UInt64(bytes)
         guard let left = environment.bytesLeft(), left < needed else { return nil }
         return "\(left >> 20) MiB of disk are left, and \(needed >> 20) must stay: make room for a "

@@ -7,8 +7,10 @@ final class SnapshotManager: NodeComponent {
     let trimmer: LogTrimmer
     private let storage: NodeStorage
     private let stateGuard: StateGuard
+    private let gauge: SpaceGauge
 
-    init(_ context: NodeContext, storage: NodeStorage, stateGuard: StateGuard) {
+    init(_ context: NodeContext, storage: NodeStorage, stateGuard: StateGuard, gauge: SpaceGauge) {
+        self.gauge = gauge
         self.context = context
         self.storage = storage
         self.stateGuard = stateGuard
@@ -34,7 +36,7 @@ final class SnapshotManager: NodeComponent {
             remover: remover, stateGuard: stateGuard, metrics: metrics, logger: logger,
             send: { transport.send($0, to: $1) },
             bytesLeft: { [directory = storage.directory] in directory.reserve.disk?.left },
-            bytesLeftMin: configuration.spaceWatch.leftMin, fatal: context.fatal)
+            bytesLeftMin: configuration.spaceWatch.leftMin, gauge: gauge, fatal: context.fatal)
         threads.start("spine-snap-out") { source.run() }
         threads.start("spine-snap-in") {
             SnapshotFetcher(environment: fetcher, firstQuestion: firstToken).run()

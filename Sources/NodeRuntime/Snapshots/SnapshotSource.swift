@@ -21,10 +21,12 @@ final class SnapshotSource: Sendable {
     enum Event: Sendable {
         case make(GroupID, SnapshotID)
         case wanted(SnapshotPartWanted, from: NodeID)
+        /// The group's replica is being erased. A view of it would keep its rows on the disk.
+        case forget(GroupID)
 
         var group: GroupID {
             switch self {
-            case .make(let group, _): group
+            case .make(let group, _), .forget(let group): group
             case .wanted(let wanted, _): wanted.group
             }
         }
@@ -116,6 +118,7 @@ final class SnapshotSource: Sendable {
                 snapshot: snapshot, askedAt: monotonicNanoseconds(),
                 urgentAt: logWritten() + logBytesKept * LogTrimmer.followersFactor / 2)
             consensus.postRegardless(.snapshotMade(group, id, at: snapshot.appliedIndex))
+        case .forget(let group): kept = kept.filter { $0.key.group != group }
         case .wanted(let wanted, let node):
             let step = PatientStep()
             let name = Name(group: wanted.group, id: wanted.snapshot)

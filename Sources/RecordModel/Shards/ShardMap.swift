@@ -53,7 +53,7 @@ package struct ShardMap: Hashable, Sendable {
     /// Replaced shards that still reject the requests in flight.
     package var retired: [UInt32] = []
     package var nextNumber: UInt32 = 2
-    /// Why the last split or merge was given up.
+    /// Why the last split or merge was given up, or why a split by size cannot begin.
     package var failure = ""
 
     package init(

@@ -296,6 +296,9 @@ package nonisolated struct Spine_V1_MemberMeasurement: Sendable {
 
   package var replicas: [Spine_V1_ReplicaMeasurement] = []
 
+  /// It has lately given up a replica for lack of space, and takes none.
+  package var shortOfSpace: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -843,7 +846,7 @@ nonisolated extension Spine_V1_ReplicaMeasurement: SwiftProtobuf.Message, SwiftP
 
 nonisolated extension Spine_V1_MemberMeasurement: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MemberMeasurement"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}member_id\0\u{1}cores\0\u{3}cores_used\0\u{3}apply_busy\0\u{3}disk_total_bytes\0\u{3}disk_free_bytes\0\u{3}has_stalled\0\u{1}replicas\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}member_id\0\u{1}cores\0\u{3}cores_used\0\u{3}apply_busy\0\u{3}disk_total_bytes\0\u{3}disk_free_bytes\0\u{3}has_stalled\0\u{1}replicas\0\u{3}short_of_space\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -859,6 +862,7 @@ nonisolated extension Spine_V1_MemberMeasurement: SwiftProtobuf.Message, SwiftPr
       case 6: try { try decoder.decodeSingularUInt64Field(value: &self.diskFreeBytes) }()
       case 7: try { try decoder.decodeSingularBoolField(value: &self.hasStalled_p) }()
       case 8: try { try decoder.decodeRepeatedMessageField(value: &self.replicas) }()
+      case 9: try { try decoder.decodeSingularBoolField(value: &self.shortOfSpace) }()
       default: break
       }
     }
@@ -889,6 +893,9 @@ nonisolated extension Spine_V1_MemberMeasurement: SwiftProtobuf.Message, SwiftPr
     if !self.replicas.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.replicas, fieldNumber: 8)
     }
+    if self.shortOfSpace != false {
+      try visitor.visitSingularBoolField(value: self.shortOfSpace, fieldNumber: 9)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -901,6 +908,7 @@ nonisolated extension Spine_V1_MemberMeasurement: SwiftProtobuf.Message, SwiftPr
     if lhs.diskFreeBytes != rhs.diskFreeBytes {return false}
     if lhs.hasStalled_p != rhs.hasStalled_p {return false}
     if lhs.replicas != rhs.replicas {return false}
+    if lhs.shortOfSpace != rhs.shortOfSpace {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -1,0 +1,38 @@
+import MultiRaft
+import RocksDBEngine
+import Synchronization
+
+/// Tells whether this member has the space for a replica that it is copying. A copy stops well before NOSPACE, which
+/// would stop the writes of every keyspace. Any thread.
+final class SpaceGauge: NodeComponent {
+    /// After a copy has run short, the member takes no replica for this long.
+    private static let backOff: Duration = .seconds(60)
+
+    let context: NodeContext
+    private let storage: NodeStorage
+    private let ranShortAt = Mutex<ContinuousClock.Instant?>(nil)
+
+    init(_ context: NodeContext, storage: NodeStorage) {
+        self.context = context
+        self.storage = storage
+    }
+
+    /// Within the disks and the quota, beside the snapshots that are being fetched; nil if nothing limits it.
+    var growthLeft: UInt64? {
+        configuration.spaceWatch.growthLeft(
+            disks: storage.directory.reserves.map(\.disk),
+            used: UInt64(storage.stateBytes + storage.engine.stagedBytes))
+    }
+
+    var isBackingOff: Bool { ranShortAt.withLock { $0.map { .now < $0 + Self.backOff } ?? false } }
+
+    /// Whether a copy may write these bytes. If not, the back-off begins.
+    func admitsCopy(of bytes: Int) -> Bool {
+        guard let left = growthLeft else { return true }
+        let spare = MemberUsage.spareBytes(
+            free: left, used: UInt64(storage.stateBytes),
+            keepingPercent: MemberUsage.percentFreeDuringCopy)
+        if spare < bytes { ranShortAt.withLock { $0 = .now } }
+        return spare >= bytes
+    }
+}
