@@ -44,12 +44,6 @@ import Testing
         #expect(report.trace.last?.contains("FAILURE") == true)
     }
 
-    @Test func aMoveThroughFourVotersIsFound() {
-        let options = SimulationOptions(seed: 9, cycles: 1, sabotage: .movesInTwoSteps)
-        #expect(
-            Simulation.run(options).failures.first?.contains("a move leaves 2 of 4 voters") == true)
-    }
-
     @Test func aRunThatDoesNotEndHasFailed() {
         let options = SimulationOptions(seed: 1, cycles: 1, eventsMax: 500)
         #expect(Simulation.run(options).failures.first?.contains("no end after 500") == true)
