@@ -42,4 +42,17 @@ package enum RepositoryLocation: Hashable, Sendable, CustomStringConvertible {
         case .s3(let location): try S3Store(location)
         }
     }
+
+    /// - Parameter report: receives a line from time to time while requests are retried.
+    package func open(reportingTo report: @escaping @Sendable (String) -> Void)
+        throws(ObjectStoreError) -> any ObjectStore
+    {
+        try open().retrying(.patient.reporting(to: report))
+    }
+
+    /// For the cluster, which writes only where `backup enable` has created a repository, and retries by itself.
+    package func openExisting() throws(ObjectStoreError) -> any ObjectStore {
+        guard case .directory(let path) = self else { return try open().retrying(.brief) }
+        return DirectoryStore(path: path, mustBePrepared: true)
+    }
 }

@@ -12,6 +12,8 @@ struct AWSCredentials: Equatable, Sendable, CustomStringConvertible {
     var sessionToken: String?
     var expiry: UTCTime?
 
+    func isValid(at time: UTCTime) -> Bool { expiry.map { time < $0 } ?? true }
+
     var description: String { "credentials of \(accessKey)" }
 }
 
@@ -21,6 +23,8 @@ actor CredentialChain {
     /// Credentials are fetched again after this time, so that rotated files are noticed, and this long before they
     /// expire.
     private static let refreshSeconds: Int64 = 300
+    /// The least time between two refreshes of credentials that are still valid.
+    private static let retrySeconds: Int64 = 10
 
     private let environment: AWSEnvironment
     private let region: String
@@ -31,13 +35,27 @@ actor CredentialChain {
         self.region = region
     }
 
-    func credentials() async throws -> AWSCredentials {
-        let now = UTCTime(microseconds: wallClockMicroseconds())
-        if let cached, now < cached.until { return cached.credentials }
-        let found = try await find()
-        let until = now.adding(seconds: Self.refreshSeconds)
-        cached = (found, min(until, found.expiry?.adding(seconds: -Self.refreshSeconds) ?? until))
-        return found
+    /// If a refresh fails, returns the cached credentials for as long as they are valid.
+    func credentials(now: UTCTime = UTCTime(microseconds: wallClockMicroseconds())) async throws
+        -> AWSCredentials
+    {
+        if let cached, now < cached.until, cached.credentials.isValid(at: now) {
+            return cached.credentials
+        }
+        // Other requests use the cached credentials during the refresh.
+        let retry = now.adding(seconds: Self.retrySeconds)
+        cached?.until = retry
+        do {
+            let found = try await find()
+            let until = now.adding(seconds: Self.refreshSeconds)
+            let early = found.expiry?.adding(seconds: -Self.refreshSeconds) ?? until
+            cached = (found, max(retry, min(until, early)))
+            return found
+        } catch {
+            try Task.checkCancellation()
+            guard let cached, cached.credentials.isValid(at: now) else { throw error }
+            return cached.credentials
+        }
     }
 
     func forget() { cached = nil }

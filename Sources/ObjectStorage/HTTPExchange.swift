@@ -12,6 +12,8 @@ struct HTTPExchange: Sendable {
         var status: UInt
         /// nil if it exceeds `responseBytesMax`.
         var body: Bytes?
+        /// Of the object, in the response to a HEAD request.
+        var contentLength: Int?
 
         var xml: XMLTree? { body.flatMap { try? XMLTree.parse($0) } }
     }
@@ -47,6 +49,7 @@ struct HTTPExchange: Sendable {
         let status = response.status.code
         let limit = status == 200 ? responseBytesMax : 1 << 20
         let stated = response.headers.first(name: "content-length").flatMap { Int($0) } ?? 0
+        if method == .HEAD { return Response(status: status, body: [], contentLength: stated) }
         guard stated <= limit else { return Response(status: status, body: nil) }
         var bytes: Bytes = []
         bytes.reserveCapacity(max(stated, 0))

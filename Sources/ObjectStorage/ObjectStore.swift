@@ -9,8 +9,13 @@ package struct ObjectVersion: Hashable, Sendable {
     package var stored: UTCTime
     package var bytes: Int
     package var isDeleteMarker: Bool
+    /// S3 dates and orders a multipart upload by its start, so its contents may be much newer than `stored`.
+    package var isMultipart: Bool
 
-    package init(key: String, id: String?, stored: UTCTime, bytes: Int, isDeleteMarker: Bool) {
+    package init(
+        key: String, id: String?, stored: UTCTime, bytes: Int, isDeleteMarker: Bool,
+        isMultipart: Bool = false
+    ) {
         self.key = key
         self.id = id
         // S3 truncates to seconds. Rounding up keeps an object from seeming older than it is.
@@ -19,6 +24,15 @@ package struct ObjectVersion: Hashable, Sendable {
         self.stored = stored.adding(microseconds: unit - 1)
         self.bytes = bytes
         self.isDeleteMarker = isDeleteMarker
+        self.isMultipart = isMultipart
+    }
+}
+
+extension [ObjectVersion] {
+    /// One key's versions without the delete markers, the most likely original first: the oldest, with multipart
+    /// uploads last. `ObjectStore.create` never makes one.
+    package var originalFirst: [ObjectVersion] {
+        filter { !$0.isDeleteMarker && !$0.isMultipart } + filter(\.isMultipart)
     }
 }
 
@@ -73,9 +87,28 @@ package protocol ObjectStore: Sendable, CustomStringConvertible {
     /// - Parameter version: nil reads the current one.
     func read(_ key: String, version: String?, limit: Int) async throws -> ObjectContent
 
+    /// Of the current version, without reading it; nil if there is none.
+    func size(of key: String) async throws -> Int?
+
     func supportsLocks() async throws -> Bool
     func lock(of version: ObjectVersion) async throws -> ObjectLock?
+    /// - Returns: nil if the caller is not permitted to know.
+    func hasLegalHold(_ version: ObjectVersion) async throws -> Bool?
 
     /// Removes one version for good.
     func delete(_ version: ObjectVersion) async throws
+
+    /// The same store, with another policy for requests that fail.
+    func retrying(_ policy: RetryPolicy) -> any ObjectStore
+}
+
+extension ObjectStore {
+    package func retrying(_ policy: RetryPolicy) -> any ObjectStore { self }
+
+    /// Oldest first.
+    package func versions(of key: String) async throws -> [ObjectVersion] {
+        var versions: [ObjectVersion] = []
+        try await list(prefix: key, after: nil) { versions += $0.filter { $0.key == key } }
+        return versions
+    }
 }

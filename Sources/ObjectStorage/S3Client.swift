@@ -1,6 +1,7 @@
 import Cryptography
 import NIOHTTP1
 import Primitives
+import Synchronization
 import Threading
 import TransportSecurity
 import XMLReading
@@ -18,9 +19,17 @@ struct S3Client: Sendable {
         var responseBytesMax = 16 << 20
     }
 
-    /// With pauses of up to 0.1, 0.2, 0.4, 0.8 and 1.6 seconds between them.
-    private static let attemptsMax = 6
+    /// Shared by the copies of a client.
+    private final class History: Sendable {
+        /// The endpoint has responded, so its address, its certificate and the source of credentials are right.
+        let hasResponded = Atomic(false)
+        let lastReport = Mutex<ContinuousClock.Instant?>(nil)
+    }
 
+    private static let reportInterval: Duration = .seconds(15)
+
+    var retries = RetryPolicy.patient
+    private let history = History()
     private let location: S3Location
     private let scheme: String
     private let host: String
@@ -52,31 +61,59 @@ struct S3Client: Sendable {
 
     /// - Returns: any response but one that asks for a retry.
     func send(_ request: Request) async throws -> HTTPExchange.Response {
-        var cause = ""
-        for attempt in 0..<Self.attemptsMax {
-            if attempt > 0 {
-                try await Task.sleep(for: .milliseconds(Int.random(in: 25...50) << attempt))
-            }
+        let start = ContinuousClock.now
+        var (attempts, expirations) = (0, 0)
+        while true {
+            let hasResponded = history.hasResponded.load(ordering: .relaxed)
+            var kind: RetryPolicy.Failure = hasResponded ? .outage : .suspectedMistake
+            let cause: String
             do {
                 let response = try await exchange(request).send()
                 let code = response.status < 300 ? nil : response.xml?.text(of: "Code")
-                if code == "ExpiredToken" { await credentials.forget() }
-                guard
-                    [429, 500, 502, 503, 504].contains(response.status)
-                        || ["ConditionalRequestConflict", "RequestTimeout", "ExpiredToken"]
-                            .contains(code)
-                else { return response }
+                switch (response.status, code) {
+                // From a gateway, which may have no server behind it.
+                case (502, _), (504, _): break
+                case (429, _), (500, _), (503, _), (_, "ConditionalRequestConflict"),
+                    (_, "RequestTimeout"):
+                    history.hasResponded.store(true, ordering: .relaxed)
+                    kind = .outage
+                case (_, "ExpiredToken"):
+                    // Waiting does not help if the source returns the same credentials again.
+                    await credentials.forget()
+                    expirations += 1
+                    kind = expirations < RetryPolicy.attemptsMin ? .outage : .suspectedMistake
+                default:
+                    history.hasResponded.store(true, ordering: .relaxed)
+                    return response
+                }
                 cause = Self.cause(response)
-            } catch let error as ObjectStoreError {
+            } catch let error as ObjectStoreError where !hasResponded {
                 throw ObjectStoreError("\(location): \(error)")
             } catch {
                 try Task.checkCancellation()
-                cause = ErrorText.describe(error)
+                cause = (error as? ObjectStoreError)?.description ?? ErrorText.describe(error)
             }
+            attempts += 1
+            guard let pause = retries.pause(after: kind, attempts: attempts, elapsed: .now - start)
+            else {
+                throw failure(
+                    request,
+                    "\(scheme)://\(host) is unreachable after \(attempts) attempts: \(cause)")
+            }
+            if attempts >= RetryPolicy.attemptsMin { report(failure(request, cause)) }
+            try await Task.sleep(for: pause * Double.random(in: 0.5...1))
         }
-        throw failure(
-            request,
-            "\(scheme)://\(host) is unreachable after \(Self.attemptsMax) attempts: \(cause)")
+    }
+
+    private func report(_ error: ObjectStoreError) {
+        let isDue = history.lastReport.withLock { last in
+            if let last, .now - last < Self.reportInterval { return false }
+            last = .now
+            return true
+        }
+        guard isDue else { return }
+        retries.report?(
+            "\(error); retrying for up to \(retries.outageMax.components.seconds) seconds")
     }
 
     func refusal(_ request: Request, _ response: HTTPExchange.Response) -> ObjectStoreError {

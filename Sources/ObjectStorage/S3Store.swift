@@ -8,7 +8,7 @@ import XMLReading
 /// The objects under one prefix of an S3 bucket.
 package struct S3Store: ObjectStore {
     private let location: S3Location
-    private let client: S3Client
+    private var client: S3Client
     private let pageSize: Int
 
     /// Reads the shared AWS files, but contacts nobody.
@@ -23,6 +23,12 @@ package struct S3Store: ObjectStore {
 
     package var description: String { location.description }
     package var hasVersions: Bool { true }
+
+    package func retrying(_ policy: RetryPolicy) -> any ObjectStore {
+        var copy = self
+        copy.client.retries = policy
+        return copy
+    }
 
     package func create(_ key: String, _ bytes: Bytes, lock: ObjectLock?) async throws -> Bool {
         let digest = try await offload(isBackground: true) { try Crypto.sha256(bytes) }
@@ -101,7 +107,9 @@ package struct S3Store: ObjectStore {
             key: String(decoding: key.utf8.dropFirst(location.prefix.utf8.count), as: UTF8.self),
             id: entry.text(of: "VersionId").flatMap { $0.isEmpty ? nil : $0 }, stored: stored,
             bytes: bytes,
-            isDeleteMarker: entry.name.local == "DeleteMarker")
+            isDeleteMarker: entry.name.local == "DeleteMarker",
+            // The ETag of a multipart upload ends with a hyphen and the number of its parts.
+            isMultipart: entry.text(of: "ETag")?.contains("-") == true)
     }
 
     package func read(_ key: String, version: String?, limit: Int) async throws -> ObjectContent {
@@ -113,6 +121,17 @@ package struct S3Store: ObjectStore {
             throw client.refusal(request, response)
         }
         return .missing
+    }
+
+    package func size(of key: String) async throws -> Int? {
+        let request = S3Client.Request(method: .HEAD, key: location.prefix + key)
+        let response = try await client.send(request)
+        if response.status == 200 { return response.contentLength }
+        // The response has no error code, so the caller's next request must tell what is wrong.
+        guard [400, 403, 404].contains(response.status) else {
+            throw client.refusal(request, response)
+        }
+        return nil
     }
 
     package func supportsLocks() async throws -> Bool {
@@ -143,6 +162,19 @@ package struct S3Store: ObjectStore {
             )
         else { return nil }
         return ObjectLock(mode: mode, until: until)
+    }
+
+    package func hasLegalHold(_ version: ObjectVersion) async throws -> Bool? {
+        var request = S3Client.Request(
+            key: location.prefix + version.key, query: ["legal-hold": ""])
+        request.query["versionId"] = version.id
+        let response = try await client.send(request)
+        if response.status == 200 { return response.xml?.text(of: "Status") == "ON" }
+        switch response.xml?.text(of: "Code") {
+        case "NoSuchObjectLockConfiguration": return false
+        case "AccessDenied", "NotImplemented": return nil
+        default: throw client.refusal(request, response)
+        }
     }
 
     package func delete(_ version: ObjectVersion) async throws {

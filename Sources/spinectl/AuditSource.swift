@@ -48,7 +48,9 @@ struct AuditSource: ParsableArguments {
                 "--checkpoint is a sequence number, a colon and 64 hexadecimal digits")
         }
         if let repository {
-            try await read(try RepositoryLocation(parsing: repository).open(), &verifier, visit)
+            try await read(
+                try RepositoryLocation(parsing: repository).open(reportingTo: complain), &verifier,
+                visit)
         } else {
             try await access.connection.run(keyspace: "default") {
                 try await read($0, &verifier, visit)

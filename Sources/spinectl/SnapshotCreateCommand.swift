@@ -137,7 +137,10 @@ struct SnapshotCreateCommand: AsyncParsableCommand {
             try readFile($0, for: "--signing-key") { try SigningKey.parse(file: $0) }
         }
         let oneTime = try SigningKey.generate()
-        return RepositorySink(location, policy: try sealing.policy(for: location), origin: origin) {
+        return RepositorySink(
+            location, policy: try sealing.policy(for: location), origin: origin,
+            workspace: workspace
+        ) {
             content in
             if let given { return try await given.signing(content) }
             if let signed = try await cluster?.sign(manifest: content),

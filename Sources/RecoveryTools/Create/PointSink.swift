@@ -83,18 +83,20 @@ package final class RepositorySink: PointSink {
     private let policy: SealingPolicy
     private let origin: ChainManifest.Origin
     private let signing: SignedDocument.Signing
+    private let workspace: Workspace
     private var open: (chain: ChainWriter, builder: ManifestBuilder, head: KeyspaceHead)?
     /// Set by `finish`.
     package private(set) var stored: StoredManifest?
 
     package init(
         _ location: RepositoryLocation, policy: SealingPolicy, origin: ChainManifest.Origin,
-        signing: @escaping SignedDocument.Signing
+        workspace: Workspace, signing: @escaping SignedDocument.Signing
     ) {
         self.location = location
         self.policy = policy
         self.origin = origin
         self.signing = signing
+        self.workspace = workspace
     }
 
     package func restart() {
@@ -104,7 +106,9 @@ package final class RepositorySink: PointSink {
 
     package func begin(_ head: KeyspaceHead) async throws {
         if open == nil {
-            var chain = try await ChainWriter.prepare(location, locking: policy.lockMode != nil)
+            var chain = try await ChainWriter.prepare(
+                location, locking: policy.lockMode != nil,
+                retries: .patient.reporting(to: workspace.warn))
             try await chain.synchronize()
             try chain.requireCluster(head.cluster)
             open = (
