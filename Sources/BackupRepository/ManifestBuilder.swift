@@ -157,13 +157,7 @@ package struct ManifestBuilder: Sendable {
     package func abandon() { for upload in uploads { upload.cancel() } }
 
     private mutating func collect() async throws {
-        let upload = uploads.removeFirst()
-        uploaded.append(
-            try await withTaskCancellationHandler {
-                try await upload.value
-            } onCancel: {
-                upload.cancel()
-            })
+        uploaded.append(try await uploads.removeFirst().cancellableValue)
     }
 
     private mutating func closePack() async throws {
@@ -173,7 +167,7 @@ package struct ManifestBuilder: Sendable {
         // The cluster computes the digest of the very bytes that it seals.
         let isInCluster = origin == .scheduled
         uploads.append(
-            Task { [rows = buffer, store, policy] in
+            TaskScope.spawn { [rows = buffer, store, policy] in
                 let (result, file) = try await offload(isBackground: isInCluster) {
                     try Self.seal(rows, policy.recipients, digests: !isInCluster)
                 }

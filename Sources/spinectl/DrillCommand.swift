@@ -82,7 +82,7 @@ struct DrillRunCommand: AsyncParsableCommand {
                 try signingKey.map {
                     try readFile($0, for: "--signing-key") { try SigningKey.parse(file: $0) }
                 } ?? SigningKey.generate()
-            let store = try await repository.location().open()
+            let store = try await repository.location().open(reportingTo: trust.workspace.warn)
             let directory =
                 reportDir ?? "drill-" + UTCTime.now.wholeSeconds.filter { $0 != "-" && $0 != ":" }
             let files = ["report.json", "report.html"].map {
@@ -100,7 +100,7 @@ struct DrillRunCommand: AsyncParsableCommand {
             let drill = Task { [settings, workspace = trust.workspace] in
                 try await Drill(store, settings, workspace: workspace).run()
             }
-            Task { for await _ in signals { drill.cancel() } }
+            _ = TaskScope.spawn { for await _ in signals { drill.cancel() } }
             var report = try await drill.value
 
             let page = Bytes(DrillPage(report, signer: key.signer).html.utf8)

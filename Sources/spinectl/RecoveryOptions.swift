@@ -53,7 +53,7 @@ func readFile<Value>(
 /// Turns the failures of a recovery verb into one line and an exit code.
 func reportingFailures(_ body: () async throws -> Void) async throws {
     do {
-        try await body()
+        try await TaskScope.run(body)
     } catch let error where !(error is ExitCode || error is ValidationError) {
         complain(
             error is CancellationError
@@ -126,7 +126,8 @@ struct TrustOptions: ParsableArguments {
     func chain(at location: RepositoryLocation, warnsOfProblems: Bool = true) async throws -> Chain
     {
         let chain = try await Chain(
-            reading: try location.open(), trust: try trust(), workspace: workspace)
+            reading: try location.open(reportingTo: workspace.warn), trust: try trust(),
+            workspace: workspace)
         chain.warnings.forEach(workspace.warn)
         for (_, problem) in chain.problems.prefix(warnsOfProblems ? 10 : 0)
         where problem.kind != .fork {

@@ -1,4 +1,7 @@
-/// Runs jobs ahead of their consumer, and returns their results in order.
+import BackupRepository
+
+/// Runs jobs ahead of their consumer, and returns their results in order. If the consumer stops early, the enclosing
+/// `TaskScope` ends the jobs in flight.
 struct Prefetcher<Job: Sendable, Output: Sendable> {
     private var jobs: ArraySlice<Job>
     private let countMax: Int
@@ -20,14 +23,22 @@ struct Prefetcher<Job: Sendable, Output: Sendable> {
         self.work = work
     }
 
+    /// When it throws, no job is running any more.
     mutating func next() async throws -> Output? {
-        try Task.checkCancellation()
-        fill()
-        guard let first = running.first else { return nil }
-        let output = try await first.task.value
-        running.removeFirst()
-        fill()
-        return output
+        do {
+            try Task.checkCancellation()
+            fill()
+            guard let first = running.first else { return nil }
+            let output = try await first.task.cancellableValue
+            running.removeFirst()
+            fill()
+            return output
+        } catch {
+            for (task, _) in running { task.cancel() }
+            for (task, _) in running { _ = await task.result }
+            (jobs, running) = ([], [])
+            throw error
+        }
     }
 
     private mutating func fill() {
@@ -35,7 +46,7 @@ struct Prefetcher<Job: Sendable, Output: Sendable> {
             running.isEmpty || running.reduce(bytes(job), { $0 + $1.bytes }) <= bytesMax
         {
             jobs.removeFirst()
-            running.append((Task { [work] in try await work(job) }, bytes(job)))
+            running.append((TaskScope.spawn { [work] in try await work(job) }, bytes(job)))
         }
     }
 }
