@@ -41,12 +41,14 @@ package final class OnlineRestore {
         self.workspace = workspace
     }
 
-    /// - Parameter timeout: for the cluster to reach level 2.
+    /// - Parameter timeout: for the cluster to reach level 2, and to delete a discarded keyspace.
     /// - Returns: the state of each keyspace of the source.
     package func run(timeout: Duration) async throws -> [RestoreState] {
         let isSecured = try await checkAuthentication()
         try await refuseSource()
         try await requireRevisionJump(within: timeout)
+        shardMaps = try source.shardMaps()
+        try await discardOtherRestores(within: timeout)
         var pending: [(keyspace: RestoredKeyspace, state: RestoreState)] = []
         // The keyspaces that serve now, and must serve again if the restore is refused.
         var untouched: Set<KeyspaceID> = []
@@ -54,8 +56,13 @@ package final class OnlineRestore {
         if source.keyspaces.contains(where: \.id.isPlaced) {
             let listed = try await client.keyspaces()?.filter { !$0.deleting } ?? []
             let existing = listed + listed.flatMap(\.shards)
-            shardMaps = try source.shardMaps()
-            try await checkShards(listed)
+            if let found = try await withOtherShards(listed).first {
+                throw SpineError(
+                    code: .refused,
+                    message:
+                        "keyspace \(found) exists with other shards than in the backup; delete it first; nothing was restored"
+                )
+            }
             for keyspace in source.keyspaces {
                 guard let wanted = keyspace.replicas else { continue }
                 let found = existing.first { $0.name == keyspace.id.name }?.replicasWanted
@@ -72,13 +79,6 @@ package final class OnlineRestore {
                 absent.contains(keyspace.id)
                 ? .none : try await client.restoreState(keyspace: keyspace.id.name)
             if state.phase == "none" { untouched.insert(keyspace.id) }
-            if state.restoreID != id, state.isUnfinished, !discardsInterrupted {
-                throw SpineError(
-                    code: .refused,
-                    message: "keyspace \(keyspace.id) is in the middle of a restore of another "
-                        + "recovery point (manifest sha256 \(state.restoreID)); finish that one, or "
-                        + "say --discard-interrupted; nothing was done")
-            }
             isServing = isServing && state.restoreID == id && state.phase == "active"
             if state.restoreID == id, ["verified", "active"].contains(state.phase) { continue }
             pending.append((keyspace, state))
@@ -116,22 +116,48 @@ package final class OnlineRestore {
         return restored
     }
 
-    /// A keyspace that exists must be sharded as in the backup.
-    private func checkShards(_ existing: [Spine_V1_KeyspaceState]) async throws {
+    /// Removes what interrupted restores of other backups have left where this one would not replace it.
+    private func discardOtherRestores(within timeout: Duration) async throws {
+        let interrupted = try await InterruptedRestore(in: client)
+        var others = interrupted.unfinished.filter { $0.state.restoreID != id }
+        if source.cluster == nil {
+            // An etcd snapshot fills one keyspace, and leaves restores into the others alone.
+            let names = Set(source.keyspaces.map(\.id.name))
+            let ids = Set(others.filter { names.contains($0.name) }.map(\.state.restoreID))
+            others.removeAll { !ids.contains($0.state.restoreID) }
+        }
+        guard let first = others.first else { return }
+        guard discardsInterrupted else {
+            throw SpineError(
+                code: .refused,
+                message: "keyspace \(first.name) is in the middle of a restore of another "
+                    + "recovery point (manifest sha256 \(first.state.restoreID)); finish that one, or "
+                    + "say --discard-interrupted; nothing was done")
+        }
+        try interrupted.requireNoneServes(of: others)
+        let wanted = Set(source.keyspaces.map(\.id.whole.name))
+        let listed = try await client.keyspaces()?.filter { !$0.deleting } ?? []
+        let unwanted = Set(others.map(\.keyspace)).subtracting(wanted)
+        for keyspace in unwanted.sorted() + (try await withOtherShards(listed)) {
+            try await interrupted.discard(
+                keyspace, restoreID: first.state.restoreID, timeout: timeout, workspace: workspace)
+        }
+    }
+
+    /// The names of the keyspaces that the source has too, but not with the same shards.
+    private func withOtherShards(_ existing: [Spine_V1_KeyspaceState]) async throws -> [String] {
+        var names: [String] = []
         for found in existing
         where source.keyspaces.contains(where: { $0.id.whole.name == found.name }) {
             let wanted = shardMaps.first { $0.keyspace.name == found.name }?.shards ?? []
             let shards = found.shards.isEmpty ? [] : try await client.shards(of: found.name).shards
-            guard shards.map(\.number) == wanted.map(\.number),
-                shards.map({ Bytes($0.firstKey) }) == wanted.map(\.keys.lower)
-            else {
-                throw SpineError(
-                    code: .refused,
-                    message:
-                        "keyspace \(found.name) exists with other shards than in the backup; delete it first; nothing was done"
-                )
+            if shards.map(\.number) != wanted.map(\.number)
+                || shards.map({ Bytes($0.firstKey) }) != wanted.map(\.keys.lower)
+            {
+                names.append(found.name)
             }
         }
+        return names
     }
 
     /// - Returns: whether authentication is on. With a password, an interrupted restore then continues as root.

@@ -1,0 +1,104 @@
+import Primitives
+import RecordModel
+import SpineClient
+import SwiftProtobuf
+import WireProtocol
+
+/// The state that online restores have left in a cluster's keyspaces and shards.
+package struct InterruptedRestore {
+    /// A keyspace, or one shard of a sharded keyspace.
+    package struct Part {
+        package var name: String
+        /// The name of the keyspace that it belongs to.
+        var keyspace: String
+        var isBuiltIn: Bool
+        package var state: RestoreState
+    }
+
+    private let client: SpineClient
+    /// The built-in keyspaces first.
+    private let parts: [Part]
+
+    package init(in client: SpineClient) async throws {
+        self.client = client
+        let listed =
+            try await client.keyspaces()?.filter { !$0.deleting }
+            ?? KeyspaceID.all.map { id in .with { ($0.name, $0.builtIn) = (id.name, true) } }
+        var parts: [Part] = []
+        for keyspace in listed where keyspace.name != KeyspaceID.system.name {
+            for part in keyspace.shards.isEmpty ? [keyspace] : keyspace.shards where !part.deleting
+            {
+                parts.append(
+                    Part(
+                        name: part.name, keyspace: keyspace.name, isBuiltIn: keyspace.builtIn,
+                        state: try await client.restoreState(keyspace: part.name)))
+            }
+        }
+        self.parts = parts.filter(\.isBuiltIn) + parts.filter { !$0.isBuiltIn }
+    }
+
+    package var unfinished: [Part] { parts.filter(\.state.isUnfinished) }
+
+    /// Once one keyspace serves a restore's data, that restore can only be finished.
+    func requireNoneServes(of abandoned: [Part]) throws(SpineError) {
+        let ids = Set(abandoned.map(\.state.restoreID))
+        guard
+            let serving = parts.first(where: {
+                $0.state.phase == "active" && ids.contains($0.state.restoreID)
+            })
+        else { return }
+        throw SpineError(
+            code: .refused,
+            message: "keyspace \(serving.name) already serves the restored data; run the same "
+                + "`snapshot restore` again to finish; nothing was done")
+    }
+
+    /// Empties and opens every unfinished part.
+    package func abort() async throws {
+        try requireNoneServes(of: unfinished)
+        try await abort(unfinished)
+    }
+
+    /// The built-in keyspaces open last, so that an interrupted abort does not look like an empty cluster.
+    private func abort(_ aborted: [Part]) async throws {
+        for part in aborted.reversed() {
+            _ = try await client.abortRestore(keyspace: part.name, restoreID: part.state.restoreID)
+        }
+    }
+
+    /// Deletes a keyspace that a discarded restore has created. One that cannot be deleted is emptied and opened.
+    func discard(_ keyspace: String, restoreID: String, timeout: Duration, workspace: Workspace)
+        async throws
+    {
+        var own = parts.filter { $0.keyspace == keyspace }
+        guard !own.contains(where: \.isBuiltIn) else { return try await abort(own) }
+        do throws(SpineError) {
+            // Only an empty shard can begin a restore, and it then takes no writes. So no record is deleted.
+            for index in own.indices where !own[index].state.isUnfinished {
+                own[index].state = try await client.beginRestore(
+                    keyspace: own[index].name, restoreID: restoreID, revision: 1,
+                    compactRevision: 0,
+                    historyFloor: nil, skippedRevisions: .none, keepsOtherRestore: true)
+            }
+            _ = try await client.deleteKeyspace(keyspace)
+        } catch {
+            guard error.code != .outcomeUnknown, error.code != .unavailable else { throw error }
+            try await abort(own.filter(\.state.isUnfinished))
+            workspace.warn(
+                "keyspace \(keyspace) no longer holds the interrupted restore, but was not deleted: \(error)"
+            )
+            return
+        }
+        let deadline = ContinuousClock.now + timeout
+        while try await client.keyspaces()?.contains(where: { $0.name == keyspace }) == true {
+            guard ContinuousClock.now < deadline else {
+                throw SpineError(
+                    code: .unavailable,
+                    message: "keyspace \(keyspace) of the interrupted restore is still being "
+                        + "deleted; start every member, and run this command again")
+            }
+            try await Task.sleep(for: .milliseconds(100))
+        }
+        workspace.note("keyspace \(keyspace) of the interrupted restore deleted")
+    }
+}
