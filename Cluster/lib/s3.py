@@ -75,6 +75,9 @@ class Server:
         """Temporary credentials that allow what `Cluster/iam/NAME.json` does, as environment variables."""
         text = (ROOT / "Cluster" / "iam" / f"{name}.json").read_text()
         policy = json.loads(text.replace("BUCKET", bucket).replace("PREFIX", prefix))
+        # MinIO rejects a policy with these keys. The S3 test checks that Spine's requests would meet the conditions.
+        policy["Statement"] = [statement for statement in policy["Statement"]
+                               if statement["Sid"] not in ("NeverOverwrite", "NoMultipartUploads")]
         granted = self.client(service="sts").assume_role(
             RoleArn=f"arn:aws:iam::000000000000:role/{name}", RoleSessionName=name, Policy=json.dumps(policy),
             DurationSeconds=7200)["Credentials"]

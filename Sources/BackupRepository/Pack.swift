@@ -57,16 +57,18 @@ package struct Pack: Codable, Hashable, Sendable {
             return nil
         }
         if let file = try await attempt(nil) { return file }
-        var versions: [ObjectVersion] = []
-        if store.hasVersions {
-            try await store.list(prefix: key, after: nil) {
-                versions += $0.filter { $0.key == key }
-            }
-        }
-        for version in versions where !version.isDeleteMarker && version.bytes == bytes {
+        let versions = store.hasVersions ? try await store.versions(of: key).originalFirst : []
+        for version in versions where version.bytes == bytes {
             if let file = try await attempt(version.id) { return file }
         }
         throw problem
+    }
+
+    /// Checks that a version of the right size exists, normally without reading it.
+    ///
+    /// - Throws: `BackupProblem` if there is none.
+    func checkPresence(in store: any ObjectStore) async throws {
+        if try await store.size(of: key) != bytes { _ = try await fetch(from: store) }
     }
 
     /// Decrypts and decompresses. Blocks.

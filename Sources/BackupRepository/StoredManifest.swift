@@ -40,7 +40,7 @@ package struct StoredManifest: Sendable {
         }
     }
 
-    /// The oldest version of each manifest, in order.
+    /// Every manifest's object, in order.
     ///
     /// - Parameter other: receives every listed key's versions.
     package static func list(
@@ -52,27 +52,88 @@ package struct StoredManifest: Sendable {
         try await store.list(prefix: ChainManifest.prefix, after: after) { versions in
             let sequence = ChainManifest.sequence(ofKey: versions[0].key)
             other(versions, sequence != nil)
-            guard let sequence, let oldest = versions.first(where: { !$0.isDeleteMarker }) else {
-                return
-            }
-            listed.append(
-                ListedManifest(
-                    sequence: sequence, version: oldest.id, stored: oldest.stored,
-                    bytes: oldest.bytes))
+            guard let sequence, let entry = ListedManifest(sequence, among: versions.originalFirst)
+            else { return }
+            listed.append(entry)
         }
         return listed
     }
+
+    /// The first valid version of one manifest.
+    ///
+    /// - Parameter sha256: accept only the version with this hash.
+    /// - Returns: nil if there is none.
+    package static func find(
+        _ sequence: UInt64, sha256: String? = nil, in store: any ObjectStore
+    ) async throws -> StoredManifest? {
+        var entry: ListedManifest? = ListedManifest(
+            sequence: sequence, stored: UTCTime(microseconds: 0), bytes: 0)
+        if store.hasVersions {
+            let versions = try await store.versions(of: ChainManifest.key(sequence))
+            entry = ListedManifest(sequence, among: versions.originalFirst)
+        }
+        return try await entry?.first(in: store) { $0.sha256 == sha256 ?? $0.sha256 }?.stored
+    }
 }
 
-/// The oldest version of a manifest's object, which is the only one that counts.
+/// One version of a manifest's object, and the versions to try if it is not the original.
 package struct ListedManifest: Hashable, Sendable {
     package var sequence: UInt64
     package var version: String?
     /// By the repository's clock.
     package var stored: UTCTime
     package var bytes: Int
+    package var isMultipart = false
+    private(set) var alternatives: [ListedManifest] = []
 
+    private var candidates: [ListedManifest] {
+        var first = self
+        first.alternatives = []
+        return [first] + alternatives
+    }
+
+    /// Without the versions that may have been written at `time` or later; nil if none is left.
+    package func stored(before time: UTCTime) -> ListedManifest? {
+        ListedManifest(candidates.filter { $0.stored < time && !$0.isMultipart })
+    }
+
+    /// Reads this version only.
     package func read(from store: any ObjectStore) async throws -> StoredManifest {
         try await StoredManifest.read(sequence, version: version, from: store)
+    }
+
+    /// The first version that is a valid manifest and meets the condition.
+    package func first(
+        in store: any ObjectStore, where isWanted: (StoredManifest) -> Bool = { _ in true }
+    ) async throws -> (listed: ListedManifest, stored: StoredManifest)? {
+        for candidate in candidates {
+            do {
+                let stored = try await candidate.read(from: store)
+                if isWanted(stored) { return (candidate, stored) }
+            } catch is BackupProblem {
+                continue
+            }
+        }
+        return nil
+    }
+
+    /// The same object without this version; nil if it has no other.
+    package var next: ListedManifest? { ListedManifest(alternatives) }
+}
+
+extension ListedManifest {
+    fileprivate init?(_ sequence: UInt64, among versions: [ObjectVersion]) {
+        self.init(
+            versions.map {
+                ListedManifest(
+                    sequence: sequence, version: $0.id, stored: $0.stored, bytes: $0.bytes,
+                    isMultipart: $0.isMultipart)
+            })
+    }
+
+    private init?(_ candidates: [ListedManifest]) {
+        guard let first = candidates.first else { return nil }
+        self = first
+        alternatives = Array(candidates.dropFirst())
     }
 }

@@ -17,10 +17,13 @@ func withDirectory<Value>(_ body: (String) async throws -> Value) async throws -
     try await quiet.withDirectory(body)
 }
 
-/// A versioned bucket without locks, whose clock the test sets.
+/// A versioned bucket with legal holds but no retention, whose clock the test sets.
 final class MemoryBucket: ObjectStore {
     private let objects = Mutex<[String: [(version: ObjectVersion, bytes: Bytes)]]>([:])
     let clock = Mutex(epoch)
+    /// Keys that cannot be deleted.
+    let legalHolds = Mutex<Set<String>>([])
+    let showsLegalHolds = Atomic(true)
     let description = "memory"
     let hasVersions = true
 
@@ -34,6 +37,16 @@ final class MemoryBucket: ObjectStore {
                 key: key, id: "\($0[key]?.count ?? 0)", stored: stored, bytes: bytes?.count ?? 0,
                 isDeleteMarker: bytes == nil)
             $0[key, default: []].append((version, bytes ?? []))
+        }
+    }
+
+    /// Adds a version that is listed as the oldest, as S3 lists a multipart upload that was started first.
+    func underlay(_ key: String, _ bytes: Bytes, isMultipart: Bool) {
+        objects.withLock {
+            let version = ObjectVersion(
+                key: key, id: "\($0[key]?.count ?? 0)", stored: epoch, bytes: bytes.count,
+                isDeleteMarker: false, isMultipart: isMultipart)
+            $0[key, default: []].insert((version, bytes), at: 0)
         }
     }
 
@@ -59,10 +72,24 @@ final class MemoryBucket: ObjectStore {
         return found.bytes.count > limit ? .tooLarge : .bytes(found.bytes)
     }
 
-    func supportsLocks() -> Bool { false }
+    func size(of key: String) -> Int? {
+        objects.withLock {
+            $0[key]?.last.flatMap { $0.version.isDeleteMarker ? nil : $0.bytes.count }
+        }
+    }
+
+    func hasLegalHold(_ version: ObjectVersion) -> Bool? {
+        showsLegalHolds.load(ordering: .relaxed)
+            ? legalHolds.withLock { $0.contains(version.key) } : nil
+    }
+
+    func supportsLocks() -> Bool { true }
     func lock(of version: ObjectVersion) -> ObjectLock? { nil }
 
-    func delete(_ version: ObjectVersion) {
+    func delete(_ version: ObjectVersion) throws {
+        guard legalHolds.withLock({ !$0.contains(version.key) }) else {
+            throw ObjectStoreError("DELETE \(version.key): AccessDenied")
+        }
         objects.withLock {
             $0[version.key]?.removeAll { $0.version == version }
             if $0[version.key]?.isEmpty == true { $0[version.key] = nil }
@@ -188,6 +215,18 @@ final class Archive {
         position = export.through
         return try await append(
             try builder.finish(cluster: ClusterID(1), covered: shard.now, now: shard.now))
+    }
+
+    /// Adds points, each followed by two segments.
+    func extend(points: Int) async throws {
+        for number in 0..<3 * points {
+            if number % 3 != 0 { try shard.change([put("k\(number)", [1])]) }
+            if number % 3 == 0 { try await point() } else { try await segment() }
+        }
+    }
+
+    func packs(of sequence: UInt64) async throws -> [Pack] {
+        try await StoredManifest.read(sequence, version: nil, from: bucket).manifest.packs
     }
 
     func chain(_ trust: Trust = Trust()) async throws -> Chain {

@@ -15,6 +15,8 @@ package struct Trust: Sendable {
         self.signers = signers
         self.trustedBefore = trustedBefore
     }
+
+    func accepts(_ signer: Signer) -> Bool { signers.isEmpty || signers.contains(signer) }
 }
 
 /// A repository's trusted manifests, with their links checked. Only a summary of each is kept in memory.
@@ -50,6 +52,8 @@ package struct Chain: Sendable {
         package var policy: ArchivedPolicy.Summary?
         /// The manifest before it is missing or invalid.
         package var followsBreak = false
+        /// The manifests before it were pruned, and older ones were kept.
+        package var followsPruning = false
 
         package var sequence: UInt64 { listed.sequence }
         package var key: String { ChainManifest.key(sequence) }
@@ -69,6 +73,10 @@ package struct Chain: Sendable {
     package private(set) var overlaid = 0
     /// Manifests that `trustedBefore` excludes.
     package private(set) var untrusted = 0
+    /// The last of the rejected points that continue the last entry, one after the other.
+    private var bypassed: ChainManifest.Link?
+    /// Gaps of manifests that have all expired: the last absent one, by the index of the entry after it.
+    private var expiredGaps: [Int: UInt64] = [:]
 
     package init(reading store: any ObjectStore, trust: Trust, workspace: Workspace) async throws {
         self.store = store
@@ -79,7 +87,8 @@ package struct Chain: Sendable {
             if !isManifest, strays.count < 10 { strays.append(versions[0].key) }
             if isManifest, versions.count > 1 || versions[0].isDeleteMarker { overlaid += 1 }
         }
-        let listed = all.filter { $0.stored < trust.trustedBefore ?? UTCTime(microseconds: .max) }
+        let listed =
+            trust.trustedBefore.map { time in all.compactMap { $0.stored(before: time) } } ?? all
         guard !listed.isEmpty else {
             throw BackupProblem(
                 .missing,
@@ -91,22 +100,25 @@ package struct Chain: Sendable {
         }
         (self.overlaid, untrusted) = (overlaid, all.count - listed.count)
 
-        var manifests = Prefetcher(listed, countMax: 32, bytes: \.bytes) { entry in
-            do {
-                return Result<StoredManifest, BackupProblem>.success(
-                    try await entry.read(from: store))
-            } catch let problem as BackupProblem {
-                return .failure(problem)
-            }
+        var objects = Prefetcher(listed, countMax: 32, bytes: \.bytes) {
+            try await ManifestVersions(reading: $0, from: store, trust: trust)
         }
+        var successor = try await objects.next()
         for (index, entry) in listed.enumerated() {
             workspace.progress("reading manifests", index, of: listed.count)
+            guard let versions = successor else { break }
+            successor = try await objects.next()
+            var chosen: StoredManifest?
             do {
-                if let stored = try await manifests.next()?.get() { try take(stored, entry, all) }
+                let (version, stored) = try await versions.choose(before: successor, in: store)
+                chosen = stored
+                try take(stored, version, all)
             } catch let problem as BackupProblem {
                 problems.append((entry.sequence, problem))
+                if let chosen { bypass(chosen) }
             }
         }
+        acceptPrunedGaps()
         warnings =
             strays.map { "\(BackupProblem(.malformed, object: $0, "not a manifest; ignored"))" }
             + trustWarnings
@@ -125,7 +137,7 @@ package struct Chain: Sendable {
         if overlaid > 0 {
             warnings.append(
                 "\(overlaid) manifests have a delete marker or a newer version laid over them, which suggests an "
-                    + "attack; the oldest versions were used")
+                    + "attack; the versions that fit the chain were used")
         }
         if untrusted > 0 {
             warnings.append("\(untrusted) manifests stored after --trusted-before were ignored")
@@ -142,7 +154,7 @@ package struct Chain: Sendable {
     ) throws(BackupProblem) {
         let manifest = stored.manifest
         let key = ChainManifest.key(listed.sequence)
-        guard trust.signers.isEmpty || trust.signers.contains(stored.signer) else {
+        guard trust.accepts(stored.signer) else {
             throw BackupProblem(
                 .unknownSigner, object: key, "signed by \(stored.signer), which is not a --signer")
         }
@@ -176,6 +188,31 @@ package struct Chain: Sendable {
             }, policy: manifest.policy)
         entry.followsBreak = !checkLink(manifest, key: key, all)
         entries.append(entry)
+        bypassed = nil
+    }
+
+    /// A point that is not trusted, such as one with a one-time key, is never used. But a trusted successor that names
+    /// its hash vouches for its link too, so it does not break the chain.
+    private mutating func bypass(_ stored: StoredManifest) {
+        if stored.manifest.kind == .point, continuesChain(stored.manifest) {
+            bypassed = stored.link
+        }
+    }
+
+    private func continuesChain(_ manifest: ChainManifest) -> Bool {
+        let (link, last) = (manifest.previous, entries.last)
+        return link?.sequence == last?.sequence && link?.sha256 == last?.sha256
+            || link != nil && link == bypassed
+    }
+
+    /// Between kept manifests, pruning leaves a gap only before a point, or before the first segment that one needs.
+    private mutating func acceptPrunedGaps() {
+        let starts = Set(
+            entries.filter { $0.kind == .point }.flatMap { [$0.sequence, $0.archiveFrom ?? 0] })
+        for (index, absent) in expiredGaps where starts.contains(entries[index].sequence) {
+            entries[index].followsPruning = true
+            problems.removeAll { $0.sequence == absent && $0.problem.kind == .gap }
+        }
     }
 
     /// - Returns: whether the manifest continues the last one that was taken.
@@ -183,7 +220,7 @@ package struct Chain: Sendable {
         -> Bool
     {
         let (link, last) = (manifest.previous, entries.last)
-        if link?.sequence == last?.sequence, link?.sha256 == last?.sha256 { return true }
+        if continuesChain(manifest) { return true }
         guard let link, link.sequence > last?.sequence ?? 0 else {
             let reason =
                 if let link, link.sequence == last?.sequence {
@@ -200,18 +237,24 @@ package struct Chain: Sendable {
             return false
         }
         let isReported = problems.contains { $0.sequence == link.sequence }
-        let isPruned = last == nil && link.keepUntil < .now
+        let unexpired = manifest.unexpiredLink(above: last?.sequence ?? 0, at: .now)
+        let isPruned = last == nil && unexpired == nil
         guard !isReported, !isPruned else { return false }
-        let first = last.map { $0.sequence + 1 } ?? link.sequence
+        let absent = (unexpired ?? link).sequence
+        // A point that another key has signed is listed, and has been reported.
+        guard !problems.contains(where: { $0.sequence == absent }) else { return false }
+        let first = last.map { $0.sequence + 1 } ?? absent
+        let isListed = all.contains { $0.sequence == absent }
+        if unexpired == nil, !isListed { expiredGaps[entries.count] = absent }
         let reason =
-            all.contains { $0.sequence == link.sequence }
+            isListed
             ? "was stored after --trusted-before, and so after its successor"
-            : "is missing" + (first < link.sequence ? ", as are all from \(first) on" : "")
+            : "is missing" + (first < absent ? ", as are all from \(first) on" : "")
         problems.append(
             (
-                link.sequence,
+                absent,
                 BackupProblem(
-                    .gap, object: ChainManifest.key(link.sequence),
+                    .gap, object: ChainManifest.key(absent),
                     "gap in the archive: this manifest \(reason)")
             ))
         return false

@@ -49,8 +49,9 @@ package struct LockAudit: Sendable {
         var until = chain.entries.map(\.keepUntil)
         var later = UTCTime(microseconds: 0)
         var earlier: (from: UInt64, until: UTCTime)?
-        for (index, entry) in chain.entries.enumerated().reversed() where entry.origin == .scheduled
-        {
+        for (index, entry) in chain.entries.enumerated().reversed() {
+            defer { if entry.followsPruning { later = UTCTime(microseconds: 0) } }
+            guard entry.origin == .scheduled else { continue }
             later = max(later, entry.keepUntil)
             until[index] = later
             if let earlier, entry.sequence >= earlier.from {
@@ -68,17 +69,16 @@ package struct LockAudit: Sendable {
     ) async throws -> [(key: String, isPresent: Bool, lock: ObjectLock?)] {
         let packs = entry.rowCount > 0 ? try await chain.manifest(of: entry).packs : []
         var locks: [(String, Bool, ObjectLock?)] = []
-        for key in [entry.key] + packs.map(\.key) {
+        for (key, bytes) in [(entry.key, entry.listed.bytes)] + packs.map({ ($0.key, $0.bytes) }) {
             guard supportsLocks else {
                 locks.append((key, true, nil))
                 continue
             }
-            var oldest: ObjectVersion?
-            try await chain.store.list(prefix: key, after: nil) {
-                oldest = oldest ?? $0.first { $0.key == key && !$0.isDeleteMarker }
+            let used = try await chain.store.versions(of: key).originalFirst.first {
+                key == entry.key ? $0.id == entry.listed.version : $0.bytes == bytes
             }
-            if let oldest {
-                locks.append((key, true, try await chain.store.lock(of: oldest)))
+            if let used {
+                locks.append((key, true, try await chain.store.lock(of: used)))
             } else {
                 locks.append((key, false, nil))
             }
