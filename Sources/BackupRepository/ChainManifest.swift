@@ -9,6 +9,7 @@ package struct ChainManifest: Codable, Hashable, Sendable {
     package static let prefix = "manifests/"
     package static let fileBytesMax = 64 << 20
     static let sequenceMax: UInt64 = 999_999_999_999
+    static let outlastingMax = 64
 
     package enum Kind: String, Codable, Sendable { case point, segment }
 
@@ -82,6 +83,9 @@ package struct ChainManifest: Codable, Hashable, Sendable {
     package var origin: Origin
     package var sequence: UInt64 = 0
     package var previous: Link?
+    /// The manifests before `previous` that are kept longer than every one after them, oldest first; nil for none.
+    /// With them, a reader knows the latest `keepUntil` of any run of absent manifests that ends at `previous`.
+    package var outlasting: [Link]?
     /// Of a point: the first manifest that may hold later changes. nil if the archive cannot continue it.
     package var archiveFrom: UInt64?
     /// In hexadecimal.
@@ -107,6 +111,22 @@ package struct ChainManifest: Codable, Hashable, Sendable {
     }
 
     package var packs: [Pack] { keyspaces.flatMap(\.packs) }
+
+    private var links: [Link] { (outlasting ?? []) + (previous.map { [$0] } ?? []) }
+
+    /// Makes this manifest the successor of `head`.
+    mutating func follow(_ head: StoredManifest?) {
+        previous = head?.link
+        let limit = max(head?.manifest.keepUntil ?? created, created)
+        // At the limit, those that expire first are left out.
+        let kept = head?.manifest.links.filter { $0.keepUntil > limit }.prefix(Self.outlastingMax)
+        outlasting = kept.flatMap { $0.isEmpty ? nil : Array($0) }
+    }
+
+    /// An earlier manifest above `sequence` that must still exist at `time`, the newest if there are several.
+    package func unexpiredLink(above sequence: UInt64, at time: UTCTime) -> Link? {
+        links.last { $0.sequence > sequence && $0.keepUntil >= time }
+    }
 }
 
 extension ChainManifest {

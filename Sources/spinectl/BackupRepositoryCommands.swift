@@ -142,7 +142,8 @@ struct BackupAuditCommand: AsyncParsableCommand {
 struct BackupPruneCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "prune",
-        abstract: "Deletes backups that are past their --keep time, up to a point that verifies.",
+        abstract:
+            "Deletes backups that are past their --keep time, unlocked, and needed by no other.",
         discussion:
             "Run it with the pruning role, never with the cluster's. With --identity the point's rows are checked too."
     )
@@ -157,10 +158,12 @@ struct BackupPruneCommand: AsyncParsableCommand {
     private struct Result: Encodable {
         var dryRun: Bool
         var keptPoint: UInt64?
+        var verifiedPoint: UInt64?
         var manifests: Int
         var packs: Int
         var bytes: Int
         var lockedPacks: Int
+        var failures: [String]
     }
 
     func run() async throws {
@@ -170,7 +173,7 @@ struct BackupPruneCommand: AsyncParsableCommand {
             let pruned = try await Pruner(
                 chain, identities: identities, now: .now, isDryRun: dryRun,
                 workspace: trust.workspace)
-            guard let point = pruned.keptPoint else {
+            guard let oldest = pruned.keptPoint, let point = pruned.verifiedPoint else {
                 throw BackupProblem(
                     .refused,
                     "no recovery point verifies that could become the oldest; nothing was deleted")
@@ -183,14 +186,19 @@ struct BackupPruneCommand: AsyncParsableCommand {
                     ],
                     [
                         "point \(point) verifies and stays"
+                            + (oldest < point ? "; the oldest point that stays is \(oldest)" : "")
                             + (pruned.locked > 0
                                 ? "; \(pruned.locked) older packs are still locked" : "")
                     ],
                 ],
                 json: Result(
-                    dryRun: dryRun, keptPoint: point, manifests: pruned.manifests,
-                    packs: pruned.packs, bytes: pruned.bytes, lockedPacks: pruned.locked),
+                    dryRun: dryRun, keptPoint: oldest, verifiedPoint: point,
+                    manifests: pruned.manifests,
+                    packs: pruned.packs, bytes: pruned.bytes, lockedPacks: pruned.locked,
+                    failures: pruned.failures),
                 inSnakeCase: true)
+            for failure in pruned.failures { complain("failed to delete an object: \(failure)") }
+            if !pruned.failures.isEmpty { throw ExitCode(1) }
         }
     }
 }

@@ -80,7 +80,12 @@ package struct ChainVerifier {
             warnings.append("nothing after \(end) can be restored until the next recovery point")
         }
         if chain.entries.contains(where: { $0.kind == .segment }) {
-            warnings += zip(periods, periods.dropFirst()).map {
+            let pruned = zip(chain.entries, chain.entries.dropFirst()).filter(\.1.followsPruning)
+            warnings += zip(periods, periods.dropFirst()).filter { earlier, later in
+                !pruned.contains {
+                    $0.covered <= later.lowerBound && earlier.upperBound <= $1.covered
+                }
+            }.map {
                 "gap in the archive: no time between \($0.upperBound) and \($1.lowerBound) can be restored"
             }
         }

@@ -3,113 +3,132 @@ import Cryptography
 import ObjectStorage
 import Primitives
 
-/// Deletes the start of a chain, up to a recovery point that it has verified.
+/// Deletes the manifests and packs that are past their time, unlocked, and not needed by any backup that stays.
 package struct Pruner: Sendable {
     /// A pack without a manifest may belong to a point that is still being written, until it is this old.
     private static let orphanSeconds: Int64 = 7 * 86_400
+    /// Pruning ends after this many deletions have failed, since the cause is then no single object.
+    private static let failuresMax = 20
 
-    /// The oldest point that stays; nil if no point verifies.
+    /// The oldest point that stays; nil if no point verifies, and nothing was deleted.
     package private(set) var keptPoint: UInt64?
+    /// The point that was verified, from which the end of the chain stays.
+    package private(set) var verifiedPoint: UInt64?
     package private(set) var manifests = 0
     package private(set) var packs = 0
     package private(set) var bytes = 0
-    /// Packs that are no longer needed, but still locked.
+    /// Packs that are past their time, but locked or under a legal hold.
     package private(set) var locked = 0
+    /// Deletions that the repository refused.
+    package private(set) var failures: [String] = []
+
+    private let chain: Chain
+    private let isDryRun: Bool
+    private let workspace: Workspace
 
     /// - Parameter isDryRun: only count.
     package init(
         _ chain: Chain, identities: [AgeIdentity], now: UTCTime, isDryRun: Bool,
         workspace: Workspace
     ) async throws {
+        (self.chain, self.isDryRun, self.workspace) = (chain, isDryRun, workspace)
         try chain.requireNoFork()
-        let supportsLocks = try await chain.store.supportsLocks()
-        func isLocked(_ versions: [ObjectVersion]) async throws -> Bool {
-            for version in versions where supportsLocks && !version.isDeleteMarker {
-                guard let lock = try await chain.store.lock(of: version), lock.until > now else {
-                    continue
-                }
-                if version != versions[0] {
-                    workspace.warn(
-                        "\(version.key) stays, because a version laid over it is locked until \(lock.until)"
-                    )
-                }
-                return true
-            }
-            return false
-        }
-        // The chain must stay whole, so pruning stops at the first manifest that is needed or locked.
-        var expired: [String: [ObjectVersion]] = [:]
-        let expiredKeys = Set(chain.entries.prefix { $0.keepUntil < now }.map(\.key))
-        try await chain.store.list(prefix: ChainManifest.prefix, after: nil) {
-            if expiredKeys.contains($0[0].key) { expired[$0[0].key] = $0 }
-        }
-        var limit = UInt64.max
-        for entry in chain.entries {
-            if let versions = expired[entry.key], try await !isLocked(versions) { continue }
-            limit = entry.sequence
-            break
-        }
-        guard let point = try await Self.verifiedPoint(through: limit, chain, identities, workspace)
-        else { return }
-        keptPoint = point.sequence
-        let cut = point.archiveFrom ?? point.sequence
-        let removed = chain.entries.filter { $0.sequence < cut }
-        let released = try await Self.packs(of: removed, chain)
-        let kept = try await Self.packs(of: chain.entries.filter { $0.sequence >= cut }, chain)
+        let entries = chain.entries
+        let protection = try await ObjectProtection(chain.store, now: now, workspace: workspace)
+        let packKeys = try await packKeys()
+        let expired = entries.indices.filter { entries[$0].keepUntil < now }
+        let objects = try await objects(
+            expired: Set(expired.flatMap { [entries[$0].key] + packKeys[$0] }),
+            named: Set(packKeys.joined()))
 
-        // Manifests go first, oldest first: an interruption leaves a valid chain and some packs for the next run.
-        var doomed = removed.compactMap { expired[$0.key] }
-        manifests = doomed.count
-        // An invalid manifest's packs are unknown, and would look like orphans.
-        let orphanedBefore =
-            chain.problems.isEmpty
-            ? min(point.listed.stored, now).adding(seconds: -Self.orphanSeconds) : nil
-        try await chain.store.list(prefix: Pack.prefix, after: nil) { versions in
-            let key = versions[0].key
-            let isOrphan =
-                key.hasSuffix(".age") && orphanedBefore.map { versions[0].stored < $0 } == true
-            guard !kept.contains(key), released.contains(key) || isOrphan else { return }
-            if try await isLocked(versions) {
-                locked += 1
-            } else {
-                doomed.append(versions)
-            }
-        }
-        packs = doomed.count - manifests
-        bytes = doomed.joined().reduce(0) { $0 + $1.bytes }
-        for (index, versions) in doomed.enumerated() where !isDryRun {
-            workspace.progress("deleting objects", index, of: doomed.count)
-            // Newest first, so that an overlay never becomes the oldest version.
-            for version in versions.reversed() { try await chain.store.delete(version) }
-        }
-    }
-
-    private static func verifiedPoint(
-        through limit: UInt64, _ chain: Chain, _ identities: [AgeIdentity], _ workspace: Workspace
-    ) async throws -> Chain.Entry? {
-        let spans = chain.spans
-        for (index, span) in spans.enumerated().reversed() where span.point.sequence <= limit {
-            let point = span.point
-            // Later segments may continue only an earlier point.
-            guard spans[..<index].allSatisfy({ $0.end <= span.end }) else { continue }
-            // A point from one replica is no substitute for an agreed one, or for the base of later segments.
-            guard point.isAgreed || point.sequence == chain.entries[0].sequence else { continue }
+        let held = try await protection.protected(
+            among: expired.map { index in
+                ([entries[index].key] + packKeys[index]).compactMap { objects.expired[$0] }
+            })
+        let free = zip(expired, held).filter { $1.isEmpty }.map(\.0)
+        locked = held.joined().count { $0.hasPrefix(Pack.prefix) }
+        let plan = try await PruningPlan(chain, required: Set(entries.indices).subtracting(free)) {
+            point in
             var verifier = ChainVerifier(chain, identities: identities, workspace: workspace)
             try await verifier.verify([point])
-            guard let problem = verifier.problems.first else { return point }
+            guard let problem = verifier.problems.first else { return true }
             workspace.warn(
                 "point \(point.sequence) does not verify, so the one before it stays: \(problem)")
+            return false
         }
-        return nil
+        guard let base = plan.base,
+            let oldest = plan.kept.sorted().map({ entries[$0] }).first(where: { $0.kind == .point })
+        else { return }
+        (keptPoint, verifiedPoint) = (oldest.sequence, base.sequence)
+
+        // Manifests go first: an interruption leaves a valid chain and some packs for a later run.
+        var removed: Set<Int> = []
+        for run in plan.deletions(among: entries.count) {
+            for index in run {
+                let versions = objects.expired[entries[index].key] ?? []
+                guard try await delete(versions, last: entries[index].listed.version) else { break }
+                removed.insert(index)
+            }
+        }
+        manifests = removed.count
+        let needed = Set(entries.indices.filter { !removed.contains($0) }.flatMap { packKeys[$0] })
+        var doomed = Set(removed.flatMap { packKeys[$0] }).subtracting(needed).sorted()
+            .compactMap { objects.expired[$0] }
+        // An invalid manifest's packs are unknown, and would look like orphans.
+        if chain.problems.isEmpty {
+            let limit = min(base.listed.stored, now).adding(seconds: -Self.orphanSeconds)
+            let orphans = objects.unnamed.filter { $0.allSatisfy { $0.stored < limit } }
+            let held = try await protection.protected(among: orphans.map { [$0] })
+            doomed += zip(orphans, held).filter { $1.isEmpty }.map(\.0)
+            locked += held.joined().count
+        }
+        for versions in doomed where try await delete(versions) { packs += 1 }
     }
 
-    private static func packs(of entries: [Chain.Entry], _ chain: Chain) async throws -> Set<String>
-    {
-        var keys: Set<String> = []
-        var manifests = Prefetcher(entries.filter { $0.rowCount > 0 }, bytes: \.listed.bytes) {
-            try await chain.manifest(of: $0).packs
+    /// Of each entry.
+    private func packKeys() async throws -> [[String]] {
+        var keys: [[String]] = []
+        var manifests = Prefetcher(chain.entries, bytes: \.listed.bytes) { [chain] in
+            $0.rowCount > 0 ? try await chain.manifest(of: $0).packs.map(\.key) : []
         }
-        while let packs = try await manifests.next() { keys.formUnion(packs.map(\.key)) }
+        while let next = try await manifests.next() { keys.append(next) }
         return keys
+    }
+
+    /// The versions of the expired objects, and of the packs that no manifest names.
+    private func objects(expired: Set<String>, named: Set<String>) async throws -> (
+        expired: [String: [ObjectVersion]], unnamed: [[ObjectVersion]]
+    ) {
+        var found: (expired: [String: [ObjectVersion]], unnamed: [[ObjectVersion]]) = ([:], [])
+        for prefix in [ChainManifest.prefix, Pack.prefix] {
+            try await chain.store.list(prefix: prefix, after: nil) { versions in
+                let key = versions[0].key
+                if expired.contains(key) {
+                    found.expired[key] = versions
+                } else if prefix == Pack.prefix, key.hasSuffix(".age"), !named.contains(key) {
+                    found.unnamed.append(versions)
+                }
+            }
+        }
+        return found
+    }
+
+    /// - Parameter last: the version that the chain uses. It goes last, so that no other takes its place.
+    /// - Returns: false if the object is still there.
+    private mutating func delete(_ versions: [ObjectVersion], last: String? = nil) async throws
+        -> Bool
+    {
+        guard failures.count < Self.failuresMax else { return false }
+        let ordered =
+            versions.reversed().filter { $0.id != last } + versions.filter { $0.id == last }
+        do {
+            for version in ordered where !isDryRun { try await chain.store.delete(version) }
+        } catch let error as ObjectStoreError {
+            failures.append("\(error)")
+            return false
+        }
+        bytes += versions.reduce(0) { $0 + $1.bytes }
+        workspace.progress("deleting objects, in bytes", bytes, of: 0)
+        return true
     }
 }

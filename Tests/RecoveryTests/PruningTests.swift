@@ -1,0 +1,107 @@
+import BackupRepository
+import ObjectStorage
+import Primitives
+import Synchronization
+import Testing
+
+@testable import RecoveryTools
+
+@Suite struct PruningTests {
+    /// Points 1, 4, 7 and so on, each followed by two segments. All have expired but those in `longKept`.
+    private func archive(points: Int = 4, longKept: Set<Int> = []) async throws -> Archive {
+        let archive = try Archive()
+        for sequence in 1...3 * points {
+            archive.keepSeconds = longKept.contains(sequence) ? 1 << 32 : 1
+            try archive.shard.change([put("k\(sequence)", [1])])
+            if sequence % 3 == 1 { try await archive.point() } else { try await archive.segment() }
+        }
+        return archive
+    }
+
+    @discardableResult
+    private func prune(_ archive: Archive) async throws -> Pruner {
+        try await Pruner(
+            try await archive.chain(), identities: [], now: .now, isDryRun: false, workspace: quiet)
+    }
+
+    /// The manifests of a repository that verifies without a warning, and restores the latest state.
+    private func verified(_ archive: Archive) async throws -> [UInt64] {
+        let chain = try await archive.chain()
+        var verifier = ChainVerifier(chain, identities: [archive.identity], workspace: quiet)
+        #expect(try await verifier.verifyAll() == [])
+        #expect(verifier.problems == [])
+        #expect(
+            try await load(try await archive.source(.latest)).records() == archive.shard.records())
+        return chain.entries.map(\.sequence)
+    }
+
+    private func missing(_ archive: Archive) async throws -> [UInt64] {
+        try await archive.chain().problems.filter { $0.problem.kind == .gap }.map(\.sequence)
+    }
+
+    @Test func aLongKeptPointStaysAlone() async throws {
+        let archive = try await archive(longKept: [4])
+        let pruned = try await prune(archive)
+        #expect(pruned.keptPoint == 4 && pruned.verifiedPoint == 10 && pruned.manifests == 8)
+        #expect(try await verified(archive) == [4, 10, 11, 12])
+        #expect(try await load(try await archive.source(.manifest(4))).records().count == 4)
+        try await archive.extend(points: 1)
+        try await prune(archive)
+        #expect(try await verified(archive) == [4, 13, 14, 15])
+    }
+
+    @Test func aLegalHoldKeepsWhatItsBackupNeeds() async throws {
+        let archive = try await archive()
+        let held = try await [archive.packs(of: 1)[0].key, archive.packs(of: 5)[0].key]
+        archive.bucket.legalHolds.withLock { $0 = Set(held) }
+        let pruned = try await prune(archive)
+        #expect(pruned.locked == 2 && pruned.failures == [])
+        #expect(try await verified(archive) == [1, 4, 5, 10, 11, 12])
+        #expect(try await load(try await archive.source(.manifest(5))).records().count == 5)
+        archive.bucket.legalHolds.withLock { $0 = [] }
+        try await prune(archive)
+        #expect(try await verified(archive) == [10, 11, 12])
+    }
+
+    @Test(arguments: [1, 2, 5, 6, 8, 9] as [UInt64])
+    func aRefusedDeletionLeavesAValidChain(refused: UInt64) async throws {
+        let archive = try await archive(longKept: [4])
+        archive.bucket.legalHolds.withLock { $0 = [ChainManifest.key(refused)] }
+        archive.bucket.showsLegalHolds.store(false, ordering: .relaxed)
+        #expect(try await prune(archive).failures.count == 1)
+        let kept = refused < 4 ? Array(refused...4) : Array(4...refused)
+        #expect(try await verified(archive) == kept + [10, 11, 12])
+    }
+
+    @Test(arguments: [[1], [7], [1, 7]] as [[UInt64]])
+    func theLossOfALongKeptPointIsNotTakenForPruning(lost: [UInt64]) async throws {
+        let archive = try await archive(longKept: [1, 7])
+        try await prune(archive)
+        #expect(try await verified(archive) == [1, 7, 10, 11, 12])
+        for sequence in lost { archive.bucket.destroy(ChainManifest.key(sequence)) }
+        #expect(try await missing(archive) == lost.suffix(1))
+    }
+
+    @Test func theLossOfAnExpiredManifestThatLaterOnesNeedIsAGap() async throws {
+        for lost in [10, 11] as [UInt64] {
+            let archive = try await archive(longKept: [1, 12])
+            try await prune(archive)
+            archive.bucket.destroy(ChainManifest.key(lost))
+            #expect(try await missing(archive) == [lost])
+        }
+    }
+
+    @Test(arguments: 0..<20 as Range<UInt64>)
+    func everyUnexpiredManifestStillRestores(seed: UInt64) async throws {
+        var random = SeededGenerator(seed: seed)
+        let longKept = Set((1...18).filter { _ in Int.random(in: 0..<5, using: &random) == 0 })
+        let archive = try await archive(points: 6, longKept: longKept)
+        try await prune(archive)
+        let needed = longKept.union([18]).flatMap { ($0 - ($0 - 1) % 3)...$0 }
+        #expect(try await verified(archive) == Set(needed).sorted().map(UInt64.init))
+        for sequence in longKept {
+            let source = try await archive.source(.manifest(UInt64(sequence)))
+            #expect(try await load(source).records().count == sequence)
+        }
+    }
+}
