@@ -10,24 +10,23 @@ package struct ChainWriter: Sendable {
     private static let searchMax = 20_000
     private static let attemptsMax = 20
     private static let readBackMax = 200
+    private static let writeCheckKey = "checks/write"
     /// Bounds the disagreement between the clocks of different writers.
     private static let clockMarginSeconds: Int64 = 60
 
     package let store: any ObjectStore
     /// From the sequence number of the last `synchronize` on.
-    private var listed: [ListedManifest] = []
-    /// Those of `listed` that `firstDamaged` has found valid.
-    private var readBack: Set<ListedManifest> = []
+    private(set) var listed: [ListedManifest] = []
     package private(set) var head: StoredManifest?
 
     package init(store: any ObjectStore) { self.store = store }
 
     /// A writer for a repository that an operator has just named. Creates its directory, and checks that its bucket
     /// can lock objects.
-    package static func prepare(_ location: RepositoryLocation, locking: Bool) async throws
-        -> ChainWriter
+    package static func prepare(_ location: RepositoryLocation, locking: Bool, retries: RetryPolicy)
+        async throws -> ChainWriter
     {
-        let store = try location.open()
+        let store = try location.open().retrying(retries)
         if locking, try await !store.supportsLocks() {
             // Some servers say the same of a bucket that does not exist. A listing tells the two apart.
             if !location.isDirectory {
@@ -42,6 +41,22 @@ package struct ChainWriter: Sendable {
         return ChainWriter(store: store)
     }
 
+    /// Throws unless this process can store an object with this lock.
+    package func checkWritable(lock: ObjectLock?) async throws {
+        do {
+            if let directory = store as? DirectoryStore {
+                return try await directory.checkWritable()
+            }
+            // S3 checks permissions before `If-None-Match`, so one object serves every later check too.
+            _ = try await store.create(Self.writeCheckKey, [0], lock: lock)
+        } catch let error as ObjectStoreError {
+            throw BackupProblem(
+                .refused,
+                "cannot write to \(store): \(error); give every member permission to, and try again"
+            )
+        }
+    }
+
     /// Finds the end of the chain. A head that this writer has seen is kept even if it has vanished, so that the
     /// next manifest exposes the gap.
     ///
@@ -49,6 +64,7 @@ package struct ChainWriter: Sendable {
     package mutating func synchronize(from first: UInt64 = 1) async throws {
         listed = try await StoredManifest.list(from: first, in: store)
         if listed.isEmpty, first > 1 { listed = try await StoredManifest.list(in: store) }
+        try await rereadHead()
         let known = head?.manifest.sequence ?? 0
         for entry in listed.reversed().prefix(Self.searchMax) where entry.sequence > known {
             guard let found = try await valid(entry) else { continue }
@@ -58,7 +74,16 @@ package struct ChainWriter: Sendable {
     }
 
     private func valid(_ entry: ListedManifest) async throws -> StoredManifest? {
-        do { return try await entry.read(from: store) } catch is BackupProblem { return nil }
+        try await entry.first(in: store)?.stored
+    }
+
+    /// Another volume at the same path can hold another manifest under the head's number. A link to the old head
+    /// would fork that chain, which no later point repairs.
+    private mutating func rereadHead() async throws {
+        guard !store.hasVersions, let known = head,
+            let found = try await StoredManifest.find(known.manifest.sequence, in: store)
+        else { return }
+        head = found
     }
 
     /// A repository holds one cluster's history. A restored cluster must not write into the evidence of its source.
@@ -84,25 +109,10 @@ package struct ChainWriter: Sendable {
         }
     }
 
-    /// Reads the newest manifests from `first` through the head that are new or have changed since the last call.
-    package mutating func firstDamaged(from first: UInt64) async throws -> UInt64? {
-        readBack.formIntersection(listed)
-        let last = head?.manifest.sequence ?? 0
-        let unread = listed.filter {
-            $0.sequence >= first && $0.sequence <= last && !readBack.contains($0)
-        }
-        for entry in unread.suffix(Self.readBackMax) {
-            guard try await valid(entry) != nil else { return entry.sequence }
-            readBack.insert(entry)
-        }
-        return nil
-    }
-
-    /// The first manifest from `first` through the head and `last` that the last `synchronize` did not find.
-    package func firstMissing(from first: UInt64, through last: UInt64) -> UInt64? {
-        var expected = first
-        for entry in listed where entry.sequence == expected { expected += 1 }
-        return expected <= max(head?.manifest.sequence ?? 0, last) ? expected : nil
+    /// An invalid object with a number above the head's. A restore of the latest state cannot tell it from a damaged
+    /// end of the chain.
+    package var invalidAfterHead: UInt64? {
+        listed.last.flatMap { $0.sequence > head?.manifest.sequence ?? 0 ? $0.sequence : nil }
     }
 
     package func lastSegment(of cluster: ClusterID) async throws -> ChainManifest? {
@@ -116,9 +126,10 @@ package struct ChainWriter: Sendable {
     package mutating func append(
         _ draft: ChainManifest, lock: ObjectLock?, signing: SignedDocument.Signing
     ) async throws -> StoredManifest {
+        try await rereadHead()
         for _ in 0..<Self.attemptsMax {
             var manifest = draft
-            manifest.previous = head?.link
+            manifest.follow(head)
             manifest.sequence = (head?.manifest.sequence ?? 0) + 1
             // Names that are taken by invalid objects.
             for entry in listed where entry.sequence == manifest.sequence { manifest.sequence += 1 }
@@ -137,10 +148,10 @@ package struct ChainWriter: Sendable {
                 throw BackupProblem(.refused, object: key, "exceeds the limits of a manifest")
             }
             let isCreated = try await store.create(key, file, lock: lock)
-            if try await isOldest(file, under: key, isCreated: isCreated) {
-                let stored = StoredManifest(
-                    manifest: manifest, sha256: Hex.encode(try Crypto.sha256(file)),
-                    signer: document.signer)
+            let stored = StoredManifest(
+                manifest: manifest, sha256: Hex.encode(try Crypto.sha256(file)),
+                signer: document.signer)
+            if try await isFirstValid(stored, isCreated: isCreated) {
                 head = stored
                 return stored
             }
@@ -151,16 +162,14 @@ package struct ChainWriter: Sendable {
     }
 
     /// A creation succeeds over a delete marker, and fails when a retry meets the first attempt's object.
-    private func isOldest(_ file: Bytes, under key: String, isCreated: Bool) async throws -> Bool {
-        var versions: [ObjectVersion] = []
-        if store.hasVersions {
-            try await store.list(prefix: key, after: nil) {
-                versions += $0.filter { $0.key == key && !$0.isDeleteMarker }
-            }
+    private func isFirstValid(_ stored: StoredManifest, isCreated: Bool) async throws -> Bool {
+        let sequence = stored.manifest.sequence
+        if isCreated {
+            guard store.hasVersions else { return true }
+            let versions = try await store.versions(of: ChainManifest.key(sequence))
+            if versions.originalFirst.count <= 1 { return true }
         }
-        if isCreated, versions.count <= 1 { return true }
-        return try await store.read(key, version: versions.first?.id, limit: file.count)
-            == .bytes(file)
+        return try await StoredManifest.find(sequence, in: store)?.sha256 == stored.sha256
     }
 
     /// The archive goes on while a point is uploaded, so segments after the point's cut may precede it in the chain.
@@ -186,17 +195,8 @@ package struct ChainWriter: Sendable {
     }
 
     private func predecessor(of manifest: ChainManifest) async throws -> ChainManifest? {
-        guard let sequence = manifest.previous?.sequence else { return nil }
-        var version: String?
-        if store.hasVersions {
-            try await store.list(prefix: ChainManifest.key(sequence), after: nil) {
-                version = version ?? $0.first { !$0.isDeleteMarker }?.id
-            }
-        }
-        do {
-            return try await StoredManifest.read(sequence, version: version, from: store).manifest
-        } catch is BackupProblem {
-            return nil
-        }
+        guard let link = manifest.previous else { return nil }
+        return try await StoredManifest.find(link.sequence, sha256: link.sha256, in: store)?
+            .manifest
     }
 }

@@ -5,13 +5,16 @@ import SnapshotArchive
 import Threading
 
 /// Objects as files. There are no versions or locks, and an object's timestamp is its modification time.
-///
-/// The directory itself must exist, so that an unmounted volume is an error instead of a second repository on the
-/// local disk.
 package struct DirectoryStore: ObjectStore {
     private let path: String
+    private let mustBePrepared: Bool
 
-    package init(path: String) { self.path = path }
+    /// - Parameter mustBePrepared: fail unless the directory has `manifests`, so that the mount point of an absent
+    ///   volume is an error instead of a second repository on the local disk.
+    package init(path: String, mustBePrepared: Bool = false) {
+        self.path = path
+        self.mustBePrepared = mustBePrepared
+    }
 
     package var description: String { path }
     package var hasVersions: Bool { false }
@@ -32,6 +35,16 @@ package struct DirectoryStore: ObjectStore {
         }
     }
 
+    /// Creates and removes a file in each folder of the chain.
+    func checkWritable() async throws {
+        for folder in [ChainManifest.prefix, Pack.prefix] {
+            // Listings leave out names with this prefix.
+            let key = "\(folder).partial-check-\(UInt64.random(in: 0 ... .max))"
+            _ = try await create(key, [0], lock: nil)
+            try await remove(key)
+        }
+    }
+
     private func files<Value: Sendable>(_ work: @escaping @Sendable () throws -> Value) async throws
         -> Value
     {
@@ -48,8 +61,14 @@ package struct DirectoryStore: ObjectStore {
     }
 
     /// nil if nothing has been stored in it yet.
-    private func open(_ folder: String) throws(ArchiveError) -> ArchiveDirectory? {
+    private func open(_ folder: String) throws -> ArchiveDirectory? {
         let root = try ArchiveDirectory.open(at: path)
+        if mustBePrepared, try root.attributes(of: "manifests") == nil {
+            throw ObjectStoreError(
+                "\(path) no longer holds the backup repository; mount its volume on every member, or, if the "
+                    + "repository is lost, run `spinectl backup disable` and `backup enable` to start a new one"
+            )
+        }
         do throws(ArchiveError) {
             return try root.open(subdirectory: folder)
         } catch {
@@ -114,11 +133,19 @@ package struct DirectoryStore: ObjectStore {
         }
     }
 
+    package func size(of key: String) async throws -> Int? {
+        let (folder, name) = Self.split(key)
+        return try await files { try open(folder)?.attributes(of: name)?.bytes }
+    }
+
     package func supportsLocks() -> Bool { false }
     package func lock(of version: ObjectVersion) -> ObjectLock? { nil }
+    package func hasLegalHold(_ version: ObjectVersion) -> Bool? { false }
 
-    package func delete(_ version: ObjectVersion) async throws {
-        let (folder, name) = Self.split(version.key)
+    package func delete(_ version: ObjectVersion) async throws { try await remove(version.key) }
+
+    private func remove(_ key: String) async throws {
+        let (folder, name) = Self.split(key)
         try await files { try open(folder)?.remove(name) }
     }
 }

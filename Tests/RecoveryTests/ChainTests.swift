@@ -14,10 +14,7 @@ import Testing
     private func archive(keepSeconds: Int64 = 1 << 32) async throws -> Archive {
         let archive = try Archive()
         archive.keepSeconds = keepSeconds
-        for number in 0..<9 {
-            if number % 3 != 0 { try archive.shard.change([put("k\(number)", [1])]) }
-            if number % 3 == 0 { try await archive.point() } else { try await archive.segment() }
-        }
+        try await archive.extend(points: 3)
         return archive
     }
 
@@ -142,16 +139,6 @@ import Testing
         try await archive.segment()
         let chain = try await archive.chain()
         #expect(chain.segments(of: chain.spans[2]).map(\.sequence) == [8, 9])
-    }
-
-    @Test func aWriterNoticesADamagedManifest() async throws {
-        let archive = try await archive()
-        try await archive.writer.synchronize()
-        #expect(try await archive.writer.firstDamaged(from: 7) == nil)
-        archive.bucket.destroy(ChainManifest.key(8))
-        archive.bucket.overlay(ChainManifest.key(8), [1])
-        try await archive.writer.synchronize()
-        #expect(try await archive.writer.firstDamaged(from: 7) == 8)
     }
 
     @Test func pruningKeepsThePointThatLaterSegmentsContinue() async throws {

@@ -106,7 +106,11 @@ struct ArchiveSource: Sendable {
     }
 
     private func builder(_ kind: ChainManifest.Kind) -> ManifestBuilder {
-        ManifestBuilder(kind, origin: .scheduled, store: repository, policy: policy, now: store.now)
+        // A segment that fails is made again at once, but a point would lose all that it has uploaded.
+        ManifestBuilder(
+            kind, origin: .scheduled,
+            store: kind == .point ? repository.retrying(.patient) : repository,
+            policy: policy, now: store.now)
     }
 
     private func work<Value: Sendable>(

@@ -33,6 +33,11 @@ struct Archiver {
     private var context: RequestContext { source.context }
 
     private var chain: ChainWriter
+    private var monitor = ChainMonitor()
+    /// Why a restore of the latest state would fail even after a new point.
+    private var obstacle: String?
+    /// Points that damage has required since the last check that found none.
+    private var repairs = 0
     private var progress: BackupProgress
     private var storedProgress: BackupProgress?
     /// The revisions that the archive has reached; nil if it must start again with a point.
@@ -41,6 +46,8 @@ struct Archiver {
     private var archivedPolicy: UInt64?
     private var upload: (task: Task<Void, Never>, state: Upload)?
     private var nextChainCheck = ContinuousClock.now
+    /// Apart from `nextChainCheck`, which every failure brings forward.
+    private var nextPackCheck = ContinuousClock.now
     private var nextSegment = ContinuousClock.now
     private var nextPointAttempt = ContinuousClock.now
     private var pointFailures = 0
@@ -55,7 +62,7 @@ struct Archiver {
         context: RequestContext,
         logger: Logger, archived: @escaping @Sendable (UTCTime) -> Void
     ) async throws {
-        let repository = try RepositoryLocation(parsing: settings.repository).open()
+        let repository = try RepositoryLocation(parsing: settings.repository).openExisting()
         source = ArchiveSource(
             store: store, archive: archive, context: context, repository: repository,
             policy: try settings.policy())
@@ -103,17 +110,15 @@ struct Archiver {
     // MARK: The chain
 
     private mutating func checkChain() async throws {
-        let first = progress.point?.archiveFrom ?? 1
-        try await chain.synchronize(from: first)
-        if let point = progress.point, !progress.isBroken,
-            let missing = chain.firstMissing(from: first, through: point.sequence)
-        {
-            try await broke("\(ChainManifest.key(missing)) has vanished from the repository")
-        }
-        if progress.point != nil, !progress.isBroken,
-            let damaged = try await chain.firstDamaged(from: first)
-        {
-            try await broke("\(ChainManifest.key(damaged)) is damaged")
+        try await chain.synchronize(from: progress.point?.archiveFrom ?? 1)
+        if let fork = progress.fork, try await !fork.exists(in: chain.store) { progress.fork = nil }
+        let damage = try await findDamage()
+        try await noteObstacle()
+        if let damage {
+            // A repository that loses every point must not be filled with them.
+            if repairs > 0 { delayPoint(after: repairs) }
+            repairs += 1
+            try await broke(damage)
         }
         if positions == nil, let point = progress.point, !progress.isBroken {
             let reached = try await chain.lastSegment(of: store.cluster).map(ArchivePositions.init)
@@ -132,16 +137,49 @@ struct Archiver {
         nextChainCheck = .now + interval * Self.chainCheckIntervals
     }
 
+    private mutating func findDamage() async throws -> String? {
+        guard let point = progress.point, !progress.isBroken else { return nil }
+        let (damage, fork) = try await monitor.checkManifests(
+            of: chain,
+            from: ChainMonitor.Point(
+                sequence: point.sequence, archiveFrom: point.archiveFrom, covered: point.covered,
+                signer: key.signer))
+        progress.fork = progress.fork ?? fork
+        guard damage == nil, nextPackCheck <= .now else { return damage }
+        if let damage = try await monitor.checkPacks(in: chain.store) { return damage }
+        nextPackCheck = .now + interval * Self.chainCheckIntervals
+        repairs = 0
+        return nil
+    }
+
+    private mutating func noteObstacle() async throws {
+        let cause =
+            progress.fork.map {
+                "the chain forks at \(ChainManifest.key($0.later)), so restores need --trusted-before"
+            }
+            ?? chain.invalidAfterHead.map {
+                "\(ChainManifest.key($0)) is not a valid manifest, so a restore with --latest fails"
+            }
+        let found = cause.map {
+            "\($0); find out who else writes to the repository, and enable backups in another one"
+        }
+        guard found != obstacle else { return }
+        if progress.failure == obstacle { progress.failure = found }
+        obstacle = found
+        if let found { logger.error("alarm BACKUP raised", metadata: ["cause": "\(found)"]) }
+        try await storeProgress()
+    }
+
     /// Recorded first, so that a successor takes the point if this member does not.
     private mutating func broke(_ reason: String) async throws {
         logger.error(
             "the backup chain is broken; starting a new recovery point",
             metadata: ["reason": "\(reason)"])
-        try await startOver()
+        try await startOver(damage: reason)
     }
 
-    private mutating func startOver() async throws {
-        progress.isBroken = true
+    private mutating func startOver(damage: String? = nil) async throws {
+        (progress.isBroken, progress.damage) = (true, damage)
         (positions, archivedPolicy) = (nil, nil)
         // A point that is under way was cut before the break.
         upload?.task.cancel()
@@ -157,6 +195,11 @@ struct Archiver {
     }
 
     // MARK: Points
+
+    /// Each attempt may leave locked packs behind, so attempts become rare: up to an hour apart.
+    private mutating func delayPoint(after failures: Int) {
+        nextPointAttempt = .now + min(interval * (1 << min(failures - 1, 12)), .seconds(3_600))
+    }
 
     private mutating func startPoint() async throws {
         let cut = try await source.cut(isHeld: true)
@@ -189,9 +232,7 @@ struct Archiver {
         case .failure(let error):
             upload = nil
             pointFailures += 1
-            // Each attempt may leave locked packs behind, so attempts become rare: up to an hour apart.
-            nextPointAttempt =
-                .now + min(interval * (1 << min(pointFailures - 1, 12)), .seconds(3_600))
+            delayPoint(after: pointFailures)
             pointFailure = "the recovery point failed: \(Self.describe(error))"
             logger.warning("\(pointFailure ?? "")")
             progress.failure = pointFailure
@@ -206,9 +247,9 @@ struct Archiver {
                 covered: point.covered,
                 revisions: point.keyspaces.filter { $0.created == nil }.map(\.revision),
                 created: created.isEmpty ? nil : created, requested: settings.requested)
-            progress.isBroken = false
+            (progress.isBroken, progress.damage) = (false, nil)
             progress.archivedThrough = max(progress.archivedThrough ?? point.covered, point.covered)
-            if failures == nil { progress.failure = nil }
+            if failures == nil { progress.failure = obstacle }
             logger.notice("recovery point stored", metadata: ["manifest": "\(point.sequence)"])
         }
         try await storeProgress()
@@ -247,7 +288,7 @@ struct Archiver {
         if failures != nil { logger.notice("archiving has resumed") }
         failures = nil
         progress.archivedThrough = draft.covered
-        progress.failure = pointFailure
+        progress.failure = pointFailure ?? obstacle
         try await storeProgress()
     }
 

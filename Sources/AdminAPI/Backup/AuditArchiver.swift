@@ -109,7 +109,7 @@ package final class AuditArchiver: Sendable {
                 first: try AuditCheckpoint(prefixOf: first),
                 last: try AuditCheckpoint(prefixOf: last))
             // An object of that name is a previous leader's copy of the same blocks.
-            _ = try await RepositoryLocation(parsing: settings.repository).open()
+            _ = try await RepositoryLocation(parsing: settings.repository).openExisting()
                 .create(
                     key, file,
                     lock: policy.lock(keepingUntil: store.now.adding(seconds: settings.keepSeconds))

@@ -111,8 +111,10 @@ final class PointSizes: Sendable {
 
     private static func size(of key: Key, signer: Signer) async -> PointSize {
         do {
-            let repository = try RepositoryLocation(parsing: key.repository).open()
-            let stored = try await StoredManifest.read(key.sequence, version: nil, from: repository)
+            let repository = try RepositoryLocation(parsing: key.repository).openExisting()
+            guard let stored = try await StoredManifest.find(key.sequence, in: repository) else {
+                return .unknown("\(ChainManifest.key(key.sequence)) is missing or damaged")
+            }
             let manifest = stored.manifest
             guard stored.signer == signer, manifest.kind == .point, manifest.covered == key.covered
             else {

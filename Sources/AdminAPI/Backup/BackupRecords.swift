@@ -52,6 +52,10 @@ struct BackupProgress: Codable, Hashable, Sendable {
     var point: Point?
     /// The archive does not lead from `point` to the present.
     var isBroken = false
+    /// What was found wrong with the repository, while `isBroken`.
+    var damage: String?
+    /// Remembered, because later checks start at a later point.
+    var fork: ChainMonitor.Fork?
     var failure: String?
     /// When this record was written.
     var archivedThrough: UTCTime?

@@ -80,7 +80,7 @@ package final class BackupScheduler: Sendable {
                         logger: logger
                     ) { time in self.state.withLock { $0.archivedThrough = time } }
                     state.withLock { $0.startFailure = nil }
-                    await archiver.run()
+                    await TaskScope.run { await archiver.run() }
                 } catch {
                     if !(error is NodeError) { state.withLock { $0.startFailure = "\(error)" } }
                     try? await Task.sleep(for: .seconds(1))
@@ -130,7 +130,9 @@ package final class BackupScheduler: Sendable {
         if let failure = records.progress?.failure ?? startFailure {
             status.alarm = failure
         } else if records.progress?.isBroken == true {
-            status.alarm = "the chain is broken, and a new recovery point is being taken"
+            status.alarm =
+                "the chain is broken, and a new recovery point is being taken"
+                + (records.progress?.damage.map { ": \($0)" } ?? "")
         } else if archiveAge > Double(3 * settings.archiveIntervalSeconds + 15) {
             status.alarm = "nothing has been archived for \(Int(archiveAge)) seconds"
         } else if pointAge > Double(2 * settings.fullEverySeconds + 60) {

@@ -129,13 +129,21 @@ package struct BackupService: StoreService {
             objectLock: lock,
             restoreMark: try await restoreMark(context), requested: store.now)
         settings.recipients = try settings.policy().recipients.map(\.description)
-        var chain = try await ChainWriter.prepare(location, locking: lock != nil)
         let records = try await BackupRecords.read(.linearizable, store, context)
         let known = records.progress
+        if location.isDirectory, records.settings?.repository == settings.repository {
+            // A change of the settings must not create a second repository on an empty mount point.
+            _ = try await location.openExisting().size(of: ChainManifest.key(1))
+        }
+        var chain = try await ChainWriter.prepare(
+            location, locking: lock != nil, retries: .immediate)
         try await chain.synchronize(
             from: known?.repository == settings.repository ? known?.point?.sequence ?? 1 : 1)
         try chain.requireCluster(store.cluster)
         try await chain.requireSchedule(signedBy: records.key?.signer)
+        try await chain.checkWritable(
+            lock: try settings.policy().lock(
+                keepingUntil: store.now.adding(seconds: settings.keepSeconds)))
         _ = try await BackupRecords.key(store, context)
         try await change(context) { _ in
             var operations = [try BackupRecords.put(settings, under: BackupSettings.key)]
