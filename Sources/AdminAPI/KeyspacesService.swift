@@ -118,6 +118,7 @@ package struct KeyspacesService: StoreService {
     {
         var state = Spine_V1_KeyspaceState()
         (state.name, state.deleting) = (placement.name, placement.isDeleted)
+        state.incarnation = placement.incarnation
         state.servedHere = store.location(of: placement.keyspace) == .here
         state.replicasWanted = UInt32(placement.replicasWanted)
         state.replicas = placement.replicas.map {
@@ -139,6 +140,7 @@ package struct KeyspacesService: StoreService {
         (whole.name, whole.deleting, whole.replicasWanted) = (
             keyspace.name, serving == nil, UInt32(placements[0].replicasWanted)
         )
+        whole.incarnation = report.shardMap(of: keyspace)?.incarnation ?? 0
         whole.shards = (serving ?? placements).map { state(of: $0, report) }
         return whole
     }

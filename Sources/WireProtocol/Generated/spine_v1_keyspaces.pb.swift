@@ -353,6 +353,9 @@ package nonisolated struct Spine_V1_KeyspaceState: Sendable {
   /// Of a sharded keyspace, which has no replicas of its own: each shard, named KEYSPACE.NUMBER.
   package var shards: [Spine_V1_KeyspaceState] = []
 
+  /// Tells a created keyspace from others that have had its name in this cluster. 0 from release 0.2.0.
+  package var incarnation: UInt64 = 0
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -835,7 +838,7 @@ nonisolated extension Spine_V1_KeyspaceReplica.State: SwiftProtobuf._ProtoNamePr
 
 nonisolated extension Spine_V1_KeyspaceState: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".KeyspaceState"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}built_in\0\u{3}replicas_wanted\0\u{1}replicas\0\u{1}deleting\0\u{3}served_here\0\u{1}shards\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}built_in\0\u{3}replicas_wanted\0\u{1}replicas\0\u{1}deleting\0\u{3}served_here\0\u{1}shards\0\u{1}incarnation\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -850,6 +853,7 @@ nonisolated extension Spine_V1_KeyspaceState: SwiftProtobuf.Message, SwiftProtob
       case 5: try { try decoder.decodeSingularBoolField(value: &self.deleting) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.servedHere) }()
       case 7: try { try decoder.decodeRepeatedMessageField(value: &self.shards) }()
+      case 8: try { try decoder.decodeSingularUInt64Field(value: &self.incarnation) }()
       default: break
       }
     }
@@ -877,6 +881,9 @@ nonisolated extension Spine_V1_KeyspaceState: SwiftProtobuf.Message, SwiftProtob
     if !self.shards.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.shards, fieldNumber: 7)
     }
+    if self.incarnation != 0 {
+      try visitor.visitSingularUInt64Field(value: self.incarnation, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -888,6 +895,7 @@ nonisolated extension Spine_V1_KeyspaceState: SwiftProtobuf.Message, SwiftProtob
     if lhs.deleting != rhs.deleting {return false}
     if lhs.servedHere != rhs.servedHere {return false}
     if lhs.shards != rhs.shards {return false}
+    if lhs.incarnation != rhs.incarnation {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
