@@ -50,13 +50,20 @@ package final class ChainSource: RestoreSource {
     package let policy: Policy?
     package private(set) var keyspaces: [RestoredKeyspace] = []
 
+    /// What the manifests state of each of `keyspaces`.
+    let parts: [Chain.Part]
+
     package init(
         _ plan: RestorePlan, in chain: Chain, identities: [AgeIdentity], workspace: Workspace
     ) async throws {
         self.chain = chain
         self.identities = identities
-        let parts = plan.keyspaces
-        (plan.warnings + plan.keyspaceWarnings(keeping: parts, in: chain)).forEach(workspace.warn)
+        let parts = plan.keepsErased ? plan.keyspacesEver : plan.keyspaces
+        self.parts = parts
+        if !plan.keepsErased {
+            (plan.warnings + plan.keyspaceWarnings(keeping: parts, in: chain))
+                .forEach(workspace.warn)
+        }
         let manifest = try await chain.manifest(of: plan.point)
         let details = try SealedDetails(opening: manifest, with: identities)
         policy = try await plan.policy(in: chain, identities: identities)
@@ -167,7 +174,7 @@ package final class ChainSource: RestoreSource {
                             .endIndex]
                 try state.changes.add(key: row.key, value: row.encoded)
                 state.keyspace.point.revision = row.modRevision
-                state.expunged.note(row)
+                if !plan.keepsErased { state.expunged.note(row) }
                 if row.lease != .none {
                     state.leased[Bytes(row.key)] =
                         leases[row.lease]
@@ -231,6 +238,11 @@ package final class ChainSource: RestoreSource {
         guard let index = keyspaces.firstIndex(where: { $0.id == keyspace }) else {
             throw BackupProblem(.missing, "the backup holds no keyspace \(keyspace)")
         }
+        return try rows(at: index, skippingThrough: key)
+    }
+
+    /// - Parameter index: of `keyspaces`.
+    func rows(at index: Int, skippingThrough key: Bytes? = nil) throws -> any RowStream {
         let skipped = bases[index].lastKeys.prefix { last in
             key.map { !$0.lexicographicallyPrecedes(last) } ?? false
         }

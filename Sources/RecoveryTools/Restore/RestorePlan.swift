@@ -27,6 +27,8 @@ package struct RestorePlan: Sendable {
     /// The moment whose state is restored.
     package var time: UTCTime
     var warnings: [String] = []
+    /// Includes deleted keyspaces and expunged versions. Such a plan can be examined, but not restored.
+    var keepsErased = false
 
     /// The whole span.
     init(_ span: Chain.Span, _ chain: Chain) {
@@ -92,7 +94,9 @@ package struct RestorePlan: Sendable {
             self.init(span, chain)
             cut(at: target)
         case .revision(let keyspace, let revision):
-            self = try await Self.plan(to: revision, of: keyspace, spans, chain, identities)
+            self = try await Self.plan(ofOnly: keyspace, having: revision, in: chain) {
+                try await Self.plan(to: revision, of: keyspace, $0, spans, chain, identities)
+            }
         case .manifest(let sequence):
             guard let entry = chain.entries.first(where: { $0.sequence == sequence }),
                 let span = spans.last(where: {
@@ -132,16 +136,9 @@ package struct RestorePlan: Sendable {
     }
 
     private static func plan(
-        to revision: Revision, of keyspace: KeyspaceID, _ spans: [Chain.Span], _ chain: Chain,
-        _ identities: [AgeIdentity]
+        to revision: Revision, of keyspace: KeyspaceID, _ identity: String, _ spans: [Chain.Span],
+        _ chain: Chain, _ identities: [AgeIdentity]
     ) async throws -> RestorePlan {
-        // Of several keyspaces that have had the name, the last one.
-        let newest = chain.entries.reversed().lazy.compactMap {
-            $0.parts.first { $0.name == keyspace.name }
-        }.first
-        guard let identity = newest?.identity else {
-            throw BackupProblem(.unreachable, "the repository holds no keyspace \(keyspace)")
-        }
         let number = revision.rawValue
         func reach(_ span: Chain.Span) -> ClosedRange<Int64>? {
             span.revisions[identity].map {

@@ -72,6 +72,8 @@ final class RowCursor {
     private let stream: (any RowStream)?
     private var rest: ArraySlice<UInt8> = []
 
+    init(_ stream: (any RowStream)?) { self.stream = stream }
+
     /// Empty if the source lacks the keyspace.
     init(_ source: any RestoreSource, _ keyspace: KeyspaceID) throws {
         let exists = source.keyspaces.contains { $0.id == keyspace }
