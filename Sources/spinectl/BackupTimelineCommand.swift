@@ -16,7 +16,7 @@ struct BackupTimelineCommand: AsyncParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "The start. (default: the oldest point that leads to --to)", valueName: "time"),
+            "The start. (default: the oldest recovery point)", valueName: "time"),
         transform: UTCTime.argument)
     var from: UTCTime?
 
@@ -56,7 +56,9 @@ struct BackupTimelineCommand: AsyncParsableCommand {
         var intervalSeconds: Int64
         var rows: [Row]
         var outliers: [Flagged]
-        var lastClean: UTCTime
+        var gaps: [Timeline.Gap]
+        var notes: [String]
+        var lastClean: UTCTime?
     }
 
     func validate() throws {
@@ -68,33 +70,16 @@ struct BackupTimelineCommand: AsyncParsableCommand {
         try await reportingFailures {
             let identities = try trust.identities()
             let chain = try await trust.chain(at: try await repository.location())
-            let plan = try RestorePlan(covering: from, to, in: chain, allowsLaterPoint: true)
-            if from ?? plan.point.covered < plan.point.lastWrite {
-                trust.workspace.warn(
-                    "before \(plan.point.lastWrite), only the history that the keyspaces retained is shown"
-                )
-            }
-            if from == nil, let earlier = chain.entries.first(where: { $0.kind == .point }),
-                earlier.sequence < plan.point.sequence
-            {
-                trust.workspace.warn(
-                    "the archive has a gap before \(plan.point.covered); use --to for earlier times"
-                )
-            }
-            let source = try await ChainSource(
-                plan, in: chain, identities: identities, workspace: trust.workspace)
-            try RecordScope(keyspace: try repository.connection.backedUpKeyspace(), prefix: [])
-                .check(source)
+            var selection = RecordScope(
+                keyspace: try repository.connection.backedUpKeyspace(), prefix: [])
+            selection.actors = actors.filter
             // A point without an archive has only its own history to show.
-            let start =
-                plan.segments.isEmpty
-                ? plan.time.adding(seconds: -3_600)
-                : max(plan.point.covered, plan.point.lastWrite.adding(microseconds: 1))
+            let lastHour =
+                chain.entries.count == 1 ? chain.entries[0].covered.adding(seconds: -3_600) : nil
             try print(
                 try await Timeline(
-                    of: source, from: from ?? start, to: to ?? plan.time,
-                    intervalSeconds: interval?.seconds, actors: actors.filter,
-                    workspace: trust.workspace))
+                    of: chain, from: from ?? lastHour, to: to, intervalSeconds: interval?.seconds,
+                    selection: selection, identities: identities, workspace: trust.workspace))
         }
     }
 
@@ -104,12 +89,11 @@ struct BackupTimelineCommand: AsyncParsableCommand {
     }
 
     private func print(_ timeline: Timeline) throws {
-        let named = repository.connection.namedKeyspace
         let flagged = Dictionary(grouping: timeline.outliers) {
             "\($0.interval) \($0.keyspace) \($0.group)"
         }
         var rows: [Row] = []
-        for series in timeline.series where series.keyspace.name == named ?? series.keyspace.name {
+        for series in timeline.series {
             for (number, cell) in series.cells {
                 let kinds =
                     flagged["\(number) \(series.keyspace) \(series.group)"]?.map(\.kind) ?? []
@@ -123,22 +107,28 @@ struct BackupTimelineCommand: AsyncParsableCommand {
             }
         }
         rows.sort { ($0.start, $0.keyspace, $0.group) < ($1.start, $1.keyspace, $1.group) }
-        let outliers = timeline.outliers.filter { $0.keyspace.name == named ?? $0.keyspace.name }
-            .map {
-                Flagged(
-                    keyspace: $0.keyspace.name, group: $0.group, kind: $0.kind,
-                    start: timeline.start(ofInterval: $0.interval), count: $0.count,
-                    onset: $0.onset, actors: $0.actors
-                )
-            }
+        let outliers = timeline.outliers.map {
+            Flagged(
+                keyspace: $0.keyspace.name, group: $0.group, kind: $0.kind,
+                start: timeline.start(ofInterval: $0.interval), count: $0.count,
+                onset: $0.onset, actors: $0.actors
+            )
+        }
         if rows.isEmpty, !actors.names.isEmpty {
             trust.workspace.warn("no change in this period is by a given --actor; check the names")
         }
-        let lastClean = outliers.first?.onset.adding(microseconds: -1) ?? timeline.to
-        let summary = outliers.first.map {
-            "\(outliers.count.counting("outlier")); the first is \($0.kind.rawValue) in \($0.keyspace) \($0.group) from \($0.onset)"
+        let summary = timeline.outliers.first.map {
+            "\(outliers.count.counting("outlier")); the first is \($0)"
                 + ($0.actors.isEmpty ? "" : " by \(display(actors: $0.actors))")
         }
+        let findings =
+            ["changes before \(timeline.from) were not examined"]
+            + timeline.gaps.map(\.description) + timeline.notes
+            + [
+                summary ?? "no outliers from \(timeline.from) to \(timeline.to)",
+                timeline.lastClean.map { "last clean moment: \($0)" }
+                    ?? "no moment that can be restored is known to be clean; to look past a gap or an outlier, give a later --from",
+            ]
         try output.print(
             columns: [
                 "INTERVAL", "KEYSPACE", "GROUP", "WRITES", "DELETES", "TO CIPHERTEXT", "COMPRESSED",
@@ -152,13 +142,11 @@ struct BackupTimelineCommand: AsyncParsableCommand {
                     Self.cell($0.actors),
                     $0.outliers.map(\.rawValue).joined(separator: ", "),
                 ]
-            } + [
-                [summary ?? "no outliers from \(timeline.from) to \(timeline.to)"],
-                ["last clean moment: \(lastClean)"],
-            ],
+            } + findings.map { [$0] },
             json: Result(
                 from: timeline.from, to: timeline.to, intervalSeconds: timeline.intervalSeconds,
-                rows: rows, outliers: outliers, lastClean: lastClean),
+                rows: rows, outliers: outliers, gaps: timeline.gaps, notes: timeline.notes,
+                lastClean: timeline.lastClean),
             inSnakeCase: true)
     }
 }

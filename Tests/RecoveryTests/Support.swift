@@ -233,6 +233,16 @@ final class Archive {
         try await Chain(reading: bucket, trust: trust, workspace: quiet)
     }
 
+    func timeline(from: UTCTime = epoch, seconds: Int64 = 1, actors: [String] = []) async throws
+        -> Timeline
+    {
+        var selection = RecordScope(keyspace: nil, prefix: [])
+        selection.actors = ActorFilter(actors)
+        return try await Timeline(
+            of: try await chain(), from: from, intervalSeconds: seconds, selection: selection,
+            identities: [identity], workspace: quiet)
+    }
+
     func source(_ target: RestoreTarget, trust: Trust = Trust()) async throws -> ChainSource {
         let chain = try await chain(trust)
         let plan = try await RestorePlan(target, in: chain, identities: [identity])

@@ -16,9 +16,7 @@ import Testing
 
     private func timeline(_ archive: Archive) async throws -> Timeline {
         try await archive.segment()
-        return try await Timeline(
-            of: try await archive.source(.latest), from: epoch, to: archive.shard.now,
-            intervalSeconds: 1, workspace: quiet)
+        return try await archive.timeline()
     }
 
     private func delete(_ key: String) -> RecordModel.Operation {
@@ -60,7 +58,7 @@ import Testing
         }
         try archive.shard.run(.lease(.revoke(LeaseID(1))))
         let timeline = try await timeline(archive)
-        #expect(timeline.outliers.isEmpty && timeline.lastClean == nil)
+        #expect(timeline.outliers.isEmpty && timeline.lastClean == archive.shard.now)
         let compression = ["script", "vault"].map { name in
             timeline.series.first { $0.group == name }?.cells[3]?.compression ?? 0
         }

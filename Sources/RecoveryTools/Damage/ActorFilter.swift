@@ -10,5 +10,7 @@ package struct ActorFilter: Sendable {
 
     package var selectsAll: Bool { names.isEmpty }
 
-    func includes(_ row: RowView) -> Bool { names.isEmpty || names.contains(row.actor ?? []) }
+    func includes(_ actor: ArraySlice<UInt8>?) -> Bool {
+        names.isEmpty || names.contains(actor ?? [])
+    }
 }

@@ -10,6 +10,9 @@ package struct ActorTally: Sendable {
         package var writes = 0
         package var deletes = 0
         package var turnedOpaque = 0
+        var harms: [Outlier.Kind: Int] = [:]
+
+        private enum CodingKeys: String, CodingKey { case name, writes, deletes, turnedOpaque }
     }
 
     /// By the bytes of the name: `String` would merge names that differ only in Unicode normalization.
@@ -25,7 +28,21 @@ package struct ActorTally: Sendable {
         }
     }
 
-    mutating func add(_ name: ArraySlice<UInt8>, writes: Int, deletes: Int, turnedOpaque: Int) {
+    mutating func add(_ name: ArraySlice<UInt8>, writes: Int, harms: [Outlier.Kind]) {
+        add(name, writes: writes, harms: harms.map { ($0, 1) })
+    }
+
+    mutating func add(_ other: ActorTally) {
+        guard !other.byName.isEmpty else { return }
+        for share in other.shares {
+            add(
+                Bytes(share.name.utf8)[...], writes: share.writes,
+                harms: share.harms.map { ($0, $1) })
+        }
+    }
+
+    private mutating func add(_ name: ArraySlice<UInt8>, writes: Int, harms: [(Outlier.Kind, Int)])
+    {
         if byName[name] == nil {
             guard byName.count < Self.actorsMax else { return }
             // A copy, because the slice would keep its whole pack in memory.
@@ -33,15 +50,10 @@ package struct ActorTally: Sendable {
         }
         guard let index = byName.index(forKey: name) else { return }
         byName.values[index].writes += writes
-        byName.values[index].deletes += deletes
-        byName.values[index].turnedOpaque += turnedOpaque
-    }
-
-    mutating func add(_ other: ActorTally) {
-        for share in other.shares {
-            add(
-                Bytes(share.name.utf8)[...], writes: share.writes, deletes: share.deletes,
-                turnedOpaque: share.turnedOpaque)
+        for (kind, count) in harms {
+            byName.values[index].harms[kind, default: 0] += count
+            if kind == .massDeletion { byName.values[index].deletes += count }
+            if kind == .ciphertext { byName.values[index].turnedOpaque += count }
         }
     }
 }

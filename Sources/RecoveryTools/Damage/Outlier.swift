@@ -3,17 +3,25 @@ import RecordModel
 
 /// An interval in which one group of keys changed as it would in an attack
 /// (docs/operations/recovery.md, "Find the damage").
-package struct Outlier: Hashable, Sendable {
+package struct Outlier: Hashable, Sendable, CustomStringConvertible {
     package enum Kind: String, Codable, Sendable {
         case massDeletion = "mass deletion"
         case ciphertext = "values turned into ciphertext"
+        case overwrite = "mass overwrite"
+        case leased = "records put under a lease"
+        case expunge = "mass expunge"
+        case keyspaceDeletion = "keyspace deletion"
+        case retention = "shortened retention"
     }
 
-    private static let deletesMin = 10
-    /// A deletion is massive from this share of the group's records on, or from `deletesAlways`.
-    private static let deletedShareMin = 0.05
-    private static let deletesAlways = 1_000
-    private static let turnedMin = 5
+    private static let countMin = 10
+    /// A change is massive from this share of the group's records on, or from `countAlways`.
+    private static let shareMin = 0.05
+    private static let countAlways = 1_000
+    /// For the kinds that ordinary work hardly ever has, whatever the number of records.
+    private static let rareMin = 5
+    /// For the deletion of at least half of a keyspace.
+    private static let halvingMin = 3
     /// Times the usual count.
     private static let factor = 10.0
     /// Earlier intervals that it takes to know the usual count.
@@ -24,52 +32,104 @@ package struct Outlier: Hashable, Sendable {
     package var kind: Kind
     package var interval: Int
     package var count: Int
-    /// The first write of this kind in the interval, or in the unusual intervals just before it.
+    /// The first write of this kind in the interval, or in the unusual intervals just before it. If the archive does
+    /// not date the change, the earliest time that is possible.
     package var onset: UTCTime
-    /// The authors of the interval's changes of this kind, the one with the most first.
+    /// The authors of the changes, the one with the most first.
     package var actors: [String]
 
-    static func find(in series: Timeline.Series) -> [Outlier] {
+    package var description: String { "\(kind.rawValue) in \(keyspace) \(group) from \(onset)" }
+
+    /// In the groups of one keyspace, and in their total.
+    static func find(in groups: [Timeline.Series], total: Timeline.Series) -> [Outlier] {
+        [Kind.massDeletion, .ciphertext, .overwrite, .leased, .expunge].flatMap { kind in
+            let (inGroups, inTotal) = (
+                groups.flatMap { sudden(kind, in: $0) }, sudden(kind, in: total)
+            )
+            let flagged = Set((inGroups + inTotal).map(\.interval))
+            let found = inGroups + groups.flatMap { gradual(kind, in: $0, besides: flagged) }
+            // Damage that is spread thinly over the groups shows only in the total.
+            return found
+                + (inTotal + gradual(kind, in: total, besides: flagged)).filter { outlier in
+                    !found.contains { $0.interval == outlier.interval && $0.onset <= outlier.onset }
+                }
+        }
+    }
+
+    private static func isShare(_ count: Int, of records: Int) -> Bool {
+        count >= countMin && Double(count) >= shareMin * Double(records)
+    }
+
+    /// The intervals with far more changes of a kind than usual.
+    private static func sudden(_ kind: Kind, in series: Timeline.Series) -> [Outlier] {
         var outliers: [Outlier] = []
         var records = series.records
         // The counts of the earlier intervals that were not flagged.
-        var (deletes, turned) = (Usual(), Usual())
-        func flag(
-            _ kind: Kind, _ number: Int, usual: Double,
-            _ measure: (Timeline.Cell) -> (count: Int, first: UInt64)
-        ) {
-            var first = number
-            while let earlier = series.cells[first - 1], Double(measure(earlier).count) > 2 * usual
-            { first -= 1 }
-            guard let cell = series.cells[number], let start = series.cells[first] else { return }
-            let actors = cell.actors.shares { kind == .massDeletion ? $0.deletes : $0.turnedOpaque }
-            outliers.append(
-                Outlier(
-                    keyspace: series.keyspace, group: series.group, kind: kind, interval: number,
-                    count: measure(cell).count,
-                    onset: UTCTime(microseconds: measure(start).first), actors: actors.map(\.name)))
-        }
+        var usual = Usual()
         for (number, cell) in series.cells.sorted(by: { $0.key < $1.key }) {
             records += cell.creates
-            let isLarge =
-                cell.deletes >= deletesMin
-                && (cell.deletes >= deletesAlways
-                    || Double(cell.deletes) >= deletedShareMin * Double(records))
-            // A queue deletes what it has just created. That is normal until its usual rate is known.
-            let isQueue =
-                2 * (cell.creates - cell.opaqueCreates) >= cell.deletes
-                && deletes.counts.count < historyMin
-            if isLarge, !isQueue, Double(cell.deletes) > factor * deletes.level {
-                flag(.massDeletion, number, usual: deletes.level) { ($0.deletes, $0.firstDelete) }
-            } else {
-                deletes.counts.append(cell.deletes)
+            defer { records -= cell.deletes }
+            let count = cell[kind].count
+            var isLarge = count >= countAlways || isShare(count, of: records)
+            if kind == .ciphertext || kind == .expunge { isLarge = count >= rareMin }
+            if kind == .massDeletion {
+                if series.group == Timeline.Series.allKeys, count >= halvingMin,
+                    2 * count >= records
+                {
+                    isLarge = true
+                }
+                // A queue creates while it deletes. That is normal until its usual rate is known.
+                if usual.counts.count < historyMin, cell.lastCreate >= cell[kind].first,
+                    2 * (cell.creates - cell.opaqueCreates) >= count
+                {
+                    isLarge = false
+                }
             }
-            if cell.turnedOpaque >= turnedMin, Double(cell.turnedOpaque) > factor * turned.level {
-                flag(.ciphertext, number, usual: turned.level) { ($0.turnedOpaque, $0.firstTurned) }
-            } else {
-                turned.counts.append(cell.turnedOpaque)
+            guard isLarge, Double(count) > factor * usual.level else {
+                usual.counts.append(count)
+                continue
             }
-            records -= cell.deletes
+            var first = number
+            while let earlier = series.cells[first - 1],
+                Double(earlier[kind].count) > 2 * usual.level
+            {
+                first -= 1
+            }
+            var outlier = Outlier(kind, in: series, number, changes: cell)
+            outlier.onset = UTCTime(microseconds: (series.cells[first] ?? cell)[kind].first)
+            outliers.append(outlier)
+        }
+        return outliers
+    }
+
+    /// Changes that add up over several intervals. Deletes count as far as creates do not replace them.
+    ///
+    /// - Parameter flagged: intervals whose changes are left out.
+    private static func gradual(_ kind: Kind, in series: Timeline.Series, besides flagged: Set<Int>)
+        -> [Outlier]
+    {
+        // Ordinary updates add up to every record in the end.
+        guard kind != .overwrite else { return [] }
+        var outliers: [Outlier] = []
+        var records = series.records
+        var (run, loss) = (Timeline.Cell(), 0)
+        // Deletes that creates have made up for. A queue's ups and downs stay below this.
+        var turnover = 0
+        for (number, cell) in series.cells.sorted(by: { $0.key < $1.key }) {
+            records += cell.creates - cell.deletes
+            guard !flagged.contains(number) else { continue }
+            loss += cell[kind].count - (kind == .massDeletion ? cell.creates : 0)
+            if loss <= 0 {
+                turnover += run[kind].count
+                // The loss may begin in this interval, after its creates.
+                (run, loss) = (cell, 0)
+                continue
+            }
+            run.add(cell)
+            guard isShare(loss, of: records + (kind == .massDeletion ? loss : 0)), loss > turnover
+            else { continue }
+            outliers.append(Outlier(kind, in: series, number, changes: run))
+            (run, loss) = (Timeline.Cell(), 0)
         }
         return outliers
     }
@@ -82,5 +142,26 @@ package struct Outlier: Hashable, Sendable {
             let recent = counts.suffix(60).sorted()
             return recent.count < historyMin ? 0 : Double(recent[recent.count / 2])
         }
+    }
+}
+
+extension Outlier {
+    private init(_ kind: Kind, in series: Timeline.Series, _ interval: Int, changes: Timeline.Cell)
+    {
+        self.init(
+            keyspace: series.keyspace, group: series.group, kind: kind, interval: interval,
+            count: changes[kind].count, onset: UTCTime(microseconds: changes[kind].first),
+            actors: changes.actors.shares { $0.harms[kind] ?? 0 }.map(\.name))
+    }
+
+    /// A change to a whole keyspace, which the archive dates only by the last manifest before it.
+    init(
+        _ kind: Kind, of keyspace: KeyspaceID, after time: UTCTime, count: Int,
+        _ grid: Timeline.Grid
+    ) {
+        let onset = time.adding(microseconds: 1)
+        self.init(
+            keyspace: keyspace, group: Timeline.Series.allKeys, kind: kind,
+            interval: grid.number(of: onset.microseconds), count: count, onset: onset, actors: [])
     }
 }

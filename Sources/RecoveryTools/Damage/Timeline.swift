@@ -1,44 +1,55 @@
 import BackupRepository
+import Cryptography
 import Primitives
 import RecordModel
 import SnapshotArchive
 
-/// Writes and deletes per interval and group of keys, with the outliers among them.
+/// Writes and deletes per interval and group of keys, with the outliers among them
+/// (docs/operations/recovery.md, "Find the damage").
 package struct Timeline: Sendable {
     package static let intervalsMax = 2_000
-    /// Further groups of a keyspace are counted together.
-    private static let groupsMax = 200
-    private static let sampleBytes = 16 << 10
+
+    /// The changes of one kind that can destroy a record.
+    struct Harm: Sendable {
+        var count = 0
+        var first = UInt64.max
+    }
 
     package struct Cell: Sendable {
         package var writes = 0
         /// Of `writes`, those that created their key.
         package var creates = 0
-        /// Without the ends of leased keys.
-        package var deletes = 0
-        /// Overwrites that replaced an ordinary value with one that looks like ciphertext.
-        package var turnedOpaque = 0
         /// Changes without an author are not in it.
         package var actors = ActorTally()
+        var harms: [Outlier.Kind: Harm] = [:]
         var opaqueCreates = 0
-        var firstDelete = UInt64.max
-        var firstTurned = UInt64.max
+        var lastCreate = UInt64.min
         var sampled = (raw: 0, compressed: 0)
+
+        /// Without the ordinary ends of leased keys.
+        package var deletes: Int { self[.massDeletion].count + self[.keyspaceDeletion].count }
+        /// Overwrites that replaced an ordinary value with one that looks like ciphertext.
+        package var turnedOpaque: Int { self[.ciphertext].count }
 
         /// Compressed size over raw size, of a sample of the values; nil without values.
         package var compression: Double? {
             sampled.raw > 0 ? min(1, Double(sampled.compressed) / Double(sampled.raw)) : nil
         }
 
+        subscript(kind: Outlier.Kind) -> Harm { harms[kind] ?? Harm() }
+
+        mutating func add(_ harm: Harm, as kind: Outlier.Kind) {
+            let old = self[kind]
+            harms[kind] = Harm(count: old.count + harm.count, first: min(old.first, harm.first))
+        }
+
         mutating func add(_ other: Cell) {
             writes += other.writes
             creates += other.creates
-            deletes += other.deletes
-            turnedOpaque += other.turnedOpaque
             actors.add(other.actors)
+            for (kind, harm) in other.harms { add(harm, as: kind) }
             opaqueCreates += other.opaqueCreates
-            firstDelete = min(firstDelete, other.firstDelete)
-            firstTurned = min(firstTurned, other.firstTurned)
+            lastCreate = max(lastCreate, other.lastCreate)
             sampled = (
                 sampled.raw + other.sampled.raw, sampled.compressed + other.sampled.compressed
             )
@@ -47,6 +58,7 @@ package struct Timeline: Sendable {
 
     /// One group of keys over time.
     package struct Series: Sendable {
+        /// Never a shard.
         package var keyspace: KeyspaceID
         /// A FHIR resource type or a key's first path element; `allKeys` for the whole keyspace.
         package var group: String
@@ -56,65 +68,123 @@ package struct Timeline: Sendable {
         package var cells: [Int: Cell] = [:]
 
         package static let allKeys = "(all)"
+
+        mutating func add(_ other: Series) {
+            records += other.records
+            for (number, cell) in other.cells { cells[number, default: Cell()].add(cell) }
+        }
     }
 
-    package let from: UTCTime
-    package let to: UTCTime
-    package let intervalSeconds: Int64
+    /// A period that the archive lacks. No moment strictly within it can be restored.
+    package struct Gap: Codable, Sendable, CustomStringConvertible {
+        package var from: UTCTime
+        package var to: UTCTime
+        /// The keyspaces whose changes in the gap are not all in the recovery point after it.
+        package var unexamined: [String]
+
+        package var description: String {
+            "gap in the archive from \(from) to \(to): "
+                + (unexamined.isEmpty
+                    ? "its changes were read from the next recovery point"
+                    : "not examined in \(unexamined.joined(separator: ", "))")
+        }
+    }
+
+    /// The period that is shown, and its division into intervals.
+    struct Grid: Sendable {
+        let from: UTCTime
+        let to: UTCTime
+        let seconds: Int64
+
+        private var width: UInt64 { UInt64(seconds) * 1_000_000 }
+        var count: Int { number(of: to.microseconds) + 1 }
+
+        /// - Parameter seconds: nil for a width that gives at most 240 intervals.
+        init(from: UTCTime, to: UTCTime, seconds: Int64?) throws(BackupProblem) {
+            (self.from, self.to) = (min(from, to), to)
+            let length = to.seconds(since: from)
+            self.seconds =
+                seconds.map { min($0, 366 * 86_400) } ?? [1, 10, 60, 600, 3_600, 21_600, 86_400]
+                .first { length / Double($0) <= 240 } ?? 30 * 86_400
+            guard count <= intervalsMax else {
+                throw BackupProblem(
+                    .refused,
+                    "the timeline would have \(count) intervals, and the limit is \(intervalsMax); use a longer --interval, or --from and --to"
+                )
+            }
+        }
+
+        /// An earlier time belongs to the first interval.
+        func number(of microseconds: UInt64) -> Int {
+            Int(max(microseconds, from.microseconds) / width - from.microseconds / width)
+        }
+
+        func start(of number: Int) -> UTCTime {
+            UTCTime(microseconds: (from.microseconds / width + UInt64(number)) * width)
+        }
+
+        /// Whether something that happened after `earliest`, and by `latest`, may be in the period.
+        func mayInclude(after earliest: UTCTime, by latest: UTCTime) -> Bool {
+            earliest < to && from <= latest
+        }
+    }
+
+    private let grid: Grid
     package private(set) var series: [Series] = []
     /// In the order of their onsets.
     package private(set) var outliers: [Outlier] = []
+    /// Oldest first.
+    package let gaps: [Gap]
+    /// What has erased records or history without being an outlier. They name no key.
+    package let notes: [String]
+    /// The last moment that can be restored, and before which the period has neither an outlier nor an unexamined
+    /// gap. nil if there is none.
+    package private(set) var lastClean: UTCTime?
 
-    /// The last moment before the first outlier's onset; nil without outliers.
-    package var lastClean: UTCTime? { outliers.first?.onset.adding(microseconds: -1) }
+    package var from: UTCTime { grid.from }
+    package var to: UTCTime { grid.to }
+    package var intervalSeconds: Int64 { grid.seconds }
+    package var intervals: Int { grid.count }
+    package func start(ofInterval number: Int) -> UTCTime { grid.start(of: number) }
 
-    package func start(ofInterval number: Int) -> UTCTime {
-        UTCTime(microseconds: (from.microseconds / width + UInt64(number)) * width)
-    }
-
-    package var intervals: Int { Int(to.microseconds / width - from.microseconds / width) + 1 }
-    private var width: UInt64 { UInt64(intervalSeconds) * 1_000_000 }
-
-    /// Reads every row of the source, so that each change is compared with the version before it.
-    ///
-    /// - Parameter intervalSeconds: nil for a width that gives at most 240 intervals.
-    /// - Parameter actors: selects the changes that are counted and checked for outliers.
+    /// - Parameters:
+    ///   - from: nil for the first recovery point.
+    ///   - to: nil for the end of the archive.
+    ///   - intervalSeconds: nil for a width that gives at most 240 intervals.
+    ///   - selection: the keyspace and actors whose changes are counted and checked for outliers.
     package init(
-        of source: any RestoreSource, from: UTCTime, to: UTCTime, intervalSeconds: Int64?,
-        actors: ActorFilter = ActorFilter(), workspace: Workspace
+        of chain: Chain, from: UTCTime? = nil, to: UTCTime? = nil, intervalSeconds: Int64? = nil,
+        selection: RecordScope = RecordScope(keyspace: nil, prefix: []), identities: [AgeIdentity],
+        workspace: Workspace
     ) async throws {
-        (self.from, self.to) = (min(from, to), to)
-        let seconds = to.seconds(since: from)
-        self.intervalSeconds =
-            intervalSeconds.map { min($0, 366 * 86_400) } ?? [
-                1, 10, 60, 600, 3_600, 21_600, 86_400,
-            ].first { seconds / Double($0) <= 240 } ?? 30 * 86_400
-        guard intervals <= Self.intervalsMax else {
-            throw BackupProblem(
-                .refused,
-                "the timeline would have \(intervals) intervals, and the limit is \(Self.intervalsMax); use a longer --interval, or --from and --to"
-            )
+        let route = try chain.route(from: from, to: to)
+        let first = route[0]
+        grid = try Grid(
+            from: from ?? max(first.point.covered, first.start.adding(microseconds: 1)),
+            to: to ?? route[route.count - 1].end, seconds: intervalSeconds)
+        let walk = ArchiveWalk(chain, grid, selection, identities, workspace)
+        for span in route { try await walk.read(span) }
+        let found = try walk.finish(isAtEnd: to == nil)
+        (gaps, notes) = (found.gaps, found.notes)
+        outliers = found.outliers.sorted {
+            ($0.onset, $0.interval, $0.keyspace.name, $0.group, $0.kind.rawValue)
+                < ($1.onset, $1.interval, $1.keyspace.name, $1.group, $1.kind.rawValue)
         }
-        for keyspace in source.keyspaces {
-            let groups = try await count(keyspace, source, actors, workspace)
-            var total = Series(keyspace: keyspace.id, group: Series.allKeys)
-            for group in groups {
-                total.records += group.records
-                for (number, cell) in group.cells { total.cells[number, default: Cell()].add(cell) }
+        // The incarnations of a keyspace were checked apart, and are shown together.
+        var indices: [String: Int] = [:]
+        for one in found.series {
+            if let index = indices["\(one.keyspace) \(one.group)"] {
+                series[index].add(one)
+            } else {
+                indices["\(one.keyspace) \(one.group)"] = series.count
+                series.append(one)
             }
-            let found = groups.flatMap(Outlier.find(in:))
-            // Damage that is spread thinly over the groups shows only in the total.
-            outliers +=
-                found
-                + Outlier.find(in: total).filter { outlier in
-                    !found.contains {
-                        $0.kind == outlier.kind && $0.interval == outlier.interval
-                            && $0.onset <= outlier.onset
-                    }
-                }
-            series += [total] + groups
         }
-        outliers.sort { ($0.onset, $0.interval, $0.group) < ($1.onset, $1.interval, $1.group) }
+        var clean = outliers.first?.onset.adding(microseconds: -1) ?? grid.to
+        for gap in gaps where gap.from < clean && (clean < gap.to || !gap.unexamined.isEmpty) {
+            clean = gap.from
+        }
+        lastClean = clean >= first.start ? clean : nil
     }
 
     /// Up to the first slash after the first character, which is the resource type in keyspace `fhir`.
@@ -124,99 +194,6 @@ package struct Timeline: Sendable {
 
     static func name(ofGroup group: ArraySlice<UInt8>) -> String {
         group.isEmpty ? "(no prefix)" : printable(String(decoding: group, as: UTF8.self))
-    }
-
-    private func count(
-        _ keyspace: RestoredKeyspace, _ source: any RestoreSource, _ actors: ActorFilter,
-        _ workspace: Workspace
-    ) async throws -> [Series] {
-        var finished: [String: Series] = [:]
-        var current = Series(keyspace: keyspace.id, group: "")
-        var currentKey: ArraySlice<UInt8>?
-        var samples: [Int: Bytes] = [:]
-        func finishGroup() throws {
-            for (number, sample) in samples {
-                current.cells[number]?.sampled.raw += sample.count
-                current.cells[number]?.sampled.compressed += try Zstandard.compress(sample).count
-            }
-            samples = [:]
-            if currentKey != nil { finished[current.group] = current }
-        }
-        let cursor = try RowCursor(source, keyspace.id)
-        var (previous, done): (RowView?, Int) = (nil, 0)
-        while let row = try await cursor.next() {
-            defer { previous = row }
-            done += 1
-            if done % 4_096 == 0 {
-                workspace.progress(
-                    "reading the versions of \(keyspace.id)", done, of: keyspace.rowCount)
-            }
-            let group = Self.group(of: row.key)
-            if group != currentKey {
-                var name = Self.name(ofGroup: group)
-                if finished[name] == nil, finished.count >= Self.groupsMax { name = "(other)" }
-                if name != current.group {
-                    try finishGroup()
-                    current =
-                        finished.removeValue(forKey: name)
-                        ?? Series(keyspace: keyspace.id, group: name)
-                }
-                currentKey = Bytes(group)[...]
-            }
-            let replaced = previous.flatMap { $0.key == row.key && !$0.isDeletion ? $0 : nil }
-            guard row.microseconds >= from.microseconds else {
-                current.records += (row.isDeletion ? 0 : 1) - (replaced == nil ? 0 : 1)
-                continue
-            }
-            guard row.microseconds <= to.microseconds, actors.includes(row) else { continue }
-            let number = Int(row.microseconds / width - from.microseconds / width)
-            let value = try Self.note(
-                row, replacing: replaced, in: &current.cells[number, default: Cell()])
-            let room = Self.sampleBytes - (samples[number]?.count ?? 0)
-            if room > 0, !value.isEmpty {
-                samples[number, default: []] += value.prefix(min(room, 4_096))
-            }
-        }
-        try finishGroup()
-        return finished.values.filter { !$0.cells.isEmpty || $0.records > 0 }.sorted {
-            $0.group < $1.group
-        }
-    }
-
-    /// - Returns: the value that was written.
-    private static func note(_ row: RowView, replacing replaced: RowView?, in cell: inout Cell)
-        throws -> Bytes
-    {
-        let old = (writes: cell.writes, deletes: cell.deletes, turned: cell.turnedOpaque)
-        let value = try count(row, replacing: replaced, in: &cell)
-        if let actor = row.actor {
-            let (writes, deletes) = (cell.writes - old.writes, cell.deletes - old.deletes)
-            let turned = cell.turnedOpaque - old.turned
-            cell.actors.add(actor, writes: writes, deletes: deletes, turnedOpaque: turned)
-        }
-        return value
-    }
-
-    private static func count(_ row: RowView, replacing replaced: RowView?, in cell: inout Cell)
-        throws -> Bytes
-    {
-        guard let value = try row.record()?.value else {
-            if let replaced, replaced.lease != LeaseID.none { return [] }
-            cell.deletes += 1
-            cell.firstDelete = min(cell.firstDelete, row.microseconds)
-            return []
-        }
-        cell.writes += 1
-        if replaced == nil { cell.creates += 1 }
-        guard Opacity.isOpaque(value[...]) else { return value }
-        if let before = try replaced?.record()?.value {
-            guard !Opacity.isOpaque(before[...]) else { return value }
-            cell.turnedOpaque += 1
-            cell.firstTurned = min(cell.firstTurned, row.microseconds)
-        } else {
-            cell.opaqueCreates += 1
-        }
-        return value
     }
 }
 

@@ -87,7 +87,7 @@ extension Drill {
                 + (isFound ? "rejected by its hash and by decryption." : "accepted."))
     }
 
-    /// From the restored point to the end of the archive. Untrusted manifests are included, since they may show the attack.
+    /// Of the whole archive. Untrusted manifests are included, since they may show the attack.
     func readTimeline(_ restored: RestorePlan, _ trusted: Chain) async throws {
         var chain = trusted
         if trusted.untrusted > 0 {
@@ -95,23 +95,18 @@ extension Drill {
                 reading: store, trust: Trust(signers: settings.trust.signers), workspace: workspace)
             if (try? all.requireNoFork()) != nil { chain = all }
         }
-        guard let span = chain.spans.first(where: { $0.point.sequence == restored.point.sequence })
-        else { return }
-        let source = try await ChainSource(
-            RestorePlan(span, chain), in: chain, identities: settings.identities,
-            workspace: workspace)
         let timeline = try await Timeline(
-            of: source, from: max(span.point.covered, span.start.adding(microseconds: 1)),
-            to: span.end, intervalSeconds: nil, workspace: workspace)
+            of: chain, identities: settings.identities, workspace: workspace)
         report.intervalSeconds = timeline.intervalSeconds
         report.timeline = DrillReport.Interval.totals(of: timeline)
-        report.lastClean = timeline.lastClean
-        guard let clean = timeline.lastClean else {
+        report.gaps = timeline.gaps.isEmpty ? nil : timeline.gaps
+        let unexamined = timeline.gaps.first { !$0.unexamined.isEmpty }
+        guard !timeline.outliers.isEmpty || unexamined != nil else {
             return record(
                 "Timeline", .pass, principle: 5,
-                "No mass deletion or encryption was found since the point.")
+                "No outlier was found from \(timeline.from) to \(timeline.to).")
         }
-        let kinds = Set(timeline.outliers.map(\.kind.rawValue)).sorted().joined(separator: " and ")
+        report.lastClean = timeline.lastClean
         var seen: Set<String> = [""]
         // Only the main author: an ordinary deletion may share the interval.
         let actors = timeline.outliers.compactMap(\.actors.first).filter {
@@ -122,9 +117,17 @@ extension Drill {
             actors.prefix(3).map(\.debugDescription)
             + (actors.count > 3 ? ["\(actors.count - 3) more"] : [])
         let authors = named.isEmpty ? "" : ", by \(named.joined(separator: ", "))"
+        let kinds = Set(timeline.outliers.map(\.kind.rawValue)).sorted().joined(separator: " and ")
+        let isClean = timeline.lastClean.map { restored.time <= $0 } ?? false
+        let findings = [
+            timeline.outliers.first.map { "Found \(kinds) from \($0.onset)\(authors)." },
+            unexamined.map { "There is a \($0)." },
+            timeline.lastClean.map {
+                "The restored state is from \(isClean ? "no later than" : "after") the last clean moment, \($0)."
+            } ?? "No moment is known to be clean.",
+        ]
         record(
-            "Timeline", restored.time <= clean ? .pass : .warn, principle: 5,
-            "Found \(kinds) after \(clean)\(authors). The restored state is from \(restored.time <= clean ? "before" : "after") that."
-        )
+            "Timeline", isClean ? .pass : .warn, principle: 5,
+            findings.compactMap(\.self).joined(separator: " "))
     }
 }

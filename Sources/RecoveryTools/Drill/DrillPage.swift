@@ -42,6 +42,7 @@ package struct DrillPage {
             ),
             ("Roles restored", report.roles ?? []),
             ("Authors of the outliers", report.outlierActors ?? []),
+            ("Gaps", report.gaps?.map(\.description) ?? []),
             ("Trusted before", [report.trustedBefore?.description].compactMap(\.self)),
             ("Report signed by", ["\(signer)"]),
         ]
@@ -151,7 +152,8 @@ package struct DrillPage {
             label(first.start.adding(seconds: Int64(span)).wholeSeconds, left + width, 350, "end"),
         ]
         let summary =
-            report.lastClean.map { "The last clean moment is \($0)." } ?? "No outlier was found."
+            report.lastClean.map { "The last clean moment is \($0)." }
+            ?? report.checks.first { $0.name == "Timeline" }.map { escaped($0.detail) } ?? ""
         return
             "<svg viewBox=\"0 0 970 360\" role=img aria-label=\"Changes per interval. \(summary)\">\(shapes.joined(separator: "\n"))</svg>"
             + "<p class=note>Changes per \(spoken(Double(seconds))). \(summary)</p>"

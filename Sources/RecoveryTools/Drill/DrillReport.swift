@@ -72,6 +72,8 @@ package struct DrillReport: Codable, Sendable {
     package var checks: [Check] = []
     package var intervalSeconds: Int64?
     package var timeline: [Interval] = []
+    /// nil if there are none.
+    package var gaps: [Timeline.Gap]?
     package var lastClean: UTCTime?
     /// The author of the most changes in each outlier, without repeats; nil if there are none.
     package var outlierActors: [String]?

@@ -1,0 +1,89 @@
+import Primitives
+import RecordModel
+
+/// A keyspace of a backup as clients see it: all its shards together.
+struct WholeKeyspace {
+    /// A keyspace that is not sharded has one.
+    struct Shard {
+        /// Of the source's `keyspaces`.
+        var index: Int
+        var keys: KeyInterval
+        /// The last that the source has.
+        var revision: Revision
+    }
+
+    let id: KeyspaceID
+    /// In key order.
+    let shards: [Shard]
+    /// nil if it is not sharded.
+    let map: ShardMap?
+
+    static func all(in source: any RestoreSource) throws -> [WholeKeyspace] {
+        let keyspaces = source.keyspaces
+        func shard(_ index: Int, _ keys: KeyInterval) -> Shard {
+            Shard(index: index, keys: keys, revision: keyspaces[index].point.revision)
+        }
+        let plain = keyspaces.indices.filter { !keyspaces[$0].id.isShard }.map {
+            WholeKeyspace(id: keyspaces[$0].id, shards: [shard($0, .everything)], map: nil)
+        }
+        return try plain
+            + source.shardMaps().map { map in
+                let shards = map.shards.compactMap { part in
+                    keyspaces.firstIndex { $0.id == map.keyspace.shard(part.number) }
+                        .map { shard($0, part.keys) }
+                }
+                return WholeKeyspace(id: map.keyspace, shards: shards, map: map)
+            }
+    }
+
+    /// The same across splits and merges, and different after the keyspace is deleted and created again.
+    func identity(in source: ChainSource) -> String {
+        map?.identity ?? source.parts[shards[0].index].identity
+    }
+
+    func revision(of key: ArraySlice<UInt8>) -> Revision {
+        let shard = shards.first { $0.keys.upper.map { compareBytes(key, $0[...]) < 0 } ?? true }
+        return shard?.revision ?? .none
+    }
+
+    /// - Parameter rows: of the shard with this index.
+    func cursor(_ rows: @escaping (Int) throws -> any RowStream) -> RowCursor {
+        RowCursor(JoinedRows(shards.map(\.index), rows))
+    }
+}
+
+extension ShardMap {
+    var identity: String {
+        KeyspaceCreation.identity(
+            of: keyspace.name, KeyspaceCreation(replicas: replicas, incarnation: incarnation))
+    }
+}
+
+extension RowCursor {
+    /// The rows of all shards. Empty if the source lacks the keyspace.
+    static func whole(_ keyspace: KeyspaceID, of source: any RestoreSource) throws -> RowCursor {
+        try WholeKeyspace.all(in: source).first { $0.id == keyspace }?.cursor {
+            try source.rows(of: source.keyspaces[$0].id, skippingThrough: nil)
+        } ?? RowCursor(nil)
+    }
+}
+
+/// Reads one shard after the other.
+private final class JoinedRows: RowStream {
+    private var waiting: ArraySlice<Int>
+    private var current: (any RowStream)?
+    private let open: (Int) throws -> any RowStream
+
+    init(_ indices: [Int], _ open: @escaping (Int) throws -> any RowStream) {
+        waiting = indices[...]
+        self.open = open
+    }
+
+    func next() async throws -> Bytes? {
+        while true {
+            if let piece = try await current?.next() { return piece }
+            current = try waiting.popFirst().map(open)
+            if current == nil { return nil }
+        }
+    }
+}
