@@ -77,17 +77,20 @@ struct BackupRevertCommand: AsyncParsableCommand {
             let selected = scope
             let identities = try trust.identities()
             let chain = try await trust.chain(at: try await repository.location())
+            let archive = try RestorePlan(covering: from...to, in: chain)
             let source = try await ChainSource(
-                try RestorePlan(covering: from, to, in: chain, allowsLaterPoint: false), in: chain,
-                identities: identities, workspace: trust.workspace)
+                archive, in: chain, identities: identities, workspace: trust.workspace)
             try await repository.connection.run(keyspace: "default") { records in
                 let cluster = try await cluster(records, source)
-                try await withClients(of: source.keyspaces.map(\.id).filter(selected.includes)[...])
-                { clients in
+                let keyspaces = try await RevertedKeyspaces(
+                    undoing: from...to, selection: selected, plan: archive, source: source,
+                    in: chain, identities: identities, client: records,
+                    isRestored: cluster != source.cluster?.rawValue, workspace: trust.workspace)
+                try await withClients(of: selected.keyspaces(of: source)[...]) { clients in
                     try await carryOut(
                         try await RevertPlan(
                             undoing: from...to, of: source, selection: selected, cluster: cluster,
-                            clients: clients,
+                            keyspaces: keyspaces, clients: clients,
                             workspace: trust.workspace))
                 }
             }
@@ -99,7 +102,7 @@ struct BackupRevertCommand: AsyncParsableCommand {
         _ body: ([KeyspaceID: SpineClient]) async throws -> Void
     ) async throws {
         guard let keyspace = keyspaces.first else { return try await body(clients) }
-        try await repository.connection.run(keyspace: keyspace.whole.name) { client in
+        try await repository.connection.run(keyspace: keyspace.name) { client in
             try await withClients(
                 of: keyspaces.dropFirst(), besides: clients.merging([keyspace: client]) { $1 }, body
             )

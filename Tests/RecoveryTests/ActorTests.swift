@@ -39,10 +39,8 @@ import Testing
 
     @Test func theTimelineNamesAndFiltersActors() async throws {
         func timeline(_ actors: [String]) async throws -> Timeline {
-            try await Timeline(
-                of: try await archive.source(.latest), from: clean.adding(seconds: 1),
-                to: archive.shard.now, intervalSeconds: 86_400, actors: ActorFilter(actors),
-                workspace: quiet)
+            try await archive.timeline(
+                from: clean.adding(seconds: 1), seconds: 86_400, actors: actors)
         }
         func shares(_ timeline: Timeline) -> [String] {
             (timeline.series.first?.cells[0]?.actors.shares ?? []).map {
@@ -73,6 +71,27 @@ import Testing
         #expect(try await diff([]) == (byAnn + others).sorted())
         #expect(try await diff(["ann"]) == byAnn)
         #expect(try await diff([""]).isEmpty)
+    }
+
+    @Test func theEndOfALeaseBelongsToTheActorWhoAttachedIt() async throws {
+        let shard = archive.shard
+        let keys = ["k/rewritten", "k/vanished"]
+        try shard.change(keys.map { put($0, [0]) })
+        try shard.run(.lease(.grant(LeaseID(1), seconds: 3)))
+        try shard.change((keys + ["k/lock"]).map { put($0, [1], lease: 1) }, by: "mallory")
+        let attack = shard.now
+        try shard.run(.lease(.revoke(LeaseID(1))))
+        try shard.change([put("k/rewritten", [2])], by: "ann")
+        try await archive.segment()
+        for (actors, end) in [(["mallory"], shard.now), (["mallory"], attack), ([], attack)] {
+            let scan = try RevertScan(
+                try await archive.source(.latest), .default, undoing: attack...end, scope(actors))
+            var found: [String] = []
+            while let step = try await scan.next() {
+                found.append("\(name(step.key)) \(step.action) \(step.earlier?.value ?? [])")
+            }
+            #expect(found == ["rewritten keepChangedLater [0]", "vanished restore [0]"])
+        }
     }
 
     @Test func aRevertOfOneActorKeepsTheWritesOfOthers() async throws {

@@ -35,6 +35,10 @@ package final class RevertPlan {
         var earlier: Record?
         /// The revision of the deletion to undo, if it is one. Only known while the plan is made.
         var deletion: Int64?
+        /// The value at `expected`. Only known while the plan is made.
+        var undone: Bytes?
+        /// The revision of the last put to undo, if it has a lease. That version can vanish at any time.
+        var leasedPut: Int64?
 
         var isWrite: Bool { action == .restore || action == .delete }
         var isOfResource: Bool { keyspace.isFHIR && ResourceKey(key) != nil }
@@ -51,10 +55,10 @@ package final class RevertPlan {
     /// Covers the cluster and every step. It stays the same while the plan is being applied.
     package private(set) var hash = ""
 
-    /// - Parameter clients: one for each selected keyspace of the source.
+    /// - Parameter clients: one for each of `selection.keyspaces(of: source)`.
     package init(
         undoing period: ClosedRange<UTCTime>, of source: any RestoreSource, selection: RecordScope,
-        cluster: UInt64,
+        cluster: UInt64, keyspaces: RevertedKeyspaces,
         clients: [KeyspaceID: SpineClient], workspace: Workspace
     ) async throws {
         try selection.check(source)
@@ -73,16 +77,21 @@ package final class RevertPlan {
                 }
                 var hashed = step
                 if step.action == .none { hashed.action = step.earlier == nil ? .delete : .restore }
-                try hasher.update(Self.key(step) + Self.encode(hashed))
+                // The end of a lease does not change the plan.
+                hashed.expected = step.leasedPut ?? step.expected
+                if step.action != .keepLeased {
+                    try hasher.update(Self.key(step) + Self.encode(hashed))
+                }
                 try steps.add(key: Self.key(step)[...], value: Self.encode(step)[...])
                 counts[step.action, default: 0] += 1
             }
             batch = []
             workspace.progress("comparing records with the cluster", steps.count, of: 0)
         }
-        for keyspace in source.keyspaces.map(\.id) where selection.includes(keyspace) {
+        for keyspace in selection.keyspaces(of: source) {
             let scan = try RevertScan(source, keyspace, undoing: period, selection)
             while let step = try await scan.next() {
+                try keyspaces.check(keyspace)
                 batch.append(step)
                 if batch.count == Self.concurrency { try await flush() }
             }
@@ -96,7 +105,8 @@ package final class RevertPlan {
     {
         guard step.action != .keepLeased, step.action != .keepExpunged else { return step }
         var step = step
-        let live = try await client.record(step.key).map { found in
+        let found = try await client.record(step.key)
+        let live = found.map { found in
             Record(
                 key: found.key, value: found.value, createRevision: .none,
                 modRevision: Revision(found.modRevision), version: 0,
@@ -104,9 +114,24 @@ package final class RevertPlan {
                 terms: found.terms.map { IndexTerm(name: $0.name, value: $0.value) },
                 contentType: Bytes(found.contentType.utf8))
         }
-        if haveSameContents(live, step.earlier) {
+        let hasUndoneLease = found != nil && found?.modRevision == step.leasedPut
+        if haveSameContents(live, step.earlier), !hasUndoneLease {
             step.action = .none
-        } else if live?.modRevision.rawValue ?? 0 != step.expected {
+        } else if live == nil, step.action == .restore, step.expected == step.leasedPut {
+            // The lease has ended since. Compaction may have removed the versions that show it.
+            let newest = try await client.history(of: step.key, parts: .keys, limit: 2).changes
+            if newest.contains(where: \.isExpunge) {
+                step.action = .keepExpunged
+            } else if newest.count == 2, case .put(let put) = newest[1].version,
+                put.modRevision != step.leasedPut
+            {
+                step.action = .keepChangedLater
+            }
+            step.expected = 0
+        } else if live?.modRevision.rawValue ?? 0 != step.expected
+            || step.undone.map({ $0 != live?.value }) == true
+        {
+            // Another history, such as that of a re-created keyspace, can have the same revision.
             step.action = .keepChangedLater
         } else if step.action == .restore, let deletion = step.deletion,
             let newest = try await client.history(of: step.key, parts: .keys, limit: 1).changes
@@ -141,6 +166,7 @@ package final class RevertPlan {
             let action = Action(rawValue: try reader.read(UInt8.self, "action")) ?? .none
             let expected = try reader.read(Int64.self, "revision")
             var row = try reader.readLengthPrefixed("row")
+            let leasedPut = reader.remaining > 0 ? try reader.read(Int64.self, "revision") : nil
             let name = key.prefix { $0 != 0 }
             try await body(
                 Step(
@@ -149,7 +175,8 @@ package final class RevertPlan {
                     key: Bytes(key.dropFirst(name.count + 1)),
                     action: action,
                     expected: expected,
-                    earlier: row.isEmpty ? nil : try RowView(taking: &row).record()))
+                    earlier: row.isEmpty ? nil : try RowView(taking: &row).record(),
+                    leasedPut: leasedPut))
         }
     }
 
@@ -210,7 +237,12 @@ package final class RevertPlan {
                 )
             } ?? .delete(step.key, if: condition)
         var step = step
-        if case .conflict = try await session?.write([write]) { step.action = .keepChangedLater }
+        guard case .conflict = try await session?.write([write]) else { return step }
+        if step.expected == step.leasedPut {
+            let again = try await checked(step, client)
+            if again.expected == 0 { return try await Self.write(again, client, session) }
+        }
+        step.action = .keepChangedLater
         return step
     }
 
@@ -236,6 +268,7 @@ package final class RevertPlan {
         writer.write(step.action.rawValue)
         writer.write(step.expected)
         writer.writeLengthPrefixed(step.earlier.map(row) ?? [])
+        if let leasedPut = step.leasedPut { writer.write(leasedPut) }
         return writer.bytes
     }
 
@@ -248,29 +281,23 @@ package final class RevertPlan {
 }
 
 extension RestorePlan {
-    /// Everything that the archive knows, from a point that was cut before `from`.
-    ///
-    /// - Parameter from: nil for the earliest point that leads to `to`.
-    /// - Parameter to: nil for the end of the archive.
-    /// - Parameter allowsLaterPoint: accept the earliest point if none is old enough.
-    package init(covering from: UTCTime?, _ to: UTCTime?, in chain: Chain, allowsLaterPoint: Bool)
-        throws(BackupProblem)
-    {
+    /// Everything that the archive knows, from a point that was cut before the period.
+    package init(covering period: ClosedRange<UTCTime>, in chain: Chain) throws(BackupProblem) {
         try chain.requireNoFork()
-        let spans = chain.spans
-        guard let end = to ?? spans.map(\.end).max() else {
+        let (spans, from, to) = (chain.spans, period.lowerBound, period.upperBound)
+        guard !spans.isEmpty else {
             throw chain.problems.first?.problem
                 ?? BackupProblem(.unreachable, "the repository has no complete recovery point")
         }
-        let reaching = spans.filter { $0.end >= end }
-        guard let earliest = reaching.first else { throw chain.unreachable(end, spans) }
-        let fitting = from.flatMap { from in reaching.last { $0.start < from } }
-        guard fitting != nil || allowsLaterPoint else {
+        let reaching = spans.filter { $0.end >= to }
+        guard let earliest = reaching.first else { throw chain.unreachable(to, spans) }
+        guard let fitting = reaching.last(where: { $0.start < from }) else {
+            let before = spans.filter { $0.start < from && from <= $0.end }.map(\.end).max()
             throw BackupProblem(
                 .unreachable,
-                "the archive does not lead from \(from ?? end) to \(end); the earliest reachable start is \(earliest.start.adding(microseconds: 1))"
-            )
+                "the archive does not lead from \(from) to \(to); the earliest reachable start is \(earliest.start.adding(microseconds: 1))"
+                    + (before.map { ", and the latest reachable end is \($0)" } ?? ""))
         }
-        self.init(fitting ?? earliest, chain)
+        self.init(fitting, chain)
     }
 }

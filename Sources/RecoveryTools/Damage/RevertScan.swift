@@ -7,7 +7,8 @@ import RecordModel
 /// the cluster.
 ///
 /// A revert undoes a key's last unbroken run of selected versions. It therefore returns to another author's version
-/// that precedes the run, and keeps one that follows it.
+/// that precedes the run, and keeps one that follows it. If the run has put the key under a lease, the deletion that
+/// ends it belongs to the run, whenever it comes and whoever revokes the lease.
 struct RevertScan {
     private let cursor: RowCursor
     private let keyspace: KeyspaceID
@@ -18,7 +19,7 @@ struct RevertScan {
         _ source: any RestoreSource, _ keyspace: KeyspaceID, undoing period: ClosedRange<UTCTime>,
         _ selection: RecordScope
     ) throws {
-        cursor = try RowCursor(source, keyspace)
+        cursor = try RowCursor.whole(keyspace, of: source)
         self.keyspace = keyspace
         self.period = period
         self.selection = selection
@@ -29,20 +30,29 @@ struct RevertScan {
         while true {
             var (previous, before, last): (RowView?, RowView?, RowView?)
             var isInRun = false
+            var leasedPut: Revision?
             let newest = try await cursor.nextKey { row in
+                let endsLease =
+                    isInRun && row.isDeletion && !row.isExpunge && previous?.lease != LeaseID.none
                 let isSelected =
                     period.contains(UTCTime(microseconds: row.microseconds))
-                    && selection.actors.includes(row)
+                    && selection.actors.includes(row.actor)
                 if isSelected, !isInRun { before = previous }
-                if isSelected { last = row }
-                (previous, isInRun) = (row, isSelected)
+                if isSelected || endsLease {
+                    last = row
+                    let put = endsLease ? previous : row
+                    leasedPut = put?.lease == LeaseID.none ? nil : put?.modRevision
+                }
+                (previous, isInRun) = (row, isSelected || endsLease)
             }
             guard let newest else { return nil }
             // Keys that start with `$` are the FHIR layer's own: delivery positions and export jobs.
             guard let last, last.key.starts(with: selection.prefix),
                 !keyspace.isFHIR || last.key.first != UInt8(ascii: "$")
             else { continue }
-            if let step = try step(from: last, to: before, newest: newest) { return step }
+            guard var step = try step(from: last, to: before, newest: newest) else { continue }
+            step.leasedPut = leasedPut?.rawValue
+            return step
         }
     }
 
@@ -64,7 +74,8 @@ struct RevertScan {
         return RevertPlan.Step(
             keyspace: keyspace, key: Bytes(last.key), action: action,
             expected: last.isDeletion ? 0 : last.modRevision.rawValue, earlier: earlier,
-            deletion: last.isDeletion ? last.modRevision.rawValue : nil)
+            deletion: last.isDeletion ? last.modRevision.rawValue : nil,
+            undone: try last.record()?.value)
     }
 
     /// A reference to a version from the same transaction is stored relative to the record's own revision

@@ -27,20 +27,34 @@ package struct StateDiff: Sendable {
         package var actors: [String]
     }
 
-    /// Who has written one key in the second state.
-    private struct Authors {
-        /// Each author's last revision.
-        private var revisions: [ArraySlice<UInt8>: Revision] = [:]
-        /// The last revision by an author that the filter selects.
-        private(set) var selected = Revision.none
+    /// Orders the versions of a key. The time comes first, because a keyspace that is created again may repeat revisions.
+    private struct Position: Comparable {
+        var microseconds: UInt64 = 0
+        var revision = Revision.none
 
-        mutating func note(_ row: RowView, _ filter: ActorFilter) {
-            if filter.includes(row) { selected = row.modRevision }
-            if let actor = row.actor { revisions[Bytes(actor)[...]] = row.modRevision }
+        init(_ row: RowView? = nil) {
+            if let row { (microseconds, revision) = (row.microseconds, row.modRevision) }
         }
 
-        func names(after revision: Revision) -> [String] {
-            revisions.filter { $0.value > revision }.sorted { $0.value > $1.value }
+        static func < (a: Self, b: Self) -> Bool {
+            (a.microseconds, a.revision) < (b.microseconds, b.revision)
+        }
+    }
+
+    /// Who has written one key in the second state.
+    private struct Authors {
+        /// Each author's last version.
+        private var positions: [ArraySlice<UInt8>: Position] = [:]
+        /// The last version by an author that the filter selects.
+        private(set) var selected = Position()
+
+        mutating func note(_ row: RowView, _ filter: ActorFilter) {
+            if filter.includes(row.actor) { selected = Position(row) }
+            if let actor = row.actor { positions[Bytes(actor)[...]] = Position(row) }
+        }
+
+        func names(after position: Position) -> [String] {
+            positions.filter { $0.value > position }.sorted { $0.value > $1.value }
                 .map { String(decoding: $0.key, as: UTF8.self) }
         }
     }
@@ -57,10 +71,17 @@ package struct StateDiff: Sendable {
         each: (Difference) -> Void
     ) async throws {
         try selection.check(first, second)
-        for keyspace in Set((first.keyspaces + second.keyspaces).map(\.id)).sorted()
+        for keyspace in try Self.recreated(first, second) where selection.includes(keyspace) {
+            workspace.warn(
+                "keyspace \(keyspace) was deleted and created again between the two moments; its records are compared by their contents"
+            )
+        }
+        for keyspace in Set((first.keyspaces + second.keyspaces).map(\.id.whole)).sorted()
         where selection.includes(keyspace) {
             var groups: [String: Counts] = [:]
-            let cursors = (try RowCursor(first, keyspace), try RowCursor(second, keyspace))
+            let cursors = (
+                try RowCursor.whole(keyspace, of: first), try RowCursor.whole(keyspace, of: second)
+            )
             var nextAuthors = Authors()
             var (a, done) = (try await cursors.0.nextKey(), 0)
             var b = try await cursors.1.nextKey { nextAuthors.note($0, selection.actors) }
@@ -75,14 +96,16 @@ package struct StateDiff: Sendable {
                     swap(&authors, &nextAuthors)
                     b = try await cursors.1.nextKey { nextAuthors.note($0, selection.actors) }
                 }
-                let since = left?.modRevision ?? .none
+                let since = Position(left)
                 done += 1
                 if done % 4_096 == 0 {
                     workspace.progress("comparing the keys of \(keyspace)", done, of: 0)
                 }
                 guard key.starts(with: selection.prefix),
                     left?.isDeletion == false || right?.isDeletion == false,
+                    // A key without any version went with its keyspace or its history, and has no author.
                     selection.actors.selectsAll || authors.selected > since
+                        || right == nil && selection.actors.includes(nil)
                 else { continue }
                 var name = Timeline.name(ofGroup: Timeline.group(of: key))
                 if groups[name] == nil, groups.count >= Self.groupsMax { name = "(other)" }
@@ -109,6 +132,19 @@ package struct StateDiff: Sendable {
             counts += groups.values.sorted { $0.group < $1.group }
         }
     }
+
+    /// The names that stand for different keyspaces in two states of one cluster.
+    private static func recreated(_ first: any RestoreSource, _ second: any RestoreSource) throws
+        -> [KeyspaceID]
+    {
+        guard let first = first as? ChainSource, let second = second as? ChainSource,
+            first.cluster == second.cluster
+        else { return [] }
+        let later = try WholeKeyspace.all(in: second)
+        return try WholeKeyspace.all(in: first).filter { old in
+            later.contains { $0.id == old.id && $0.identity(in: second) != old.identity(in: first) }
+        }.map(\.id)
+    }
 }
 
 /// The keys and authors that a command looks at.
@@ -125,18 +161,14 @@ package struct RecordScope: Sendable {
 
     package func includes(_ other: KeyspaceID) -> Bool { keyspace ?? other.whole == other.whole }
 
+    /// Never shards.
+    package func keyspaces(of source: any RestoreSource) -> [KeyspaceID] {
+        var seen: Set<KeyspaceID> = []
+        return source.keyspaces.map(\.id.whole).filter { includes($0) && seen.insert($0).inserted }
+    }
+
     /// Rejects a keyspace that none of the sources holds.
     package func check(_ sources: any RestoreSource...) throws(BackupProblem) {
-        let shards = sources.map {
-            Dictionary(grouping: $0.keyspaces.map(\.id).filter(includes), by: \.whole)
-        }
-        for (whole, parts) in shards[0]
-        where shards.contains(where: { Set($0[whole] ?? parts) != Set(parts) }) {
-            throw BackupProblem(
-                .refused,
-                "keyspace \(whole) was split or merged between the two times; compare times on one side of that"
-            )
-        }
         guard let keyspace, keyspace.isPlaced,
             !sources.contains(where: { $0.keyspaces.contains { $0.id.whole == keyspace } })
         else { return }
