@@ -133,6 +133,7 @@ struct BackupEnableCommand: AsyncParsableCommand {
     var archiveInterval: TimeSpan?
 
     func validate() throws {
+        try connection.rejectKeyspace(for: "backup enable")
         guard !sealing.recipient.isEmpty else {
             throw ValidationError("give at least one --recipient (age1…)")
         }
@@ -178,6 +179,8 @@ struct BackupStatusCommand: AsyncParsableCommand {
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
 
+    func validate() throws { try connection.rejectKeyspace(for: "backup status") }
+
     func run() async throws {
         try await BackupCommand.change(MethodPath.Backup.status, connection, output)
     }
@@ -191,6 +194,8 @@ struct BackupNowCommand: AsyncParsableCommand {
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
 
+    func validate() throws { try connection.rejectKeyspace(for: "backup now") }
+
     func run() async throws {
         try await BackupCommand.change(MethodPath.Backup.takePoint, connection, output)
     }
@@ -203,6 +208,8 @@ struct BackupDisableCommand: AsyncParsableCommand {
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
+
+    func validate() throws { try connection.rejectKeyspace(for: "backup disable") }
 
     func run() async throws {
         try await BackupCommand.change(MethodPath.Backup.disable, connection, output)

@@ -43,6 +43,8 @@ struct BackupListCommand: AsyncParsableCommand {
         var problems: [String]
     }
 
+    func validate() throws { try repository.connection.rejectKeyspace(for: "backup list") }
+
     func run() async throws {
         try await reportingFailures {
             let chain = try await trust.chain(
@@ -99,6 +101,8 @@ struct BackupAuditCommand: AsyncParsableCommand {
         var findings: [LockAudit.Finding]
         var findingsOmitted: Int
     }
+
+    func validate() throws { try repository.connection.rejectKeyspace(for: "backup audit") }
 
     func run() async throws {
         try await reportingFailures {
@@ -165,6 +169,8 @@ struct BackupPruneCommand: AsyncParsableCommand {
         var lockedPacks: Int
         var failures: [String]
     }
+
+    func validate() throws { try repository.connection.rejectKeyspace(for: "backup prune") }
 
     func run() async throws {
         try await reportingFailures {

@@ -70,6 +70,8 @@ struct DrillRunCommand: AsyncParsableCommand {
         return spined ?? (FileManager.default.isExecutableFile(atPath: beside) ? beside : "spined")
     }
 
+    func validate() throws { try repository.connection.rejectKeyspace(for: "drill run") }
+
     func run() async throws {
         try await reportingFailures {
             var settings = Drill.Settings(identities: try trust.identities(), server: server)

@@ -167,7 +167,7 @@ struct TargetOptions: ParsableArguments {
             throw ValidationError("give only one of --to-time, --to-revision and --latest")
         }
         guard toRevision == nil || toRevision.flatMap(Self.revision) != nil else {
-            throw ValidationError("--to-revision is default=N or fhir=N, with N from 1")
+            throw ValidationError("--to-revision is KEYSPACE=N, with N from 1")
         }
     }
 
@@ -271,6 +271,14 @@ struct SelectionOptions: ParsableArguments {
 }
 
 extension ConnectionOptions {
+    /// For the verbs that cannot be limited to one keyspace. A context's keyspace is only a default, and is not rejected.
+    func rejectKeyspace(for verb: String, unless exception: String? = nil) throws {
+        guard namedKeyspace != nil else { return }
+        throw ValidationError(
+            "`\(verb)` applies to all keyspaces; omit --keyspace\(exception.map { " unless \($0)" } ?? "")"
+        )
+    }
+
     /// nil without `--keyspace`.
     func backedUpKeyspace() throws -> KeyspaceID? {
         try namedKeyspace.map { name in

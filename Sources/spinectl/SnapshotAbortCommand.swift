@@ -21,7 +21,10 @@ struct SnapshotAbortCommand: AsyncParsableCommand {
         }
     }
 
-    func validate() throws { try connection.requireNamedCluster() }
+    func validate() throws {
+        try connection.rejectKeyspace(for: "snapshot abort")
+        try connection.requireNamedCluster()
+    }
 
     func run() async throws {
         try await connection.run { client in

@@ -66,6 +66,7 @@ struct SnapshotCreateCommand: AsyncParsableCommand {
     private var workspace: Workspace { Workspace(say: complain) }
 
     func validate() throws {
+        try connection.rejectKeyspace(for: "snapshot create")
         try encryption.check(hasDataDirectory: dataDir != nil)
         guard !(stale && dataDir != nil) else {
             throw ValidationError("give only one of --stale and --data-dir")

@@ -160,12 +160,14 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
                 )
             }
             guard case .etcdSnapshot = kind else {
-                warnOfKeyspace(workspace)
+                try connection.rejectKeyspace(
+                    for: "snapshot restore", unless: "the source is an etcd snapshot")
                 return (try clearTextSource(), nil)
             }
             return (try point.etcdSource(keyspace: connection.backedUpKeyspace() ?? .default), nil)
         }
-        warnOfKeyspace(workspace)
+        try connection.rejectKeyspace(
+            for: "snapshot restore", unless: "the source is an etcd snapshot")
         let identities = try point.trust.identities()
         let chain = try await point.trust.chain(at: location)
         var chosen = target.target
@@ -185,11 +187,6 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             try await ChainSource(plan, in: chain, identities: identities, workspace: workspace),
             plan.time
         )
-    }
-
-    private func warnOfKeyspace(_ workspace: Workspace) {
-        guard connection.namedKeyspace != nil else { return }
-        workspace.warn("--keyspace applies only to an etcd snapshot; all keyspaces are restored")
     }
 
     /// The whole point is checked before the cluster is told anything.
@@ -217,7 +214,10 @@ struct SnapshotReleaseCommand: AsyncParsableCommand {
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
 
-    func validate() throws { try connection.requireNamedCluster() }
+    func validate() throws {
+        try connection.rejectKeyspace(for: "snapshot release")
+        try connection.requireNamedCluster()
+    }
 
     func run() async throws {
         try await BackupCommand.change(BackupCommand.releasePath, connection, output)
