@@ -42,6 +42,8 @@ spinectl         test  second  Tests/Clients/spinectl_test.py
 power-loss       test  second  Tests/Durability/power_loss.py
 demo             test  second  Cluster/demo.py --generated-only
 lab-history      test  first   Tests/Durability/lab_history_test.py
+soak-model       test  first   Tests/Durability/soak_model_test.py
+soak             test  second  Cluster/soak/__main__.py --seed 1 --steps 4 --restores 1
 up               full  first   Tests/Clients/up_test.py
 flags            full  first   Tests/Clients/flags_test.py
 config-file      full  first   Tests/Clients/config_file_test.py
@@ -108,6 +110,7 @@ space            full  second  Tests/Durability/space_test.py
 group-snapshots  full  second  Tests/Durability/snapshot_test.py
 lossyfs          full  second  Tests/Durability/lossyfs_test.py
 torture          full  second  Tests/Durability/torture_test.py
+soak-long        full  second  Cluster/soak/__main__.py --seeds 2 --seconds 180
 lab              full  second  Tests/Durability/lab_test.py
 charts           full  first   Tests/Deployment/charts_test.py
 terraform        full  first   Tests/Deployment/terraform_test.py

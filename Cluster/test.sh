@@ -48,11 +48,12 @@ planted_build() {
 
 # lane STAGE PREFIX...: runs the selected scripts of a stage, each behind the prefix command.
 lane() {
-    local wanted_stage="$1" name stage file option arguments
+    local wanted_stage="$1" name stage file options arguments
     shift
-    while read -r name _ stage file option; do
+    while read -r name _ stage file options; do
         [ "$stage" = "$wanted_stage" ] || continue
-        arguments=(--bin "$BIN" ${option:+"$option"})
+        read -r -a arguments <<<"$options"
+        arguments=(--bin "$BIN" "${arguments[@]}")
         case "$name" in
         scripts | lossyfs) arguments=() ;;
         demo | drill)

@@ -213,8 +213,8 @@ def prefix_end(key):
 class Client:
     """One connection to one endpoint. Errors are grpc.RpcError."""
 
-    def __init__(self, endpoint, keyspace=None):
-        self.channel = grpc.insecure_channel(endpoint, options=[
+    def __init__(self, endpoint, keyspace=None, channel=None):
+        self.channel = channel or grpc.insecure_channel(endpoint, options=[
             ("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1),
             ("grpc.max_receive_message_length", 64 << 20),
             ("grpc.max_send_message_length", 64 << 20),

@@ -22,7 +22,9 @@ class Server:
     caller to find out. Errors are OSError.
     """
 
-    def __init__(self, base, timeout=60, token=None):
+    def __init__(self, base, timeout=60, token=None, tls=None):
+        """tls: an ssl.SSLContext, for https."""
+        self.tls = tls
         self.authorization = {"Authorization": f"Bearer {token}"} if token else {}
         parts = urlsplit(base)
         self.host, self.port, self.path, self.timeout = (
@@ -35,7 +37,10 @@ class Server:
         sent = {"Accept": MEDIA_TYPE, **self.authorization, **(headers or {})}
         if body is not None:
             sent.setdefault("Content-Type", MEDIA_TYPE)
-        if self.connection is None:
+        if self.connection is None and self.tls:
+            self.connection = http.client.HTTPSConnection(self.host, self.port, timeout=self.timeout,
+                                                          context=self.tls)
+        elif self.connection is None:
             self.connection = http.client.HTTPConnection(self.host, self.port,
                                                          timeout=self.timeout)
         try:

@@ -1,0 +1,97 @@
+"""Runs every feature at once on real processes, and checks the result against a model (docs/internals/soak.md)."""
+
+import argparse
+import os
+import secrets
+import shutil
+import subprocess
+import sys
+import tempfile
+import traceback
+from pathlib import Path
+
+sys.path[0] = str(Path(__file__).resolve().parents[1])
+os.environ.setdefault("GRPC_VERBOSITY", "NONE")
+from lib import processes
+from lib.checks import Checks
+from lib.cluster import ClusterError
+
+from soak.connections import Unexpected
+from soak.scenario import Limits, Scenario
+from soak.waiting import Failure
+from soak.world import World
+
+PROBLEMS_SHOWN = 10
+
+
+def positive(text: str) -> int:
+    if int(text) < 1:
+        raise argparse.ArgumentTypeError("must be at least 1")
+    return int(text)
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="Cluster/run soak", description=__doc__)
+    parser.add_argument("--bin", type=Path, required=True, help=argparse.SUPPRESS)
+    parser.add_argument("--seed", type=int, help="the first seed (default: a random one)")
+    parser.add_argument("--seeds", type=positive, default=1, help="how many consecutive seeds to run (default: 1)")
+    length = parser.add_mutually_exclusive_group()
+    length.add_argument("--seconds", type=positive, default=60, help="begin no step after this time (default: 60)")
+    length.add_argument("--steps", type=positive, help="take exactly this many steps, each an administrative action with a fault")
+    parser.add_argument("--restores", type=positive, default=3, help="restores to random times, besides --latest (default: 3)")
+    parser.add_argument("--dir", type=Path, help="where each seed gets a directory, which stays if it fails (default: $TMPDIR)")
+    return parser.parse_args()
+
+
+def commit() -> str:
+    result = subprocess.run(["git", "-C", sys.path[0], "describe", "--always", "--dirty"], capture_output=True, text=True, check=False)
+    return result.stdout.strip() or "unknown"
+
+
+def keep_histories(world: World) -> None:
+    with open(world.folder / "histories.txt", "w") as file:
+        for history in world.histories:
+            file.write(f"keyspace {history.name}, created {history.created}, deleted {history.deleted}, "
+                       f"complete through {history.complete_through}\n")
+            file.writelines(f"  {item}\n" for item in (*history.writes, *history.reads, *history.reverts, *history.changes))
+
+
+def run_seed(checks: Checks, arguments: argparse.Namespace, seed: int) -> None:
+    folder = Path(tempfile.mkdtemp(prefix=f"soak-{seed}-", dir=arguments.dir)).resolve()
+    print(f"seed {seed}, commit {commit()}, in {folder}", flush=True)
+    world = World(folder, arguments.bin.resolve(), seed)
+    if reason := world.deployment.no_power_loss:
+        checks.skip("power loss, for which kill -9 stands in", reason)
+    scenario = Scenario(world, seed, Limits(arguments.seconds, arguments.steps, arguments.restores))
+    try:
+        scenario.run()
+    except (Failure, Unexpected, ClusterError) as error:
+        world.problems += [*world.deployment.crashes(), str(error)]
+    except Exception:  # noqa: BLE001 (the next seeds still run)
+        world.problems.append(traceback.format_exc())
+    finally:
+        world.shut_down()
+    if not world.problems:
+        checks.ok(f"seed {seed}: {scenario.steps} steps")
+        shutil.rmtree(folder)
+        return
+    keep_histories(world)
+    checks.fail(f"seed {seed}", "\n".join([
+        *list(dict.fromkeys(world.problems))[:PROBLEMS_SHOWN], f"logs and data: {folder}",
+        f"repeat with: Cluster/run soak --seed {seed} --steps {max(1, scenario.steps)} --restores {arguments.restores}"]))
+
+
+def main() -> None:
+    arguments = parse_arguments()
+    processes.exit_on_signals()
+    if arguments.dir:
+        arguments.dir.mkdir(parents=True, exist_ok=True)
+    first = secrets.randbelow(1 << 31) if arguments.seed is None else arguments.seed
+    checks = Checks("Soak test")
+    for seed in range(first, first + arguments.seeds):
+        run_seed(checks, arguments, seed)
+    checks.finish()
+
+
+if __name__ == "__main__":
+    main()

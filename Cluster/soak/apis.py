@@ -1,0 +1,160 @@
+"""The model's reads and writes as requests to the etcd, records and FHIR APIs. An instance belongs to one thread."""
+
+import json
+from random import Random
+from typing import Any, Protocol
+
+import grpc
+from lib import etcd, fhir, records
+from lib.cluster import Node
+
+from .connections import Connections, Unavailable, Unexpected
+from .model import Version, Write, partition_of
+
+REQUEST_SECONDS = 4
+IDENTIFIER_SYSTEM = "urn:soak:partition"
+
+
+class API(Protocol):
+    """The methods raise `Unavailable` or `Unexpected`."""
+
+    def write(self, node: Node, write: Write) -> int:
+        """Returns the write's revision, or 0 if it had no effect."""
+
+    def get(self, node: Node, key: str) -> Version | None: ...
+
+    def scan(self, node: Node, partition: str) -> dict[str, Version]: ...
+
+
+def is_fhir(keyspace: str) -> bool:
+    return keyspace.startswith("fhir")
+
+
+def api_for(connections: Connections, keyspace: str, chance: Random) -> API:
+    return FHIR(connections, keyspace) if is_fhir(keyspace) else KeyValues(connections, keyspace, chance)
+
+
+def stored_key(keyspace: str, key: str) -> str:
+    """The key or prefix in the store for one in the model."""
+    return f"Patient/{key.replace('/', '-')}" if is_fhir(keyspace) else key
+
+
+def model_key(keyspace: str, key: bytes) -> str:
+    return key.decode().removeprefix("Patient/").replace("-", "/") if is_fhir(keyspace) else key.decode()
+
+
+def model_value(keyspace: str, value: bytes) -> str:
+    return str(json.loads(value)["name"][0]["family"]) if is_fhir(keyspace) else value.decode()
+
+
+class KeyValues:
+    def __init__(self, connections: Connections, keyspace: str, chance: Random) -> None:
+        self.connections, self.keyspace, self.chance = connections, keyspace, chance
+
+    def write(self, node: Node, write: Write) -> int:
+        send = self.chance.choice((self._write_etcd, self._write_records))
+        try:
+            return send(self.connections.client(node, self.keyspace), write)
+        except grpc.RpcError as error:
+            raise self.connections.classify(node, error) from None
+
+    @staticmethod
+    def _write_etcd(client: Any, write: Write) -> int:
+        if len(write.effects) == 1 and not write.conditions:
+            ((key, value),) = write.effects.items()
+            if value is not None:
+                return int(client.put(key.encode(), value.encode(), REQUEST_SECONDS)["header"]["revision"])
+            response = client.delete(key.encode(), REQUEST_SECONDS)
+            return int(response["header"]["revision"]) if response["deleted"] else 0
+        compare = [{"key": key.encode(), "target": etcd.MOD, "mod_revision": revision} for key, revision in write.conditions.items()]
+        success = [{"request_delete_range": {"key": key.encode()}} if value is None
+                   else {"request_put": {"key": key.encode(), "value": value.encode()}} for key, value in write.effects.items()]
+        response = client.txn(compare, success, timeout=REQUEST_SECONDS)
+        return int(response["header"]["revision"]) if response["succeeded"] else 0
+
+    @staticmethod
+    def _write_records(client: Any, write: Write) -> int:
+        writes = []
+        for key, value in write.effects.items():
+            fields = {"key": key.encode(), "delete": {}} if value is None else records.put(key.encode(), value.encode())
+            writes.append(fields | {"conditions": [{"mod_revision": write.conditions[key]}] if key in write.conditions else []})
+        response = client.write(writes, timeout=REQUEST_SECONDS)
+        if response["conflict"] is not None or not (any(write.effects.values()) or response["results"][0]["existed"]):
+            return 0
+        return int(response["revision"])
+
+    def get(self, node: Node, key: str) -> Version | None:
+        return self._range(node, key.encode(), b"").get(key)
+
+    def scan(self, node: Node, partition: str) -> dict[str, Version]:
+        prefix = f"{partition}/".encode()
+        return self._range(node, prefix, etcd.prefix_end(prefix))
+
+    def everything(self, node: Node) -> dict[str, Version]:
+        return self._range(node, b"\0", b"\0")
+
+    def _range(self, node: Node, key: bytes, end: bytes) -> dict[str, Version]:
+        try:
+            response = self.connections.client(node, self.keyspace).get(key, REQUEST_SECONDS, range_end=end)
+        except grpc.RpcError as error:
+            raise self.connections.classify(node, error) from None
+        return {model_key(self.keyspace, kv["key"]): Version(kv["mod_revision"], model_value(self.keyspace, kv["value"]))
+                for kv in response["kvs"]}
+
+
+class FHIR:
+    """A key is a Patient, its value the family name, and its partition an identifier. Version IDs are revisions."""
+
+    def __init__(self, connections: Connections, keyspace: str) -> None:
+        self.connections, self.keyspace = connections, keyspace
+        self.servers: dict[tuple[str, int], fhir.Server] = {}
+
+    def write(self, node: Node, write: Write) -> int:
+        entries = [self._entry(key, value, write.conditions.get(key)) for key, value in write.effects.items()]
+        if len(entries) > 1:
+            bundle = {"resourceType": "Bundle", "type": "transaction", "entry": entries}
+            answer = self._request(node, "POST", "", (200, 412), bundle)
+            tags = [entry["response"].get("etag") for entry in json.loads(answer.body).get("entry", [])]
+        else:
+            request = entries[0]["request"]
+            headers = {"If-Match": request["ifMatch"]} if "ifMatch" in request else {}
+            answer = self._request(node, request["method"], request["url"], (200, 201, 204, 412), entries[0].get("resource"), headers)
+            tags = [answer.headers.get("etag")]
+        return 0 if answer.status == 412 else max((int(tag.strip('W/"')) for tag in tags if tag), default=0)
+
+    def _entry(self, key: str, value: str | None, condition: int | None) -> dict[str, Any]:
+        url = stored_key(self.keyspace, key)
+        if value is None:
+            return {"request": {"method": "DELETE", "url": url}}
+        resource = {"resourceType": "Patient", "id": url.removeprefix("Patient/"), "name": [{"family": value}],
+                    "identifier": [{"system": IDENTIFIER_SYSTEM, "value": partition_of(key)}]}
+        return {"resource": resource, "request": {"method": "PUT", "url": url} | ({"ifMatch": f'W/"{condition}"'} if condition else {})}
+
+    def get(self, node: Node, key: str) -> Version | None:
+        answer = self._request(node, "GET", stored_key(self.keyspace, key), (200, 404, 410))
+        if answer.status == 404 and stored_key(self.keyspace, key).encode() not in answer.body:
+            raise Unexpected(f"{node.name}: {answer.body!r}")  # The base is missing, not the resource.
+        return self._version(json.loads(answer.body)) if answer.status == 200 else None
+
+    def scan(self, node: Node, partition: str) -> dict[str, Version]:
+        answer = self._request(node, "GET", f"Patient?identifier={IDENTIFIER_SYSTEM}%7C{partition}&_count=100", (200,))
+        resources = [entry["resource"] for entry in json.loads(answer.body).get("entry", []) if entry["search"]["mode"] == "match"]
+        return {model_key(self.keyspace, resource["id"].encode()): self._version(resource) for resource in resources}
+
+    @staticmethod
+    def _version(resource: Any) -> Version:
+        return Version(int(resource["meta"]["versionId"]), resource["name"][0]["family"])
+
+    def _request(self, node: Node, method: str, path: str, statuses: tuple[int, ...], body: object = None,
+                 headers: dict[str, str] | None = None) -> fhir.Answer:
+        process = (node.name, node.pid)
+        if process not in self.servers:
+            self.servers[process] = self.connections.base(node, self.keyspace, REQUEST_SECONDS)
+        try:
+            answer: fhir.Answer = self.servers[process].request(method, path, body, headers)
+        except OSError as error:
+            raise Unavailable(f"{node.name}: {error}") from None
+        if answer.status not in statuses:
+            kind = Unavailable if answer.status in (503, 504) else Unexpected
+            raise kind(f"{node.name}: {method} {path}: {answer.status} {answer.body[:400]!r}")
+        return answer

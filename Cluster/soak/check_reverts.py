@@ -1,0 +1,39 @@
+"""Checks that reverts wrote the earlier contents, overwrote no later change, and left nothing out."""
+
+from collections.abc import Iterator
+
+from .model import NEVER, REVERTER, Change, History, Revert
+
+
+def check_reverts(history: History) -> Iterator[str]:
+    for key, changes in history.changes_by_key().items():
+        reverts = [revert for revert in history.reverts if key.startswith(revert.prefix)]
+        for index, change in enumerate(changes):
+            if change.actor == REVERTER and not any(_explains(revert, changes[:index], change) for revert in reverts):
+                yield f"no revert should have made {change}, after {changes[max(0, index - 2):index]}"
+        for revert in reverts:
+            if revert.returned <= min(history.complete_through, NEVER - 1) and _is_left_out(revert, changes):
+                yield f"{revert} succeeded but did not restore {key}"
+
+
+def _value_before(revert: Revert, changes: list[Change]) -> str | None:
+    return next((change.value for change in reversed(changes) if change.time < revert.start), None)
+
+
+def _last_undone(revert: Revert, changes: list[Change]) -> Change | None:
+    return next((change for change in reversed(changes) if revert.start <= change.time <= revert.end), None)
+
+
+def _explains(revert: Revert, earlier: list[Change], change: Change) -> bool:
+    last = _last_undone(revert, earlier)
+    if last is None or change.time < revert.sent or change.value != _value_before(revert, earlier):
+        return False
+    # A missing record has no revision, so the revert cannot notice one that comes and goes after it has made its plan.
+    return earlier[-1] == last or (last.value is None and earlier[-1].value is None and earlier[-1].time >= revert.sent)
+
+
+def _is_left_out(revert: Revert, changes: list[Change]) -> bool:
+    last = _last_undone(revert, changes)
+    if last is None or last.value == _value_before(revert, changes):
+        return False
+    return not any(revert.end < change.time <= revert.returned for change in changes)

@@ -1,0 +1,129 @@
+"""The processes and disks of the cluster under test."""
+
+import json
+import shlex
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from random import Random
+
+from lib.backups import Spinectl
+from lib.cluster import Node, free_base_port, http_get
+from lib.secured import SecuredCluster
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "Tests" / "Durability"))
+import lossyfs
+
+VOTERS = 3
+# A short log makes members that were away fetch snapshots. The clients log in only once.
+FLAGS = ["--disk-reserve-bytes", "0", "--log-bytes-kept", str(8 << 20), "--auth-token-ttl", "43200",
+         "--heartbeat-interval", "150", "--election-timeout", "1500"]
+
+
+class Deployment(SecuredCluster):
+    """Three voters in three zones and a storage member, each on a disk that can lose power.
+
+    Without FUSE the disks are plain directories, and `no_power_loss` gives the reason.
+    """
+
+    def __init__(self, folder: Path, binaries: Path, chance: Random) -> None:
+        port = free_base_port(VOTERS + 1)
+        super().__init__(folder, binaries, nodes=VOTERS, base_port=port, flags=FLAGS)
+        self.chance = chance
+        self.voters: list[Node] = list(self.nodes)
+        port += 10 * VOTERS
+        self.storage = Node("s1", chance.choice(self.voters).zone, port, port + 1, port + 2, self.folder / "s1", scheme="https")
+        self.members = [*self.voters, self.storage]
+        self.no_power_loss: str | None = lossyfs.why_unusable()
+        self.disks = {node.name: lossyfs.Disk(node.folder / "disk") for node in self.members}
+        for node in self.members:
+            node.data = self.disks[node.name].mount_point / "data"
+        self.join_flags: list[str] = []
+        # Members that a fault has stopped or paused.
+        self.faulty: set[str] = set()
+
+    @property
+    def healthy(self) -> list[Node]:
+        return [node for node in self.nodes if node.name not in self.faulty] or self.nodes
+
+    @property
+    def endpoints(self) -> list[str]:
+        return [node.endpoint for node in self.healthy]
+
+    @property
+    def connection(self) -> list[str]:
+        return [*super().connection, "--cert", str(self.certificates / "root.pem"), "--key", str(self.certificates / "root-key.pem")]
+
+    def ctl(self, user: str, environment: dict[str, str] | None = None) -> Spinectl:
+        """Root uses its certificate, because checking a password costs more than most commands."""
+        return Spinectl(self.binaries, environment) if user == "root" else super().ctl(user, environment)
+
+    def get(self, url: str, timeout: float) -> bytes:
+        return bytes(http_get(url, timeout, self.certificates))
+
+    def login(self, user: str) -> str:
+        return super().ctl(user).ok("auth", "token", "--timeout", 60, *self.connection).stdout.strip()
+
+    def security(self, node: Node) -> list[object]:
+        return [*super().security(node), "--trusted-ca-file", self.certificates / "ca.pem"]
+
+    def prepare(self) -> None:
+        super().prepare()
+        if not (self.certificates / "root.pem").exists():
+            Spinectl(self.binaries).ok("cert", "create", "--dir", self.certificates, "--client", "root", "--client", "client",
+                                       "--member", f"{self.storage.name}={self.storage.peer}")
+
+    @contextmanager
+    def scrubbing(self) -> Iterator[None]:
+        """Members that start meanwhile check all their tables every few seconds."""
+        usual = self.flags
+        self.flags = [*usual, "--corrupt-check-time", "5s"]
+        yield
+        self.flags = usual
+
+    def command(self, node: Node) -> list[object]:
+        if node is self.storage:
+            return [self.server, "--data-dir", node.data, "--listen-client-urls", node.client, "--listen-peer-urls", node.peer,
+                    "--advertise-client-urls", node.client, "--listen-fhir-urls", node.fhir.removesuffix("/fhir"),
+                    *self.join_flags, *self.security(node), *self.flags]
+        words: list[object] = super().command(node)
+        words[words.index("--initial-cluster") + 1] = ",".join(f"{voter.name}={voter.peer}" for voter in self.voters)
+        return words
+
+    def boot(self, nodes: list[Node]) -> None:
+        """Mounts their disks and starts them. Only the main thread may start processes."""
+        for disk in (self.disks[node.name] for node in nodes):
+            if disk.process is None and not self.no_power_loss:
+                disk.mount(self.chance.randrange(1 << 32))
+        self.start(nodes)
+
+    def add_storage_member(self) -> None:
+        node = self.storage
+        added = self.ctl("root").ok("member", "add", node.name, "--storage", "--peer-urls", node.peer, "--zone", node.zone,
+                                    "--output", "json", "--timeout", 60, *self.connection)
+        self.join_flags = shlex.split(" ".join(json.loads(added.stdout)["options"]))
+        self.boot([node])
+        self.nodes.append(node)
+
+    def cut_power(self, nodes: list[Node]) -> None:
+        for node in nodes:
+            self.disks[node.name].cut_power()
+        self.kill(nodes)
+        for node in nodes:
+            self.disks[node.name].unmount()
+
+    def crashes(self) -> list[str]:
+        """Describes the members that have exited although no fault stopped them."""
+        found = []
+        for node in self.nodes:
+            process = node.process
+            if node.name not in self.faulty and (code := process and process.poll()) is not None:  # type: ignore[attr-defined]
+                found.append(f"{node.name} exited with {code}:\n{node.log_tail(15)}")
+        return found
+
+    def shut_down(self) -> None:
+        self.faulty = {node.name for node in self.members}
+        self.kill()
+        for disk in self.disks.values():
+            disk.detach()

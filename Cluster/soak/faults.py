@@ -1,0 +1,117 @@
+"""Faults. Each one runs on the main thread, and returns when it has restarted whatever it stopped."""
+
+import ctypes
+import os
+import signal
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from random import Random
+
+from lib import processes
+from lib.cluster import Node
+
+from .waiting import PATIENCE_SECONDS, eventually, require
+from .world import World
+
+AT_FDCWD, RENAME_EXCHANGE = -100, 2
+SET_ASIDE = "it is set aside"
+
+
+@contextmanager
+def _outage(world: World, nodes: list[Node]) -> Iterator[None]:
+    world.log(f"  affecting {', '.join(node.name for node in nodes)}")
+    world.deployment.faulty = {node.name for node in nodes}
+    yield
+    world.deployment.boot(nodes)
+    world.deployment.wait_serving(nodes)
+    world.deployment.faulty = set()
+
+
+def kill(world: World, chance: Random) -> None:
+    nodes = [chance.choice(world.deployment.nodes)]
+    with _outage(world, nodes):
+        world.deployment.kill(nodes)
+        if chance.random() < 0.5:
+            world.await_writes()
+
+
+def pause(world: World, chance: Random) -> None:
+    node = chance.choice(world.deployment.nodes)
+    with _outage(world, [node]):
+        processes.suspend(node.pid)
+        time.sleep(chance.uniform(0.5, 3))
+        world.await_writes()
+        os.kill(node.pid, signal.SIGCONT)
+
+
+def power_loss(world: World, chance: Random) -> None:
+    """Of one member, or of all at once."""
+    deployment = world.deployment
+    nodes = chance.choice((deployment.nodes, deployment.nodes, [chance.choice(deployment.nodes)]))
+    with _outage(world, nodes):
+        (deployment.kill if deployment.no_power_loss else deployment.cut_power)(nodes)
+
+
+def lose_zone(world: World, chance: Random) -> None:
+    """The other zones must serve every keyspace meanwhile. The zone with two members is the likeliest."""
+    deployment = world.deployment
+    zone = chance.choice(deployment.nodes).zone
+    nodes = [node for node in deployment.nodes if node.zone == zone]
+    with _outage(world, nodes):
+        deployment.kill(nodes)
+        world.await_writes()
+
+
+def damage_table(world: World, chance: Random) -> None:
+    """The member must find the damage, exit, and rebuild its state from the others at its next start."""
+    def rebuilds() -> int:
+        return (node.folder / "log").read_text(errors="replace").count(SET_ASIDE)
+
+    def is_rebuilding() -> None:
+        deployment.boot([node])
+        require(rebuilds() > before, "it has not set its state aside")
+
+    deployment = world.deployment
+    node = chance.choice(deployment.nodes)
+    with _outage(world, [node]):
+        deployment.stop([node])
+        before = rebuilds()
+        table = max((node.data / "state").glob("*.sst"), key=lambda path: path.stat().st_size)
+        _flip_bits(table, chance)
+        with deployment.scrubbing():
+            eventually(f"the detection of the damage to {table}", is_rebuilding)
+        deployment.wait_serving([node], PATIENCE_SECONDS)
+
+
+def _flip_bits(table: Path, chance: Random) -> None:
+    """In the first half of the table, which holds rows. An encrypted file starts with a header of 4 KiB."""
+    with open(table, "r+b", buffering=0) as file:
+        place = 4096 + int(chance.random() * (table.stat().st_size - 4096) / 2)
+        byte = os.pread(file.fileno(), 1, place)[0]
+        os.pwrite(file.fileno(), bytes([byte ^ 0x10]), place)
+        os.fsync(file.fileno())
+
+
+def absent_repository(world: World, chance: Random) -> None:
+    """The repository's volume is unmounted for a while, which leaves an empty directory. Members may restart meanwhile."""
+    volume, hidden = world.repository.parent, world.folder / "mount-point"
+    hidden.mkdir(exist_ok=True)
+    _exchange(volume, hidden)
+    if chance.random() < 0.5:
+        voters = world.deployment.voters
+        with _outage(world, voters):
+            world.deployment.kill(voters)
+    time.sleep(chance.uniform(2, 5))
+    world.await_writes()
+    _exchange(volume, hidden)
+
+
+def _exchange(first: Path, second: Path) -> None:
+    """Atomically, like a mount."""
+    if ctypes.CDLL(None, use_errno=True).renameat2(AT_FDCWD, bytes(first), AT_FDCWD, bytes(second), RENAME_EXCHANGE):
+        raise OSError(ctypes.get_errno(), f"cannot exchange {first} and {second}")
+
+
+FAULTS: list[Callable[[World, Random], None]] = [kill, pause, power_loss, lose_zone, damage_table, absent_repository]

@@ -1,0 +1,81 @@
+"""Restores the repository to several times, and reads what each restored cluster serves."""
+
+import json
+import shutil
+from collections.abc import Iterator
+from functools import partial
+from random import Random
+
+from lib.backups import Spinectl
+from lib.secured import SecuredCluster
+
+from .apis import FHIR, KeyValues, is_fhir
+from .check_restore import Contents, Manifest, Restore, check_restore
+from .client import PARTITIONS
+from .connections import Connections
+from .model import format_time, parse_time
+from .waiting import Failure, eventually
+from .world import World
+
+
+def check_restores(world: World, chance: Random, count: int, first: int, last: int) -> Iterator[str]:
+    """Tries `--latest`, which must reach `last`, and random times from `first` on until `count` of them are restored."""
+    listing = Spinectl(world.binaries).json("backup", "list", "--all", *world.trust)
+    (world.folder / "backup-list.json").write_text(json.dumps(listing, indent=1))
+    periods = [(parse_time(period["from"]), parse_time(period["to"])) for period in listing["restorable"]]
+    manifests = [Manifest(parse_time(row["covered"]), parse_time(row["stored"])) for row in listing["points"] + listing["segments"]]
+    if not periods or periods[-1][1] < last:
+        raise Failure(f"backups were healthy through {format_time(last)}, but only {listing['restorable']} is restorable")
+    # Besides any time, the exact time of a change and the edges of a period are the likeliest to be wrong.
+    changes = [change.time for history in world.histories for change in history.changes if change.time >= first]
+    edges = [edge for period in periods for edge in period if first <= edge <= last]
+    moment, words = periods[-1][1], ["--latest"]
+    while count >= 0:
+        restore = _restore(world, moment, words)
+        if isinstance(restore, Restore):
+            count -= 1
+            world.log(f"restored {' '.join(words)}: {sum(map(len, restore.keyspaces.values()))} records in {', '.join(restore.keyspaces)}")
+            yield from (f"restore {' '.join(words)}: {problem}" for problem in check_restore(world.histories, manifests, restore))
+        elif any(start <= moment <= end for start, end in periods):
+            count -= 1
+            yield f"restore {' '.join(words)} failed, although backup list calls that time restorable: {restore}"
+        else:
+            world.log(f"not restorable, as backup list says: {format_time(moment)}")
+        moment = chance.choice((chance.randint(first, last), chance.choice(changes), chance.choice(edges or changes)))
+        words = ["--to-time", format_time(moment)]
+
+
+def _restore(world: World, moment: int, words: list[str]) -> Restore | str:
+    """Returns the error message if the restore is refused."""
+    folder = world.folder / "restored"
+    shutil.rmtree(folder, ignore_errors=True)
+    cluster = SecuredCluster(folder, world.binaries, tls=False, nodes=1, flags=["--disk-reserve-bytes", "0"])
+    cluster.prepare()
+    result = Spinectl(world.binaries).run(
+        "snapshot", "restore", *world.trust[1:], "--identity", world.identity, *words, "--data-dir", cluster.nodes[0].data,
+        "--admin-password-file", cluster.password_file("root"), "--encryption-key-file", cluster.encryption_key)
+    world.log(f"spinectl snapshot restore {' '.join(words)}: {result.returncode} {result.stderr}", is_detail=True)
+    if result.returncode == 1:
+        return result.stderr
+    if result.returncode:
+        raise Failure(f"restore {' '.join(words)} exited with {result.returncode}: {result.stderr[-2000:]}")
+    cluster.start()
+    try:
+        cluster.wait_serving()
+        connections = Connections(cluster, "root")
+        names = [row["name"] for row in cluster.ctl("root").json("keyspace", "list", *cluster.connection) if row["name"] != "system"]
+        return Restore(moment, {name: _contents(cluster, connections, name) for name in names}, result.stderr)
+    finally:
+        cluster.kill()
+
+
+def _contents(cluster: SecuredCluster, connections: Connections, name: str) -> Contents:
+    node = cluster.nodes[0]
+    stored = eventually(f"the restored {name}", lambda: KeyValues(connections, name, Random()).everything(node))
+    if is_fhir(name):
+        base, searched = FHIR(connections, name), {}
+        for partition in PARTITIONS:
+            searched.update(eventually(f"a search of the restored {name}", partial(base.scan, node, partition)))
+        if searched != stored:
+            raise Failure(f"searches of the restored {name} find {searched}, but it holds {stored}")
+    return stored

@@ -1,0 +1,103 @@
+"""One run: set up, mix administration with faults, heal, check the history, restore."""
+
+import itertools
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from random import Random
+
+from .administration import ADMINISTRATION
+from .check_history import check_histories
+from .faults import FAULTS
+from .model import NEVER, Outcome, now
+from .restoring import check_restores
+from .waiting import concurrently, eventually, in_background, require
+from .world import World
+
+Action = Callable[[World, Random], None]
+# These two depend on the machine.
+DOCTOR_SKIPS = "disk-latency,disk-space"
+
+
+@dataclass
+class Limits:
+    # No step begins after this time, unless `steps` is given.
+    seconds: float
+    steps: int | None
+    restores: int
+
+
+def shuffled(actions: list[Action], chance: Random) -> Iterator[Action]:
+    """Every action comes once before any comes again."""
+    while True:
+        yield from chance.sample(actions, len(actions))
+
+
+class Scenario:
+    def __init__(self, world: World, seed: int, limits: Limits) -> None:
+        self.world, self.seed, self.limits = world, seed, limits
+        self.steps = 0
+
+    def run(self) -> None:
+        """Adds to the world's problems, or raises if the run cannot continue."""
+        world = self.world
+        world.set_up()
+        first = now()
+        self._take_steps()
+        if world.problems:
+            return
+        last = self._settle()
+        world.deployment.shut_down()
+        world.problems += check_histories(world.histories)
+        writes = [write.outcome for history in world.histories for write in history.writes]
+        world.log(f"checked {len(writes)} writes ({writes.count(Outcome.UNKNOWN)} with an unknown outcome), "
+                  f"{sum(len(history.reads) for history in world.histories)} reads and "
+                  f"{sum(len(history.changes) for history in world.histories)} changes")
+        if not world.problems:
+            world.problems += check_restores(world, self._chance("restores"), self.limits.restores, first, last)
+
+    def _chance(self, purpose: str) -> Random:
+        """Separate generators keep the choices the same when the timing differs."""
+        return Random(f"{self.seed} {purpose}")
+
+    def _take_steps(self) -> None:
+        world, deadline = self.world, time.monotonic() + self.limits.seconds
+        pairs = zip(shuffled(ADMINISTRATION, self._chance("administration")), shuffled(FAULTS, self._chance("faults")))
+        for administer, fault in itertools.islice(pairs, self.limits.steps):
+            if world.problems or (self.limits.steps is None and time.monotonic() > deadline):
+                return
+            self.steps += 1
+            world.log(f"step {self.steps}: {administer.__name__} with {fault.__name__}")
+            self._step(administer, fault)
+
+    def _step(self, administer: Action, fault: Action) -> None:
+        world, chance = self.world, self._chance(f"fault {self.steps}")
+        world.is_calm.clear()
+        administration = in_background(lambda: administer(world, self._chance(f"administration {self.steps}")))
+        time.sleep(chance.uniform(0, 2.5))
+        world.problems += world.deployment.crashes()
+        fault(world, chance)
+        world.is_calm.set()
+        administration.result()
+        world.heal()
+
+    def _settle(self) -> int:
+        """Stops the load, and waits until the cluster is healthy. Returns a time after the last write."""
+        def is_placed() -> None:
+            statuses = {name: row["status"] for name, row in world.keyspaces().items()}
+            require(statuses == dict.fromkeys(["system", *world.workloads], "ready"), statuses)
+
+        world = self.world
+        workloads = list(world.workloads.values())
+        concurrently(*(workload.stop_clients for workload in workloads))
+        eventually("the placement of all keyspaces", is_placed, pause=1)
+        concurrently(*(workload.read_everywhere for workload in workloads))
+        concurrently(*(workload.catch_up for workload in workloads))
+        last = now()
+        concurrently(lambda: world.await_archive(last), lambda: world.insist("doctor", "--skip", DOCTOR_SKIPS),
+                     lambda: world.insist("audit", "verify"))
+        for workload in workloads:
+            workload.stop()
+            workload.history.complete_through = NEVER
+        world.problems += world.deployment.crashes()
+        return last

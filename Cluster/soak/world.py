@@ -1,0 +1,155 @@
+"""The cluster under test with its workloads, backups and model. Actions work on this."""
+
+import json
+import threading
+import time
+from functools import partial
+from pathlib import Path
+from random import Random
+from typing import Any
+
+from lib.backups import make_identity
+
+from .connections import Connections, Unavailable
+from .deployment import Deployment
+from .model import History, format_time, now, parse_time
+from .waiting import Failure, concurrently, eventually, require
+from .workload import Workload
+
+SHARDED, PLAIN, BASE = "people", "scripts", "fhir-eps"
+USER, ROLE = "service", "records"
+ARCHIVE_INTERVAL = "2s"
+COMMAND_SECONDS = 30
+
+
+class World:
+    def __init__(self, folder: Path, binaries: Path, seed: int) -> None:
+        self.folder, self.binaries = folder, binaries
+        self.chance = Random(f"{seed} world")
+        self.deployment = Deployment(folder, binaries, Random(f"{seed} deployment"))
+        self.repository = folder / "volume" / "repository"
+        self.identity = folder / "identity.txt"
+        self.auditing = self.chance.choice(("writes", "all"))
+        self.histories: list[History] = []
+        # Of the keyspaces that exist and are not being deleted.
+        self.workloads: dict[str, Workload] = {}
+        self.problems: list[str] = []
+        # Set while no fault is in progress or about to begin.
+        self.is_calm = threading.Event()
+        self.began = time.monotonic()
+
+    def log(self, text: str, is_detail: bool = False) -> None:
+        with open(self.folder / "soak.log", "a") as file:
+            file.write(f"{format_time(now())} {text}\n")
+        if not is_detail:
+            print(f"{time.monotonic() - self.began:6.1f}  {text}", flush=True)
+
+    def report(self, problem: str) -> None:
+        self.log(f"problem: {problem}", is_detail=True)
+        self.problems.append(problem)
+
+    def ctl(self, *words: object) -> Any:
+        """Runs `spinectl` as root and returns its JSON output. Raises `Unavailable` if the command fails."""
+        command = " ".join(map(str, words))
+        result = self.deployment.ctl("root").run(*words, *self.deployment.connection, "--output", "json", "--timeout", COMMAND_SECONDS)
+        self.log(f"spinectl {command}: {result.returncode} {result.stderr.strip()}", is_detail=True)
+        if result.returncode not in (0, 1, 2):
+            raise Failure(f"spinectl {command} exited with {result.returncode}: {result.stderr[-2000:]}")
+        require(result.returncode == 0, result.stderr.strip() or result.stdout)
+        return json.loads(result.stdout or "null")
+
+    def insist(self, *words: object) -> Any:
+        """Repeats an idempotent command until it succeeds."""
+        return eventually(f"spinectl {' '.join(map(str, words))}", lambda: self.ctl(*words), pause=1)
+
+    def set_up(self) -> None:
+        deployment = self.deployment
+        self.repository.parent.mkdir()
+        deployment.boot(deployment.voters)
+        deployment.wait_serving()
+        deployment.add_storage_member()
+        deployment.enable_access_control({USER: [ROLE]}, self.auditing, two_person=False)
+        deployment.wait_serving()
+        self.connections = Connections(deployment, USER)
+        self.root_connections = Connections(deployment, "root")
+        concurrently(lambda: self.create(SHARDED, is_sharded=True), lambda: self.create(PLAIN), lambda: self.create(BASE))
+        for name in ("default", "fhir"):
+            self.start_workload(History(name))
+        status = self.insist("backup", "enable", "--repository", self.repository, "--recipient", make_identity(self.identity),
+                             "--archive-interval", ARCHIVE_INTERVAL)
+        self.trust = ["--repository", self.repository, "--signer", status["signer"]]
+        self.heal()
+        self.log(f"serving, with {deployment.storage.name} in {deployment.storage.zone} and auditing of {self.auditing}")
+
+    def keyspaces(self) -> dict[str, Any]:
+        return {row["name"]: row for row in self.ctl("keyspace", "list")}
+
+    def create(self, name: str, is_sharded: bool = False) -> None:
+        def attempt() -> None:
+            try:
+                self.ctl("keyspace", "create", name, *(["--sharded", "--partition-segments", 1] if is_sharded else []))
+            except Unavailable:
+                # The failed command may have created it.
+                if self.keyspaces().get(name, {}).get("status") in (None, "deleting"):
+                    raise
+
+        sent = now()
+        eventually(f"the creation of {name}", attempt, pause=1)
+        history = History(name, is_sharded, created=(sent, now()))
+        # Both settings belong to the name, and outlive a deletion.
+        if all(other.name != name for other in self.histories):
+            self.insist("role", "grant-permission", ROLE, "readwrite", "", "--prefix", "--keyspace", name)
+            self.insist("audit", "set", self.auditing, "--keyspace", name)
+        self.start_workload(history)
+
+    def start_workload(self, history: History) -> None:
+        self.histories.append(history)
+        self.workloads[history.name] = Workload(self.deployment, self.connections, history, Random(self.chance.random()), self.report)
+
+    def delete(self, name: str) -> None:
+        """The keyspace's clients carry on until it is gone."""
+        def attempt() -> None:
+            try:
+                self.ctl("keyspace", "delete", name, "--confirm", name)
+            except Unavailable:
+                if self.keyspaces().get(name, {}).get("status") not in (None, "deleting"):
+                    raise
+
+        workload = self.workloads.pop(name)
+        workload.catch_up()
+        history, sent = workload.history, now()
+        history.deleted = (sent, history.deleted[1])
+        eventually(f"the deletion of {name}", attempt, pause=1)
+        history.deleted = (sent, now())
+        workload.stop()
+
+    def await_writes(self) -> None:
+        """Waits until every keyspace and shard has accepted a write."""
+        def write(workload: Workload) -> None:
+            try:
+                workload.write_everywhere()
+            except Exception:
+                if self.workloads.get(workload.history.name) is workload:
+                    raise
+
+        concurrently(*(partial(write, workload) for workload in list(self.workloads.values())))
+
+    def await_archive(self, moment: int) -> None:
+        def attempt() -> None:
+            status = self.ctl("backup", "status")
+            require("alarm" not in status and "archived_through" in status and parse_time(status["archived_through"]) > moment, status)
+
+        eventually(f"the archive through {format_time(moment)}", attempt, pause=1)
+
+    def heal(self) -> None:
+        """Waits until every member serves, every keyspace accepts writes and the archive advances."""
+        moment = now()
+        self.deployment.wait_serving()
+        self.await_writes()
+        self.await_archive(moment)
+
+    def shut_down(self) -> None:
+        for workload in self.workloads.values():
+            workload.stops_clients.set()
+            workload.stops_streams.set()
+        self.deployment.shut_down()

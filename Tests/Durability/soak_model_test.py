@@ -1,0 +1,145 @@
+"""The soak test's checks accept what a correct store may do, and report each kind of fault. Starts no server."""
+
+import sys
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
+from lib.checks import Checks
+from soak.check_history import check_histories
+from soak.check_restore import Manifest, Restore, check_restore
+from soak.model import NEVER, REVERTER, Change, History, Outcome, Read, Revert, Version, Write, format_time
+
+SECOND = 1_000_000
+A, B = "p0/a", "p0/b"
+FIRST, SECOND_VERSION = Version(2, "one"), Version(3, "two")
+MANIFESTS = [Manifest(second * SECOND, second * SECOND + 1000) for second in range(0, 100, 2)]
+
+
+def apply(history, second, revision, effects, actor="service"):
+    history.changes += [Change(key, revision, value, second * SECOND, actor) for key, value in effects.items()]
+
+
+def send(history, second, effects, **fields):
+    history.writes.append(Write(effects, second * SECOND - 1000, **fields))
+
+
+def write(history, second, revision, effects, is_applied=True, **fields):
+    send(history, second, effects, outcome=Outcome.APPLIED, returned=second * SECOND + 1000, revision=revision, **fields)
+    if is_applied:
+        apply(history, second, revision, effects)
+
+
+def read(history, start, end, found):
+    history.reads.append(Read(found, start * SECOND, end * SECOND))
+
+
+def two_writes(**fields):
+    """Key A is written at 10 s and at 20 s."""
+    history = History("scripts", **{"complete_through": NEVER} | fields)
+    write(history, 10, 2, {A: "one"})
+    write(history, 20, 3, {A: "two"})
+    return history
+
+
+def reverted(history):
+    history.reverts.append(Revert("", 15 * SECOND, 25 * SECOND, 40 * SECOND, 45 * SECOND))
+
+
+def recreated(history, revision):
+    history.deleted = (30 * SECOND, 31 * SECOND)
+    new = History("scripts", created=(40 * SECOND, 41 * SECOND), complete_through=NEVER)
+    write(new, 50, revision, {B: "new"})
+    return new
+
+
+# What happens after `two_writes`, and the problem that must be reported, if any.
+HISTORIES = {
+    "a read during a write sees either value": (None, lambda h: (read(h, 19, 21, {A: FIRST}), read(h, 19, 21, {A: SECOND_VERSION}))),
+    "a write with an unknown outcome is never applied": (None, lambda h: send(h, 30, {A: "three"})),
+    "a write with an unknown outcome is applied after a later one": (
+        None, lambda h: (send(h, 5, {A: "late"}), apply(h, 30, 4, {A: "late"}))),
+    "a deletion with an unknown outcome is applied": (None, lambda h: (send(h, 30, {A: None}), apply(h, 31, 4, {A: None}))),
+    "a revert restores the earlier value": (None, lambda h: (reverted(h), apply(h, 42, 4, {A: "one"}, REVERTER))),
+    "a revert keeps a later change": (None, lambda h: (reverted(h), write(h, 30, 4, {A: "three"}))),
+    "a lost write": ("is lost", lambda h: write(h, 30, 4, {B: "three"}, is_applied=False)),
+    "a lost deletion": ("is lost", lambda h: write(h, 30, 4, {A: None}, is_applied=False)),
+    "a stale read": ("stale", lambda h: read(h, 21, 22, {A: FIRST})),
+    "a stale read of a missing key": ("stale", lambda h: read(h, 11, 12, {A: None})),
+    "a read that goes back behind another read": ("stale", lambda h: (
+        send(h, 30, {A: "three"}), apply(h, 31, 4, {A: "three"}), read(h, 32, 33, {A: Version(4, "three")}),
+        read(h, 34, 35, {A: SECOND_VERSION}))),
+    "a read of a write that was not yet sent": ("visible before", lambda h: read(h, 11, 12, {A: SECOND_VERSION})),
+    "a read of half a transaction": ("stale", lambda h: (
+        write(h, 30, 4, {A: "three", B: "four"}), read(h, 29, 31, {A: Version(4, "three"), B: None}))),
+    "half a transaction": ("not atomic", lambda h: (send(h, 30, {A: "three", B: "four"}), apply(h, 30, 4, {A: "three"}))),
+    "a write that is applied twice": ("twice", lambda h: apply(h, 20, 4, {A: "two"})),
+    "a refused write that is applied": ("contradicts", lambda h: (
+        send(h, 30, {A: "three"}, outcome=Outcome.NO_EFFECT), apply(h, 30, 4, {A: "three"}))),
+    "an ignored condition": ("condition", lambda h: write(h, 30, 4, {A: "three"}, conditions={A: 2})),
+    "a deletion that nobody requested": ("no client", lambda h: apply(h, 30, 4, {A: None})),
+    "a wrong timestamp": ("timestamp", lambda h: (send(h, 30, {A: "three"}), apply(h, 25, 4, {A: "three"}))),
+    "a change that the feed repeats": ("repeated", lambda h: h.changes.append(h.changes[-1])),
+    "a change that the watch skips": ("the watch", lambda h: h.watched.append(h.changes[1])),
+    "a revert that does nothing": ("did not restore", reverted),
+    "a revert to a wrong value": ("no revert", lambda h: (reverted(h), apply(h, 42, 4, {A: None}, REVERTER))),
+    "a revert that overwrites a later change": ("no revert", lambda h: (
+        reverted(h), write(h, 30, 4, {A: "three"}), apply(h, 42, 5, {A: "one"}, REVERTER))),
+}
+# The time, what was restored of a keyspace that is deleted at 30 s and created again at 40 s, and the problem.
+RESTORES = {
+    "between two writes": (15, {A: FIRST}, None),
+    "at the time of a write": (20, {A: SECOND_VERSION}, None),
+    "just after a deletion, with the keyspace": (31, {A: SECOND_VERSION}, None),
+    "after a deletion, without the keyspace": (35, None, None),
+    "after the second creation": (55, {B: Version(9, "new")}, None),
+    "without an earlier write": (25, {A: FIRST}, "should be"),
+    "with a later write": (15, {A: SECOND_VERSION}, "should be"),
+    "with another revision": (15, {A: Version(7, "one")}, "should be"),
+    "without a record": (15, {}, "should be"),
+    "without a keyspace": (15, None, "is missing"),
+    "with a deleted keyspace": (35, {A: SECOND_VERSION}, "did not exist"),
+    "with records of the earlier keyspace": (55, {A: SECOND_VERSION, B: Version(9, "new")}, "should be"),
+}
+
+
+def main():
+    checks = Checks("The soak test's model")
+
+    def expect(name, problems, wanted):
+        is_right = any(wanted in problem for problem in problems) if wanted else not problems
+        checks.expect(f"{'reports' if wanted else 'accepts'} {name}", is_right, problems or "no problem was reported")
+
+    for name, (wanted, happen) in HISTORIES.items():
+        history = two_writes()
+        happen(history)
+        expect(name, check_histories([history]), wanted)
+
+    for is_sharded, wanted in ((True, None), (False, "reordered")):
+        history = two_writes(is_sharded=is_sharded)
+        write(history, 30, 2, {"p1/a": "three"})
+        expect(f"a lower revision in another partition, {'with' if is_sharded else 'without'} shards", check_histories([history]), wanted)
+
+    for name, revision, wanted in (("a new keyspace above the old revisions", 4, None), ("a reused revision", 3, "reused")):
+        old = two_writes()
+        expect(name, check_histories([old, recreated(old, revision)]), wanted)
+
+    old = two_writes(complete_through=25 * SECOND)
+    write(old, 29, 4, {A: "unseen"}, is_applied=False)
+    send(old, 30, {A: "delayed"})
+    new = recreated(old, 9)
+    apply(new, 51, 10, {A: "delayed"})
+    expect("a feed that a deletion cuts off, and a write that reaches the next keyspace", check_histories([old, new]), None)
+
+    old = two_writes()
+    histories = [old, recreated(old, 9)]
+    for name, (second, contents, wanted) in RESTORES.items():
+        restore = Restore(second * SECOND, {} if contents is None else {"scripts": contents})
+        expect(f"a restore {name}", check_restore(histories, MANIFESTS, restore), wanted)
+    warning = f"keyspace scripts was deleted before it was archived again: its writes after {format_time(18 * SECOND)} are missing"
+    expect("a restore that names the writes that it lacks",
+           check_restore(histories, MANIFESTS, Restore(25 * SECOND, {"scripts": {A: FIRST}}, warning)), None)
+    checks.finish()
+
+
+if __name__ == "__main__":
+    main()
