@@ -30,7 +30,7 @@ struct ClientListeners {
     static func start(
         node: Node, store direct: any Store, access: AccessController, urls: [HostPort],
         security: ServerSecurity?, origins: OriginPolicy, console: ConsoleSettings?,
-        delay: ShutdownDelay, eventLoops: MultiThreadedEventLoopGroup, logger: Logger
+        readiness: Readiness, eventLoops: MultiThreadedEventLoopGroup, logger: Logger
     ) async throws -> ClientListeners {
         let store = SecuredStore(access)
         let archive = ArchiveClient(store: direct) {
@@ -101,7 +101,7 @@ struct ClientListeners {
         node.forwarding.serve(with: forwarded)
         let status = HTTPStatusService(
             store: direct, gateway: JSONGateway(client: local, origins: origins),
-            isShuttingDown: { delay.hasBegun })
+            servesClients: { !readiness.isStarting }, isShuttingDown: { readiness.isShuttingDown })
         let http1 = ConsoleService(console, access: access, direct: direct, backups: scheduler)
             .handler(before: status.handler)
         var servers: [RPCServer] = []

@@ -178,7 +178,7 @@ struct Spined: AsyncParsableCommand {
                     + "\(range.upperBound)")
         }
         configuration.logBytesKept = logBytesKept
-        let delay = try ShutdownDelay(flag: shutdownDelay)
+        let readiness = try Readiness(shutdownDelay: shutdownDelay)
         try limits.apply(to: &configuration)
         let keyReloads = try await encryption.apply(to: &configuration)
         let isSecure = !clientSecurity.certFile.isEmpty
@@ -248,35 +248,34 @@ struct Spined: AsyncParsableCommand {
         let stop = signals.first { signal in
             // A member that was removed cannot serve, so it stops without the delay.
             if signal != 0 {
-                manager.stopping("Stopping", after: delay.duration)
-                await delay.run(until: signals, logger: logger)
+                manager.stopping("Stopping", after: readiness.shutdownDelay)
+                await readiness.shutDown(until: signals, logger: logger)
             }
             node.stopWaiting()
         }
         let store = NodeStore(node)
         let status = try await StatusListeners.start(
             node: node, store: store, urls: metricsURLs, security: clientPort,
-            delay: delay, eventLoops: eventLoops, logger: logger)
+            readiness: readiness, eventLoops: eventLoops, logger: logger)
         await manager.catchingUp(isJoining: isJoining) { await node.caughtUp() }
         let access = try await accessOptions.start(node: node, store: store, logger: logger)
         var fhirSettings = fhirOptions.settings
         fhirSettings.origins = origins.policy(
             node, access: access, fhirBaseURL: fhirSettings.baseURL)
         fhirSettings.memory = node.configuration.processLimits.memory
-        fhirSettings.isShuttingDown = { delay.hasBegun }
+        fhirSettings.isShuttingDown = { readiness.isShuttingDown }
         let clients = try await ClientListeners.start(
             node: node, store: store, access: access, urls: configuration.clientListeners,
             security: clientPort, origins: fhirSettings.origins,
             console: console.settings(fhir: fhirSettings, verifier: verifier),
-            delay: delay, eventLoops: eventLoops, logger: logger)
+            readiness: readiness, eventLoops: eventLoops, logger: logger)
         let fhir = try await FHIRListeners.start(
             node: node, store: store, access: access, verifier: verifier, urls: fhirURLs,
             settings: fhirSettings,
             security: fhirPort, logger: logger)
-        delay.clientsAreServed { [servers = clients.servers] in
+        readiness.clientsAreServed { [servers = clients.servers] in
             for server in servers { server.announceShutdown() }
         }
-        status.clientsAreServed()
         manager.ready("Serving clients as member \(node.id) (\(name))")
         logger.info(
             "serving",

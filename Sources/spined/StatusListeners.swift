@@ -5,32 +5,22 @@ import NodeRuntime
 import RPC
 import ResourceLimits
 import StoreAPI
-import Synchronization
 import TransportSecurity
 
 /// Ports for metrics and probes alone (`--listen-metrics-urls`). They open before those of the clients: a member
 /// that still catches up can be watched, and is not taken for dead. It is not ready until then.
 final class StatusListeners: Sendable {
     private let servers: [RPCServer]
-    private let readiness: Readiness
 
-    private final class Readiness: Sendable {
-        let servesClients = Atomic(false)
-    }
-
-    private init(_ servers: [RPCServer], _ readiness: Readiness) {
-        self.servers = servers
-        self.readiness = readiness
-    }
+    private init(_ servers: [RPCServer]) { self.servers = servers }
 
     static func start(
         node: Node, store: any Store, urls: [HostPort], security: ServerSecurity?,
-        delay: ShutdownDelay, eventLoops: MultiThreadedEventLoopGroup, logger: Logger
+        readiness: Readiness, eventLoops: MultiThreadedEventLoopGroup, logger: Logger
     ) async throws(ConfigurationError) -> StatusListeners {
-        let readiness = Readiness()
         let service = HTTPStatusService(
-            store: store, servesClients: { readiness.servesClients.load(ordering: .relaxed) },
-            isShuttingDown: { delay.hasBegun })
+            store: store, servesClients: { !readiness.isStarting },
+            isShuttingDown: { readiness.isShuttingDown })
         var servers: [RPCServer] = []
         for url in urls {
             let server = RPCServer(
@@ -41,11 +31,8 @@ final class StatusListeners: Sendable {
             try await server.listen(at: url, flag: "--listen-metrics-urls")
             servers.append(server)
         }
-        return StatusListeners(servers, readiness)
+        return StatusListeners(servers)
     }
-
-    /// From now on the member is ready as far as its ports are concerned.
-    func clientsAreServed() { readiness.servesClients.store(true, ordering: .relaxed) }
 
     func stop() async {
         for server in servers { await server.stop(within: .seconds(1)) }

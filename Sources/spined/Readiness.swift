@@ -2,10 +2,10 @@ import Logging
 import NodeRuntime
 import Synchronization
 
-/// The time between a stop signal and the closing of the listeners, in which load balancers move clients away.
-/// Health checks fail meanwhile, and every request is still served.
-final class ShutdownDelay: Sendable {
-    private static let durationMax = Duration.seconds(600)
+/// Whether load balancers may send clients here: from the moment that every listener is open until a stop signal.
+/// The listeners then stay open for the shutdown delay, in which load balancers move clients away.
+final class Readiness: Sendable {
+    private static let delayMax = Duration.seconds(600)
 
     private enum State {
         /// No client has been served, so there is nothing to wait for.
@@ -14,18 +14,22 @@ final class ShutdownDelay: Sendable {
         case shuttingDown
     }
 
-    let duration: Duration
+    let shutdownDelay: Duration
     private let state = Mutex(State.starting)
 
-    init(flag text: String) throws(ConfigurationError) {
-        guard let duration = GoDuration.parse(text), duration <= Self.durationMax else {
+    init(shutdownDelay text: String) throws(ConfigurationError) {
+        guard let duration = GoDuration.parse(text), duration <= Self.delayMax else {
             throw ConfigurationError(
                 "--shutdown-delay: \"\(text)\" must be a duration from 0s to 10m, such as 15s")
         }
-        self.duration = duration
+        shutdownDelay = duration
     }
 
-    var hasBegun: Bool {
+    var isStarting: Bool {
+        state.withLock { if case .starting = $0 { true } else { false } }
+    }
+
+    var isShuttingDown: Bool {
         state.withLock { if case .shuttingDown = $0 { true } else { false } }
     }
 
@@ -35,17 +39,17 @@ final class ShutdownDelay: Sendable {
     }
 
     /// Fails the health checks, and returns after the delay or at the next request to stop.
-    func run(until signals: StopSignals, logger: Logger) async {
+    func shutDown(until signals: StopSignals, logger: Logger) async {
         let previous = state.withLock { state in
             defer { state = .shuttingDown }
             return state
         }
         guard case .serving(let announce) = previous else { return }
         announce()
-        guard duration > .zero else { return }
+        guard shutdownDelay > .zero else { return }
         logger.info(
             "shutdown delay started: health checks fail, and requests are still served",
-            metadata: ["delay": "\(duration)"])
-        await signals.next(within: duration)
+            metadata: ["delay": "\(shutdownDelay)"])
+        await signals.next(within: shutdownDelay)
     }
 }
