@@ -34,6 +34,8 @@ final class ClientConnection: ChannelInboundHandler, NIOHTTP2FrameDelegate {
     private var concurrentStreamsMax = 100
     private var liveness: ConnectionLiveness
     private var livenessTimer: RepeatedTask?
+    /// nil without a failure detector.
+    private var responsiveness: ResponsivenessCheck?
     private var settingsTimer: Scheduled<Void>?
     /// Header blocks by path, without what differs between calls. Holds at most
     /// `headerTemplatesMax`.
@@ -53,12 +55,23 @@ final class ClientConnection: ChannelInboundHandler, NIOHTTP2FrameDelegate {
         liveness = ConnectionLiveness(
             interval: settings.keepaliveInterval.timeAmount,
             timeout: settings.keepaliveTimeout.timeAmount, now: .now())
+        responsiveness = settings.failureDetector.map {
+            ResponsivenessCheck(
+                quiet: $0.quiet,
+                timeout: (settings.keepaliveInterval + settings.keepaliveTimeout).timeAmount,
+                now: .now())
+        }
     }
 
     /// Whether a call can be opened now.
     var hasRoom: Bool {
-        isReady && !isRetired
+        isReady && !isRetired && responsiveness?.holdsCalls != true
             && calls.count < min(concurrentStreamsMax, settings.concurrentCallsMax)
+    }
+
+    /// With a failure detector, a quiet connection has no room until the server has responded to a PING.
+    func checkResponsiveness() {
+        if responsiveness?.needsServer(now: .now()) == true { ping() }
     }
 
     // MARK: Calls
@@ -221,6 +234,7 @@ final class ClientConnection: ChannelInboundHandler, NIOHTTP2FrameDelegate {
     }
 
     func channelReadComplete(context: ChannelHandlerContext) {
+        if isReading, responsiveness?.receivedFrames(now: .now()) == true { core.gotRoom(self) }
         isReading = false
         flushIfNeeded()
     }
@@ -400,7 +414,9 @@ final class ClientConnection: ChannelInboundHandler, NIOHTTP2FrameDelegate {
         settingsTimer = context.eventLoop.scheduleTask(in: settings.connectTimeout.timeAmount) {
             channel.close(promise: nil)
         }
-        let interval = liveness.lookInterval
+        let interval = min(
+            liveness.lookInterval,
+            settings.failureDetector.map { .nanoseconds($0.quiet.nanoseconds / 2) } ?? .hours(1))
         let bound = NIOLoopBound(self, eventLoop: context.eventLoop)
         livenessTimer = context.eventLoop.scheduleRepeatedTask(
             initialDelay: interval, delay: interval
@@ -414,7 +430,7 @@ final class ClientConnection: ChannelInboundHandler, NIOHTTP2FrameDelegate {
         isRetired = true
         let open = calls.values
         calls = [:]
-        let status = RPCStatus(.unavailable, refusal ?? "the connection was lost")
+        let status = refusal.map { RPCStatus(.unavailable, $0) } ?? .connectionLost
         for call in open { call.finish(status) }
         core.closed(self, wasReady: isReady, refusal: refusal)
         context.fireChannelInactive()
@@ -433,18 +449,32 @@ final class ClientConnection: ChannelInboundHandler, NIOHTTP2FrameDelegate {
     }
 
     private func lookForLife() {
+        if let isSuspected = settings.failureDetector?.isServerSuspected() {
+            if isSuspected, !calls.isEmpty { checkResponsiveness() }
+            if responsiveness?.hasFailed(isSuspected: isSuspected, now: .now()) == true {
+                return giveUp()
+            }
+        }
         // Without calls nobody waits, and servers count PINGs of idle clients against them.
         if calls.isEmpty { liveness.heard() }
         switch liveness.look(now: .now()) {
-        case .nothing:
-            break
-        case .sendPing:
-            write(HTTP2Frame(streamID: .rootStream, payload: .ping(.init(), ack: false)))
-            flushIfNeeded()
-        case .giveUp:
-            failAll(RPCStatus(.unavailable, "the server does not answer"))
-            close()
+        case .nothing: break
+        case .sendPing: ping()
+        case .giveUp: giveUp()
         }
+    }
+
+    private func ping() {
+        write(HTTP2Frame(streamID: .rootStream, payload: .ping(.init(), ack: false)))
+        flushIfNeeded()
+    }
+
+    private func giveUp() {
+        livenessTimer?.cancel()
+        failAll(.serverSilent)
+        if responsiveness != nil { core.foundSilent(self, wasReady: isReady) }
+        retire()
+        close()
     }
 }
 

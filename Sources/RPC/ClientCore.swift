@@ -132,6 +132,7 @@ final class ClientCore: @unchecked Sendable {
             guard deadline > .now() else { return call.finish(Self.deadlineExceeded) }
             watchDeadline(deadline)
         }
+        if case .connected(let connection) = state { connection.checkResponsiveness() }
         switch state {
         case .closed:
             call.finish(RPCStatus(.unavailable, "the client is closed"))
@@ -293,6 +294,12 @@ final class ClientCore: @unchecked Sendable {
             return
         }
         drainQueue()
+    }
+
+    /// The calls that wait for this connection fail as not sent, instead of waiting for another to the same server.
+    func foundSilent(_ connection: ClientConnection, wasReady: Bool) {
+        if case .connected(let current) = state, current === connection { failQueue(.serverSilent) }
+        if case .connecting = state, !wasReady { failQueue(.serverSilent) }
     }
 
     /// The connection takes no new calls: the server said GOAWAY, or identifiers ran out. Its open

@@ -32,6 +32,7 @@ package struct RPCClientSettings: Sendable {
     package var keepaliveInterval: Duration = .seconds(10)
     /// …and closed when nothing comes within this time after it: its calls end with UNAVAILABLE.
     package var keepaliveTimeout: Duration = .seconds(5)
+    package var failureDetector: FailureDetector?
 
     /// Makes the bytes that each connection starts with, inside TLS and before HTTP/2.
     package var preamble: (@Sendable () -> [UInt8])?
