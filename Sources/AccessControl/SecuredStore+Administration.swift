@@ -53,6 +53,9 @@ extension SecuredStore {
     }
 
     package func shards(of keyspace: KeyspaceID) -> ShardMap? { store.shards(of: keyspace) }
+    package func availability(of keyspace: KeyspaceID) -> KeyspaceAvailability? {
+        store.availability(of: keyspace)
+    }
     package func isFenced(_ keyspace: KeyspaceID) -> Bool { store.isFenced(keyspace) }
 
     package func keyspaces(linearizable: Bool, _ context: RequestContext) async -> Result<

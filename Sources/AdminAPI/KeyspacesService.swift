@@ -107,7 +107,7 @@ package struct KeyspacesService: StoreService {
         state.replicas = report.membership.members.filter { !$0.isStorage || builtIn == .system }
             .map {
                 Self.replica(
-                    on: $0.node,
+                    on: $0.node, of: builtIn.group,
                     $0.role == .voter ? .serving : $0.role == .leaving ? .leaving : .learner, report
                 )
             }
@@ -123,7 +123,8 @@ package struct KeyspacesService: StoreService {
         state.replicasWanted = UInt32(placement.replicasWanted)
         state.replicas = placement.replicas.map {
             Self.replica(
-                on: $0.node, .init(rawValue: Int($0.state.rawValue)) ?? .unspecified, report)
+                on: $0.node, of: placement.group,
+                .init(rawValue: Int($0.state.rawValue)) ?? .unspecified, report)
         }
         return state
     }
@@ -146,7 +147,8 @@ package struct KeyspacesService: StoreService {
     }
 
     private static func replica(
-        on node: NodeID, _ state: Spine_V1_KeyspaceReplica.State, _ report: KeyspaceReport
+        on node: NodeID, of group: GroupID, _ state: Spine_V1_KeyspaceReplica.State,
+        _ report: KeyspaceReport
     )
         -> Spine_V1_KeyspaceReplica
     {
@@ -157,6 +159,7 @@ package struct KeyspacesService: StoreService {
         (replica.clientUrls, replica.reachable) = (
             record?.clientURLs ?? [], report.reachable.contains(node)
         )
+        replica.quarantined = report.quarantined[node]?.contains(group) ?? false
         return replica
     }
 }

@@ -4,6 +4,7 @@ import RPC
 import RecordModel
 import ServiceSupport
 import StoreAPI
+import SwiftProtobuf
 import WireProtocol
 
 /// `spine.v1.Members` (docs/operations/membership.md).
@@ -36,13 +37,40 @@ package struct MembersService: StoreService {
                         "this change needs cluster level 2; see spinectl upgrade status")
                         as EtcdError)
             }
+            if case .drain(let nodes) = request,
+                let refusal = await refusal(ofDraining: nodes, context)
+            {
+                return call.fail(refusal)
+            }
             if wire.dryRun {
                 return await respond(to: call, supposing: .maintenance(request), added: added)
             }
             switch await store.change(.maintenance(request), context) {
-            case .failure(let failure): Self.fail(call, failure)
+            case .failure(let failure): call.fail(EtcdError(failure))
             case .success: await respond(to: call, supposing: nil, added: added)
             }
+        }
+    }
+
+    /// A drain says that its members can be stopped, so no keyspace may depend on a replica that has to stay there.
+    private func refusal(ofDraining nodes: [NodeID], _ context: RequestContext) async -> EtcdError?
+    {
+        switch await store.memberReport(supposing: .maintenance(.drain(nodes)), context) {
+        case .failure(let failure): return EtcdError(failure)
+        case .success(let report):
+            let stuck = report.drainedReplicas.compactMap { replica -> String? in
+                guard nodes.contains(replica.node), replica.isNeededForMajority,
+                    let obstacle = replica.obstacle
+                else { return nil }
+                return
+                    "keyspace \(replica.keyspace) would lose its majority, and its replica on member "
+                    + "\(replica.node) cannot move: \(obstacle.explanation)"
+            }
+            guard let first = stuck.first else { return nil }
+            let more = stuck.count > 1 ? " (and \(stuck.count - 1) more replicas)" : ""
+            return .precondition(
+                "nothing was drained: \(first)\(more). Start or undrain its other members, or add a storage member"
+            )
         }
     }
 
@@ -90,7 +118,7 @@ package struct MembersService: StoreService {
         to call: ServiceCall, supposing request: MembershipRequest?, added: NodeID?
     ) async {
         switch await store.memberReport(supposing: request, call.context(.system)) {
-        case .failure(let failure): Self.fail(call, failure)
+        case .failure(let failure): call.fail(EtcdError(failure))
         case .success(let report):
             var response = Spine_V1_MembersResponse()
             response.members = report.membership.members.map { Spine_V1_MemberState($0, report) }
@@ -99,11 +127,23 @@ package struct MembersService: StoreService {
             call.succeed(response)
         }
     }
+}
 
-    private static func fail(_ call: ServiceCall, _ failure: MembershipFailure) {
+extension EtcdError {
+    fileprivate init(_ failure: MembershipFailure) {
         switch failure {
-        case .refused(let refusal): call.fail(EtcdError(refusal))
-        case .node(let error): call.fail(error)
+        case .refused(let refusal): self.init(refusal)
+        case .node(let error): self.init(error)
+        }
+    }
+}
+
+extension DrainedReplica.Obstacle {
+    fileprivate var explanation: String {
+        switch self {
+        case .noTarget: "no other running, undrained member has free space and no replica of it yet"
+        case .zoneLoss: "no other member of its zone can take it"
+        case .degraded: "a replica of the keyspace is not running"
         }
     }
 }
@@ -126,5 +166,12 @@ extension Spine_V1_MemberState {
         reachable = report.reachable.contains(member.node)
         replaces = member.replaces?.rawValue ?? 0
         leads = report.leaders.filter { $0.value == member.node }.map { "\($0.key)" }.sorted()
+        quarantined = report.quarantined[member.node]?.map(\.name) ?? []
+        remaining = report.drainedReplicas.filter { $0.node == member.node }.map { replica in
+            .with {
+                ($0.keyspace, $0.obstacle) = (replica.keyspace, replica.obstacle?.explanation ?? "")
+                $0.neededForMajority = replica.isNeededForMajority
+            }
+        }
     }
 }

@@ -178,6 +178,13 @@ extension RaftGroup {
 
     // MARK: Alarms
 
+    /// The members that this replica knows to be quarantined, itself included.
+    package var quarantinedMembers: [Member] {
+        configuration.members.filter {
+            $0.replica == replica ? standing == .quarantined : peerMemory.isQuarantined($0.replica)
+        }
+    }
+
     /// Called at the end of every event: a leader says which of its members are quarantined.
     mutating func announceQuarantined() {
         let found =

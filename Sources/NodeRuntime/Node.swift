@@ -127,8 +127,11 @@ package final class Node: Sendable {
             probe: { later.node?.prober.probe() },
             probed: { later.node?.prober.received($0, from: $1) },
             forwarded: { later.node?.forwarding.accept($0, from: $1) ?? false })
+        let peerHealth = PeerHealth(electionTimeout: configuration.electionTimeout)
         forwarding = ForwardingLinks(
-            own: context.origin.node, roster: roster, security: configuration.peerSecurity?.client,
+            own: context.origin.node, roster: roster, health: peerHealth,
+            electionTimeout: configuration.electionTimeout,
+            security: configuration.peerSecurity?.client,
             eventLoops: eventLoops, logger: context.logger
         ) { own.hello(to: $0, in: context.origin.cluster) }
         let transport = PeerTransport(context, own: own, eventLoops: eventLoops)
@@ -152,12 +155,13 @@ package final class Node: Sendable {
             logTasks: replicator.logTasks, reclaimer: reclaimer,
             changed: { [placementKeeper] in placementKeeper.wake() })
         placements = PlacementManager(
-            context, membership: membership, host: host, gauge: gauge, keeper: placementKeeper)
+            context, membership: membership, host: host, gauge: gauge, keeper: placementKeeper,
+            health: peerHealth)
         let monitor = UsageMonitor(context, storage: storage, placements: placements)
         usage = monitor
         prober = PeerProber(
             context: context, clock: clock, level: level, transport: transport, roster: roster,
-            offerChanged: { [keeper = membership.keeper] in keeper.wake() })
+            health: peerHealth, offerChanged: { [keeper = membership.keeper] in keeper.wake() })
         zones = ZoneMonitor(context)
         healing = SelfHealing(context, membership: membership, alarms: alarms)
         activator = RestoreActivator(
@@ -167,6 +171,7 @@ package final class Node: Sendable {
             watching: watching, alarms: alarms, zones: zones, prober: prober)
         later.node = self
         addMetrics { monitor.metricsText }
+        addMetrics { [placements] in placements.availabilityMetrics }
         addMetrics { [healing] in healing.metricsText }
         addMetrics { [rotation] in KeyRotation.metricsText(of: rotation) }
     }

@@ -20,6 +20,8 @@ package struct PeerProbe: Hashable, Sendable {
     package var requestedAt: UInt64
     /// One for each keyspace in a periodic request, from cluster level 2; otherwise empty.
     package var positions: [Position] = []
+    /// The groups in which the sender's replica is quarantined. Sent only with positions, from cluster level 3.
+    package var quarantined: [GroupID] = []
 
     /// How far the sender's replica of a group has come.
     package struct Position: Hashable, Sendable {
@@ -64,6 +66,10 @@ package struct PeerProbe: Hashable, Sendable {
             writer.write(position.commitIndex.rawValue)
             writer.write(position.appliedIndex.rawValue)
         }
+        if !positions.isEmpty, !quarantined.isEmpty {
+            writer.writeVarint(UInt64(quarantined.count))
+            for group in quarantined { writer.write(group.rawValue) }
+        }
         return writer.bytes
     }
 
@@ -80,6 +86,16 @@ package struct PeerProbe: Hashable, Sendable {
         requestedAt = try reader.read("requestedAt")
         // They are only displayed, so a probe without readable positions still counts.
         positions = (try? Self.readPositions(&reader)) ?? []
+        if !positions.isEmpty { quarantined = (try? Self.readGroups(&reader)) ?? [] }
+    }
+
+    private static func readGroups(_ reader: inout ByteReader) throws(DecodingFailure) -> [GroupID]
+    {
+        var groups: [GroupID] = []
+        for _ in 0..<(try reader.readCount("quarantined")) {
+            groups.append(GroupID(try reader.read("group")))
+        }
+        return groups
     }
 
     private static func readPositions(_ reader: inout ByteReader) throws(DecodingFailure)

@@ -11,6 +11,9 @@ package protocol KeyspaceAdministration: Sendable {
     /// Likewise. nil unless the keyspace is sharded; its own location is then `unknown`.
     func shards(of keyspace: KeyspaceID) -> ShardMap?
 
+    /// As this member sees it, with or without a replica. nil unless it is a created keyspace or a shard.
+    func availability(of keyspace: KeyspaceID) -> KeyspaceAvailability?
+
     /// Whether a transfer has fenced this member's replica.
     func isFenced(_ keyspace: KeyspaceID) -> Bool
 
@@ -32,6 +35,7 @@ extension KeyspaceAdministration {
     }
 
     package func shards(of keyspace: KeyspaceID) -> ShardMap? { nil }
+    package func availability(of keyspace: KeyspaceID) -> KeyspaceAvailability? { nil }
     package func isFenced(_ keyspace: KeyspaceID) -> Bool { false }
 
     package func keyspaces(linearizable: Bool, _ context: RequestContext) async -> Result<
@@ -54,6 +58,24 @@ package enum KeyspaceLocation: Hashable, Sendable {
     case elsewhere([NodeID])
     /// It does not exist, or this member has not learned of it yet.
     case unknown
+}
+
+/// How many voters of a created keyspace or shard are running.
+package struct KeyspaceAvailability: Hashable, Sendable {
+    package let name: String
+    package let wanted: Int
+    package let voters: Int
+    /// The members whose replicas are unreachable or quarantined.
+    package let missing: [NodeID]
+
+    package init(_ placement: Placement, isRunning: (NodeID) -> Bool) {
+        let serving = placement.nodes(.serving)
+        (name, wanted, voters) = (placement.name, placement.replicasWanted, serving.count)
+        missing = serving.filter { !isRunning($0) }
+    }
+
+    package var running: Int { voters - missing.count }
+    package var hasMajority: Bool { running > voters / 2 }
 }
 
 package enum KeyspaceRequest: Hashable, Sendable {
@@ -79,6 +101,7 @@ package struct KeyspaceReport: Sendable {
     /// Of the members that have started.
     package var records: [MemberRecord] = []
     package var reachable: Set<NodeID> = []
+    package var quarantined: [NodeID: Set<GroupID>] = [:]
 
     package init() {}
 

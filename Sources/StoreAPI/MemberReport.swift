@@ -9,6 +9,9 @@ package struct MemberReport: Sendable {
     package var records: [MemberRecord]
     package var reachable: Set<NodeID>
     package var leaders: [KeyspaceID: NodeID]
+    /// The keyspaces and shards in which each member's replica is quarantined.
+    package var quarantined: [NodeID: [KeyspaceID]] = [:]
+    package var drainedReplicas: [DrainedReplica] = []
 
     package init(
         membership: Membership, records: [MemberRecord], reachable: Set<NodeID>,

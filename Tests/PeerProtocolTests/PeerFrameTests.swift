@@ -119,6 +119,10 @@ import PeerProtocol
         let message = Bytes(PeerFrame.probe(Self.probe).encoded().suffix(32)) + positions
         #expect(PeerFrame.probe(probe).encoded() == PeerFrame.integrity(message).encoded())
         #expect(try Self.decode(PeerFrame.integrity(message + [1]).encoded()) == .probe(probe))
+        probe.quarantined = [GroupID(2)]
+        let longer = PeerFrame.integrity(message + [1, 2, 0, 0, 0]).encoded()
+        #expect(PeerFrame.probe(probe).encoded() == longer)
+        #expect(try Self.decode(longer) == .probe(probe))
     }
 
     /// Bytes that chance has changed are read as something, or refused; they never stop the reader.

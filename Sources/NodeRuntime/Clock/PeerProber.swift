@@ -14,21 +14,25 @@ struct PeerProber: NodeComponent {
     let level: LevelManager
     let transport: PeerTransport
     let roster: PeerRoster
+    let health: PeerHealth
     /// Called when a member's offered level has changed.
     let offerChanged: @Sendable () -> Void
     let progress = ProgressTracker()
 
-    private static let probeInterval: Duration = .seconds(1)
+    static let probeInterval: Duration = .seconds(1)
 
     /// Until the task is cancelled.
     func run() async {
         repeat {
             let membership = roster.current.membership
             clock.update(membership)
-            progress.retain(Set(membership.members.map(\.node)))
+            let members = Set(membership.members.map(\.node))
+            progress.retain(members)
+            health.retain(members)
             for member in membership.members where member.node != id {
                 var request = probe()
                 if level.clusterLevel >= .two { request.positions = positions }
+                if level.clusterLevel >= .three { request.quarantined = board.quarantined }
                 transport.send(request, to: member.node)
             }
             logClockAlarms()
@@ -65,6 +69,8 @@ struct PeerProber: NodeComponent {
             clock.received(probe, from: peer)
         }
         progress.received(probe.positions, from: peer, own: positions, at: .now)
+        health.receivedProbe(
+            from: peer, quarantined: probe.positions.isEmpty ? nil : probe.quarantined, at: .now)
         if level.levels.offered(probe.offered, by: peer) { offerChanged() }
         level.adopt(probe.level)
     }

@@ -15,8 +15,10 @@ extension MembershipManager {
     /// Members that have an open connection to this one and, from this release on, have probed it lately.
     var reachable: Set<NodeID> {
         let members = roster.current.membership.members.map(\.node)
-        return Set(members.filter { $0 == id || levels.offer(of: $0) != nil })
+        return Set(members.filter(isReachable))
     }
+
+    func isReachable(_ node: NodeID) -> Bool { node == id || levels.offer(of: node) != nil }
 
     var leaders: [KeyspaceID: NodeID] {
         var leaders: [KeyspaceID: NodeID] = [:]

@@ -92,8 +92,17 @@ extension MembershipManager {
         case .requireZones, .preferZone: return await zonesAreArranged()
         case .maintenance(.drain(let nodes)):
             let leaders = leaders
-            return leaders.count == stores.keys.count
-                && !leaders.values.contains(where: nodes.contains)
+            return stores.keyspaces.allSatisfy { keyspace in
+                // Without a majority, or another voter, a created keyspace has nobody to transfer leadership to.
+                let voters = roster.voters(of: keyspace.group)
+                let running = voters.filter(isReachable)
+                if keyspace.isPlaced,
+                    running.count <= voters.count / 2 || running.allSatisfy(nodes.contains)
+                {
+                    return true
+                }
+                return leaders[keyspace].map { !nodes.contains($0) } ?? false
+            }
         case .maintenance(.replace(let node, by: .learner)): return await isDone(.remove(node))
         case .maintenance: return true
         }

@@ -16,6 +16,7 @@ extension PlacementManager {
             (report.placements, report.shardMaps) = (records.placements, records.shardMaps)
             report.membership = records.cluster.membership ?? membership.founding
             (report.records, report.reachable) = (records.cluster.members, membership.reachable)
+            report.quarantined = quarantinedReplicas
             return report
         }
     }

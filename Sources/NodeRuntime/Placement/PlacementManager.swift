@@ -20,19 +20,21 @@ final class PlacementManager: NodeComponent {
     let host: ReplicaHost
     let usage: UsageBoard
     let gauge: SpaceGauge
+    let health: PeerHealth
     private let keeper: MembershipKeeper
     private let silentSince = Mutex<[NodeID: ContinuousClock.Instant]>([:])
 
     /// - Parameter keeper: wakes this manager.
     init(
         _ context: NodeContext, membership: MembershipManager, host: ReplicaHost,
-        gauge: SpaceGauge, keeper: MembershipKeeper
+        gauge: SpaceGauge, keeper: MembershipKeeper, health: PeerHealth
     ) {
         self.context = context
         self.membership = membership
         self.host = host
         self.gauge = gauge
         self.keeper = keeper
+        self.health = health
         usage = UsageBoard(roster: membership.roster)
     }
 
@@ -56,7 +58,8 @@ final class PlacementManager: NodeComponent {
         let roster = membership.roster
         guard keyspace.isPlaced else {
             let isHere = !context.origin.isStorage || keyspace == .system
-            return isHere ? .here : .elsewhere(ordered(roster.voters(of: keyspace.group)))
+            return isHere
+                ? .here : .elsewhere(ordered(roster.voters(of: keyspace.group), in: keyspace.group))
         }
         guard let placement = roster.placement(of: keyspace.group), !placement.isDeleted,
             placement.name == keyspace.name
@@ -66,16 +69,19 @@ final class PlacementManager: NodeComponent {
         {
             return .here
         }
-        return .elsewhere(ordered(placement.nodes(.serving)))
+        return .elsewhere(ordered(placement.nodes(.serving), in: keyspace.group))
     }
 
-    /// Connected members first, and of those the ones in this zone. Each node starts at another, to spread the load.
-    private func ordered(_ nodes: [NodeID]) -> [NodeID] {
+    /// Running replicas first, and of those the ones in this zone. Each node starts at another, to spread the load.
+    private func ordered(_ nodes: [NodeID], in group: GroupID) -> [NodeID] {
         let roster = membership.roster
         let zone = roster.zone(of: id)
         return nodes.filter { $0 != id }.map { node in
+            let isRunning =
+                membership.transport.reaches(node) && !health.isSuspected(node)
+                && !isQuarantined(node, in: group)
             let rank =
-                (membership.transport.reaches(node) ? 0 : 2)
+                (isRunning ? 0 : 2)
                 + (roster.zone(of: node) == zone ? 0 : 1)
             return (rank, node.rawValue ^ id.rawValue, node)
         }.sorted { $0 < $1 }.map(\.2)

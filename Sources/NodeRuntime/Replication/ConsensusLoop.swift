@@ -399,6 +399,7 @@ extension ConsensusLoop {
         // One that has been removed has forgotten nothing, and its node leaves by itself.
         if case .removed = reason { return }
         quarantined.insert(group)
+        environment.board.quarantine(group)
         environment.metrics.groupsQuarantined.set(quarantined.count)
         environment.stateGuard.quarantined(group)
         if environment.mayRebuild() {

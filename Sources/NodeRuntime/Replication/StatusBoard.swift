@@ -9,6 +9,12 @@ final class StatusBoard: Sendable {
     let freshness = FreshnessBoard()
     private let groups = Mutex<[GroupID: GroupStatus]>([:])
     private let requests = Mutex<[GroupID: Int]>([:])
+    private let quarantinedGroups = Mutex<Set<GroupID>>([])
+
+    /// The groups in which this member's replica is quarantined.
+    var quarantined: [GroupID] { quarantinedGroups.withLock { $0.sorted() } }
+
+    func quarantine(_ group: GroupID) { _ = quarantinedGroups.withLock { $0.insert(group) } }
 
     /// A client of this member waits until the group has applied all that is committed.
     func requested(_ group: GroupID) { requests.withLock { $0[group, default: 0] += 1 } }
@@ -22,6 +28,7 @@ final class StatusBoard: Sendable {
 
     func remove(_ group: GroupID) {
         groups.withLock { $0[group] = nil }
+        _ = quarantinedGroups.withLock { $0.remove(group) }
         freshness.remove(group)
     }
 

@@ -30,7 +30,10 @@ extension NodeStore {
     package func memberReport(
         supposing request: MembershipRequest?, _ context: RequestContext
     ) async -> Result<MemberReport, MembershipFailure> {
-        await node.membership.report(supposing: request)
+        switch await node.membership.report(supposing: request) {
+        case .success(let report): await node.placements.completing(report).mapError { .node($0) }
+        case .failure(let failure): .failure(failure)
+        }
     }
 
     package func transferLeader(
@@ -48,6 +51,10 @@ extension NodeStore {
 
     package func shards(of keyspace: KeyspaceID) -> ShardMap? {
         node.membership.roster.shardMap(of: keyspace)
+    }
+
+    package func availability(of keyspace: KeyspaceID) -> KeyspaceAvailability? {
+        node.placements.availability(of: keyspace)
     }
 
     package func isFenced(_ keyspace: KeyspaceID) -> Bool {

@@ -27,6 +27,8 @@ package final class ForwardingLinks: Sendable {
 
     private let own: NodeID
     private let roster: PeerRoster
+    private let health: PeerHealth
+    private let electionTimeout: Duration
     private let security: ClientSecurity?
     private let hello: @Sendable (NodeID) -> PeerHello
     private let eventLoops: any EventLoopGroup
@@ -34,12 +36,15 @@ package final class ForwardingLinks: Sendable {
     private let state = Mutex(State())
 
     init(
-        own: NodeID, roster: PeerRoster, security: ClientSecurity?, eventLoops: any EventLoopGroup,
+        own: NodeID, roster: PeerRoster, health: PeerHealth, electionTimeout: Duration,
+        security: ClientSecurity?, eventLoops: any EventLoopGroup,
         logger: Logger,
         hello: @escaping @Sendable (NodeID) -> PeerHello
     ) {
         self.own = own
         self.roster = roster
+        self.health = health
+        self.electionTimeout = electionTimeout
         self.security = security
         self.hello = hello
         self.eventLoops = eventLoops
@@ -90,6 +95,9 @@ package final class ForwardingLinks: Sendable {
             settings.expectation = MemberBinding.expectation(for: peer.addresses)
             // So that a call to a member that has vanished tries another within a client's patience.
             (settings.connectTimeout, settings.keepaliveInterval) = (.seconds(2), .seconds(3))
+            settings.failureDetector = FailureDetector(quiet: electionTimeout / 4) { [health] in
+                health.isSuspected(node)
+            }
             let client = RPCClient(
                 host: address.host, port: address.port, settings: settings,
                 security: address.isSecure ? security : nil,

@@ -273,6 +273,9 @@ package nonisolated struct Spine_V1_KeyspaceReplica: Sendable {
   /// From the responding member.
   package var reachable: Bool = false
 
+  /// It neither votes nor serves until its member has been rebuilt.
+  package var quarantined: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum State: SwiftProtobuf.Enum, Swift.CaseIterable {
@@ -779,7 +782,7 @@ nonisolated extension Spine_V1_DeleteKeyspaceRequest: SwiftProtobuf.Message, Swi
 
 nonisolated extension Spine_V1_KeyspaceReplica: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".KeyspaceReplica"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}member_id\0\u{3}member_name\0\u{1}zone\0\u{3}client_urls\0\u{1}state\0\u{1}reachable\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}member_id\0\u{3}member_name\0\u{1}zone\0\u{3}client_urls\0\u{1}state\0\u{1}reachable\0\u{1}quarantined\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -793,6 +796,7 @@ nonisolated extension Spine_V1_KeyspaceReplica: SwiftProtobuf.Message, SwiftProt
       case 4: try { try decoder.decodeRepeatedStringField(value: &self.clientUrls) }()
       case 5: try { try decoder.decodeSingularEnumField(value: &self.state) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.reachable) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.quarantined) }()
       default: break
       }
     }
@@ -817,6 +821,9 @@ nonisolated extension Spine_V1_KeyspaceReplica: SwiftProtobuf.Message, SwiftProt
     if self.reachable != false {
       try visitor.visitSingularBoolField(value: self.reachable, fieldNumber: 6)
     }
+    if self.quarantined != false {
+      try visitor.visitSingularBoolField(value: self.quarantined, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -827,6 +834,7 @@ nonisolated extension Spine_V1_KeyspaceReplica: SwiftProtobuf.Message, SwiftProt
     if lhs.clientUrls != rhs.clientUrls {return false}
     if lhs.state != rhs.state {return false}
     if lhs.reachable != rhs.reachable {return false}
+    if lhs.quarantined != rhs.quarantined {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -180,6 +180,12 @@ package nonisolated struct Spine_V1_MemberState: Sendable {
   /// The keyspaces that it leads.
   package var leads: [String] = []
 
+  /// The keyspaces and shards in which its replica is quarantined, and neither votes nor serves.
+  package var quarantined: [String] = []
+
+  /// Of a drained member: the replicas of created keyspaces and shards that it still serves.
+  package var remaining: [Spine_V1_RemainingReplica] = []
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum Role: SwiftProtobuf.Enum, Swift.CaseIterable {
@@ -231,6 +237,24 @@ package nonisolated struct Spine_V1_MemberState: Sendable {
     ]
 
   }
+
+  package init() {}
+}
+
+package nonisolated struct Spine_V1_RemainingReplica: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var keyspace: String = String()
+
+  /// Why it cannot move. Empty if it is moving, or will move.
+  package var obstacle: String = String()
+
+  /// With the drained members stopped, the keyspace would lose its majority.
+  package var neededForMajority: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 }
@@ -536,7 +560,7 @@ nonisolated extension Spine_V1_ChangeMembersRequest.Autopilot: SwiftProtobuf.Mes
 
 nonisolated extension Spine_V1_MemberState: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".MemberState"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}name\0\u{1}zone\0\u{3}peer_urls\0\u{1}role\0\u{1}drained\0\u{1}reachable\0\u{1}replaces\0\u{1}leads\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}name\0\u{1}zone\0\u{3}peer_urls\0\u{1}role\0\u{1}drained\0\u{1}reachable\0\u{1}replaces\0\u{1}leads\0\u{1}quarantined\0\u{1}remaining\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -553,6 +577,8 @@ nonisolated extension Spine_V1_MemberState: SwiftProtobuf.Message, SwiftProtobuf
       case 7: try { try decoder.decodeSingularBoolField(value: &self.reachable) }()
       case 8: try { try decoder.decodeSingularUInt64Field(value: &self.replaces) }()
       case 9: try { try decoder.decodeRepeatedStringField(value: &self.leads) }()
+      case 10: try { try decoder.decodeRepeatedStringField(value: &self.quarantined) }()
+      case 11: try { try decoder.decodeRepeatedMessageField(value: &self.remaining) }()
       default: break
       }
     }
@@ -586,6 +612,12 @@ nonisolated extension Spine_V1_MemberState: SwiftProtobuf.Message, SwiftProtobuf
     if !self.leads.isEmpty {
       try visitor.visitRepeatedStringField(value: self.leads, fieldNumber: 9)
     }
+    if !self.quarantined.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.quarantined, fieldNumber: 10)
+    }
+    if !self.remaining.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.remaining, fieldNumber: 11)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -599,6 +631,8 @@ nonisolated extension Spine_V1_MemberState: SwiftProtobuf.Message, SwiftProtobuf
     if lhs.reachable != rhs.reachable {return false}
     if lhs.replaces != rhs.replaces {return false}
     if lhs.leads != rhs.leads {return false}
+    if lhs.quarantined != rhs.quarantined {return false}
+    if lhs.remaining != rhs.remaining {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -606,6 +640,46 @@ nonisolated extension Spine_V1_MemberState: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Spine_V1_MemberState.Role: SwiftProtobuf._ProtoNameProviding {
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0ROLE_UNSPECIFIED\0\u{1}VOTER\0\u{1}LEARNER\0\u{1}STANDBY\0\u{1}LEAVING\0\u{1}STORAGE\0")
+}
+
+nonisolated extension Spine_V1_RemainingReplica: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".RemainingReplica"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{1}obstacle\0\u{3}needed_for_majority\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.keyspace) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.obstacle) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.neededForMajority) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.keyspace.isEmpty {
+      try visitor.visitSingularStringField(value: self.keyspace, fieldNumber: 1)
+    }
+    if !self.obstacle.isEmpty {
+      try visitor.visitSingularStringField(value: self.obstacle, fieldNumber: 2)
+    }
+    if self.neededForMajority != false {
+      try visitor.visitSingularBoolField(value: self.neededForMajority, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_RemainingReplica, rhs: Spine_V1_RemainingReplica) -> Bool {
+    if lhs.keyspace != rhs.keyspace {return false}
+    if lhs.obstacle != rhs.obstacle {return false}
+    if lhs.neededForMajority != rhs.neededForMajority {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
 }
 
 nonisolated extension Spine_V1_MembersResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
