@@ -13,6 +13,7 @@ extension RecordsService {
     ) throws(EtcdError) {
         let keyspace = try call.keyspace()
         let context = try store.authorize(reading: [], call.context(keyspace))
+        if call.instruction(.admitOnly) != nil { return call.succeed(Spine_V1_RetentionResponse()) }
         store.read(.linearizable, context) { [store] result in
             switch result {
             case .success(let reader):

@@ -153,6 +153,9 @@ package struct KeyspaceRouter: Sendable {
     private func toRoute(_ call: RPCCallContext, _ message: ByteBuffer?, _ scope: Scope)
         -> KeyspaceID?
     {
+        if call.instruction(.admitOnly) != nil, call.path == MethodPath.Records.retention {
+            return nil
+        }
         let keyspace: KeyspaceID? =
             switch scope {
             case .keyspace, .replica: try? call.metadata.keyspace()

@@ -52,6 +52,8 @@ package enum ShardInstruction: String, Sendable {
     case session = "spine-session"
     /// Give the stored response to a write's token, and do not apply the write.
     case replayOnly = "spine-replay-only"
+    /// Only check that the caller of `Retention` is a user of the keyspace. A member sends it to itself alone.
+    case admitOnly = "spine-admit-only"
 }
 
 extension Credentials {

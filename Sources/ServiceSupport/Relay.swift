@@ -2,7 +2,6 @@ import NIOCore
 import RPC
 import RecordModel
 import StoreAPI
-import Synchronization
 import WireProtocol
 
 /// One call that this member passes to another, with the client's credentials, address and deadline.
@@ -10,11 +9,11 @@ struct Relay: Sendable {
     /// Between two looks at a client that does not read. The other member is held back by flow control meanwhile.
     static let writablePollInterval: Duration = .milliseconds(5)
 
-    private let call: RPCCallContext
-    private let members: [RPCClient]
-    private let metadata: RPCMetadata
+    let call: RPCCallContext
+    let members: [RPCClient]
+    let metadata: RPCMetadata
 
-    /// - Parameter members: tried in order, for as long as the call has certainly had no effect.
+    /// - Parameter members: tried in order, for as long as `mayRepeat` allows.
     init(_ call: RPCCallContext, _ keyspace: KeyspaceID, to members: [RPCClient]) {
         self.call = call
         self.members = members
@@ -31,17 +30,41 @@ struct Relay: Sendable {
         return metadata
     }
 
-    private var timeout: Duration? {
+    var timeout: Duration? {
         call.deadline.map { .nanoseconds(max(1, ($0 - .now()).nanoseconds)) }
     }
 
     /// Clients take it for a request that was not applied, and repeat it.
-    private static let nobodyServes = RPCStatus(EtcdError.noLeader)
+    static let nobodyServes = RPCStatus(EtcdError.noLeader)
 
-    static func hadNoEffect(_ error: RPCClientError) -> Bool {
+    private static func hadNoEffect(_ error: RPCClientError) -> Bool {
         !error.wasSent
             || [KeyspaceRouter.notHere.message, EtcdError.untrusted.message].contains(
                 error.status.message)
+    }
+
+    /// Methods that change nothing, or the same however often they are called.
+    private static let idempotent: Set = [
+        MethodPath.KV.range, MethodPath.Watch.watch, MethodPath.Lease.keepAlive,
+        MethodPath.Lease.timeToLive,
+        MethodPath.Lease.leases, MethodPath.Election.leader, MethodPath.Election.observe,
+        MethodPath.Cluster.memberList, MethodPath.Records.get, MethodPath.Records.query,
+        MethodPath.Records.history, MethodPath.Records.feed, MethodPath.Records.retention,
+        MethodPath.Records.keepSession, MethodPath.trusted(MethodPath.Records.keepSession),
+        MethodPath.Transfer.read, MethodPath.Backup.status, MethodPath.Recovery.status,
+    ]
+
+    /// Whether a call that has given no response may go to another member. A write that was sent never does: a paused
+    /// member may still apply it.
+    ///
+    /// - Parameter request: nil for a stream of requests.
+    static func mayRepeat(_ path: String, _ request: ByteBuffer?, after error: RPCClientError)
+        -> Bool
+    {
+        if hadNoEffect(error) { return true }
+        guard error.isConnectionLost else { return false }
+        guard path == MethodPath.KV.txn else { return idempotent.contains(path) }
+        return request.flatMap { try? Etcdserverpb_TxnRequest($0) }?.onlyReads ?? false
     }
 
     func unary(_ message: ByteBuffer, _ reply: RPCReply, from index: Int = 0) {
@@ -50,7 +73,7 @@ struct Relay: Sendable {
         { result in
             switch result {
             case .success(let response): reply.succeed(response)
-            case .failure(let error) where Self.hadNoEffect(error):
+            case .failure(let error) where Self.mayRepeat(call.path, message, after: error):
                 unary(message, reply, from: index + 1)
             case .failure(let error): reply.fail(error.status)
             }
@@ -63,7 +86,7 @@ struct Relay: Sendable {
             for member in members {
                 let responses = member.serverStreaming(
                     call.path, message, metadata: metadata, timeout: timeout)
-                if let status = await Self.copy(responses, to: writer) {
+                if let status = await copy(responses, to: writer) {
                     return writer.finish(status)
                 }
             }
@@ -72,65 +95,42 @@ struct Relay: Sendable {
         call.onCancel { task.cancel() }
     }
 
-    /// Only the first member is tried, because the requests are not kept. The client opens the stream again.
     func bidirectional(_ writer: RPCStreamWriter) -> any RPCStreamHandler {
-        guard let member = members.first else { return RefusedStream(.noLeader, writer) }
-        let (requests, responses) = member.bidirectional(
-            call.path, metadata: metadata, timeout: timeout)
-        let task = Task {
-            writer.finish(await Self.copy(responses, to: writer) ?? Self.nobodyServes)
-        }
-        return RelayedRequests(requests, writer, task)
+        RelayedStream(self, writer)
     }
 
-    /// - Returns: nil if the call had no effect.
-    private static func copy(_ responses: RPCMessageStream, to writer: RPCStreamWriter) async
-        -> RPCStatus?
-    {
+    /// - Parameter responded: called before each response is passed on.
+    /// - Returns: nil if the call may go to another member.
+    func copy(
+        _ responses: RPCMessageStream, to writer: RPCStreamWriter, responded: () -> Void = {}
+    ) async -> RPCStatus? {
         var hasResponded = false
         do {
             for try await message in responses {
                 hasResponded = true
+                responded()
                 writer.write(message)
                 while !writer.isWritable, !writer.isClosed,
-                    (try? await Task.sleep(for: writablePollInterval)) != nil
+                    (try? await Task.sleep(for: Self.writablePollInterval)) != nil
                 {}
             }
             return .ok
         } catch {
-            return !hasResponded && hadNoEffect(error) ? nil : error.status
+            let mayRepeat =
+                !hasResponded && !Task.isCancelled && Self.mayRepeat(call.path, nil, after: error)
+            return mayRepeat ? nil : error.status
         }
     }
 }
 
-/// Passes a client's requests on, and stops reading them while the other member does not take them.
-private final class RelayedRequests: RPCStreamHandler {
-    private static let unsentBytesMax = 1 << 20
-    /// What a message counts for besides its bytes, so that empty ones are bounded too.
-    private static let messageOverheadBytes = 128
-
-    private let requests: RPCRequestWriter
-    private let writer: RPCStreamWriter
-    private let responses: Task<Void, Never>
-    private let unsentBytes = Atomic(0)
-
-    init(_ requests: RPCRequestWriter, _ writer: RPCStreamWriter, _ responses: Task<Void, Never>) {
-        self.requests = requests
-        self.writer = writer
-        self.responses = responses
-    }
-
-    func received(message: ByteBuffer) {
-        let bytes = message.readableBytes + Self.messageOverheadBytes
-        if unsentBytes.add(bytes, ordering: .relaxed).newValue > Self.unsentBytesMax {
-            writer.pauseReading()
-        }
-        requests.write(message) { [self] in
-            let (old, new) = unsentBytes.subtract(bytes, ordering: .relaxed)
-            if old > Self.unsentBytesMax, new <= Self.unsentBytesMax { writer.resumeReading() }
+extension Etcdserverpb_TxnRequest {
+    fileprivate var onlyReads: Bool {
+        (success + failure).allSatisfy { operation in
+            switch operation.request {
+            case .requestRange: true
+            case .requestTxn(let nested): nested.onlyReads
+            case .requestPut, .requestDeleteRange, nil: false
+            }
         }
     }
-
-    func receivedHalfClose() { requests.finish() }
-    func cancelled() { responses.cancel() }
 }

@@ -13,6 +13,8 @@ struct ResumingStream<Response: SwiftProtobuf.Message> {
     private var place = 0
     /// When the first of the failures came since anything was heard.
     private var failingSince: ContinuousClock.Instant?
+    /// Its value before the last message, which may turn out to be a refusal.
+    private var failingBefore: ContinuousClock.Instant?
     /// How often it was asked for: what came of an unfinished whole before the last time comes again.
     private(set) var openings = 0
 
@@ -40,11 +42,17 @@ struct ResumingStream<Response: SwiftProtobuf.Message> {
                 failure = SpineError(error, endpoint: client.endpoints[place], .harmless)
             }
             if let message {
-                failingSince = nil
+                failingBefore = failingSince.take()
                 return try client.decode(message)
             }
             try await tryElsewhere(after: failure)
         }
+    }
+
+    /// The last message said that the endpoint cannot serve the stream, so the failures have not ended.
+    mutating func refused(_ failure: SpineError) async throws(SpineError) {
+        failingSince = failingBefore
+        try await tryElsewhere(after: failure)
     }
 
     /// The next request goes to another endpoint: this one has said that it cannot go on.

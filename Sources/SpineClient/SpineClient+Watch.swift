@@ -73,7 +73,7 @@ public struct SpineWatch: AsyncSequence, Sendable {
                 if response.canceled {
                     let refusal = Self.refusal(response)
                     guard refusal.code == .unavailable else { throw refusal }
-                    try await stream.tryElsewhere(after: refusal)
+                    try await stream.refused(refusal)
                     continue
                 }
                 let asked = request.createRequest.startRevision

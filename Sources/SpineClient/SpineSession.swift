@@ -111,7 +111,11 @@ public actor SpineSession {
                 taken = try await claim(until: deadline, &attempts)
             case .tryAgain:
                 client.preferNext(after: answer.place)
+                // A token that is held stops the session's later writes, which may be for an available shard.
+                let isSpent = !attempts.mayBeApplied && seat?.hasRoom == false
+                if isSpent { release(taken) }
                 try await pause(until: deadline, &attempts)
+                if isSpent { taken = try await claim(until: deadline, &attempts) }
             }
         }
     }

@@ -8,72 +8,148 @@ import WireProtocol
 
 /// Sessions, retention and holds, of which every shard has a copy.
 extension ShardedCall {
-    /// Only the first shard checks the caller and writes an audit entry, because an approval can be used once.
+    /// Which shards a call must reach.
+    private enum Reach {
+        case all
+        /// A shard that misses a session's call lacks the session, or lets it expire. It then refuses the session's
+        /// tokens, so no write is applied twice.
+        case available
+    }
+
+    /// Only one shard checks the caller and writes an audit entry, because an approval can be used once.
     ///
     /// - Parameter isRepetition: whether an error only says that an earlier attempt has reached this shard.
-    /// - Returns: the first shard's response.
-    private func sendToAll(
-        _ path: String, _ message: ByteBuffer, with instruction: (ShardInstruction, String)? = nil,
+    /// - Returns: that shard's response.
+    private func send(
+        _ path: String, _ message: ByteBuffer, to reach: Reach,
+        with instruction: (ShardInstruction, String)? = nil,
         isRepetition: @escaping @Sendable (RPCStatus) -> Bool = { _ in false }
     ) async throws -> ByteBuffer {
-        // After a repetition's error, the other shards may still lack the change.
-        let (first, response) = try await retrying {
-            map -> (UInt32, Result<ByteBuffer, any Error>) in
+        /// After a repetition's error, the other shards may still lack the change.
+        @Sendable func attempt(_ path: String, _ shard: ShardMap.Shard) async throws -> Result<
+            ByteBuffer, any Error
+        > {
             do {
-                return (
-                    map.shards[0].number,
-                    .success(try await send(path, message, to: map.shards[0], with: instruction))
-                )
+                return .success(try await send(path, message, to: shard, with: instruction))
             } catch {
                 guard isRepetition(Self.status(of: error)) else { throw error }
-                return (map.shards[0].number, .failure(error))
+                return .failure(error)
             }
+        }
+        var (first, response) = try await retrying { map in
+            if reach == .available {
+                return try await atAnyShard(of: map) { try await attempt(path, $0) }
+            }
+            for shard in map.shards where lacksMajority(shard) {
+                throw EtcdError(
+                    14,
+                    "\(EtcdError.notAppliedText) this change needs every shard, and shard "
+                        + "\(keyspace.shard(shard.number)) has no majority; see spinectl doctor")
+            }
+            return (map.shards[0].number, try await attempt(path, map.shards[0]))
         }
         var done: Set = [first]
         try await retrying { map in
-            let results = await withTaskGroup(of: Result<UInt32, any Error>.self) { group in
+            let results = await withTaskGroup(
+                of: (UInt32, Result<Result<ByteBuffer, any Error>?, any Error>).self
+            ) {
+                group in
                 for shard in map.shards where !done.contains(shard.number) {
                     group.addTask {
+                        let trusted = MethodPath.trusted(path)
                         do {
-                            _ = try await send(
-                                MethodPath.trusted(path), message, to: shard, with: instruction)
-                        } catch {
-                            guard isRepetition(Self.status(of: error)) else {
-                                return .failure(error)
+                            if reach == .all {
+                                return (shard.number, .success(try await attempt(trusted, shard)))
                             }
+                            return (
+                                shard.number,
+                                .success(
+                                    try await ifAvailable(shard) {
+                                        try await attempt(trusted, shard)
+                                    })
+                            )
+                        } catch {
+                            return (shard.number, .failure(error))
                         }
-                        return .success(shard.number)
                     }
                 }
                 return await group.reduce(into: []) { $0.append($1) }
             }
-            done.formUnion(results.compactMap { try? $0.get() })
-            for result in results { _ = try result.get() }
+            for case (let number, .success(let result)) in results {
+                done.insert(number)
+                // One shard that has the session or hold is enough for it to exist.
+                if case .failure = response, let result, case .success = result {
+                    response = result
+                }
+            }
+            for (_, result) in results { _ = try result.get() }
         }
         return try response.get()
+    }
+
+    /// Runs `body` at one shard after another, until one is available.
+    private func atAnyShard<Value: Sendable>(
+        of map: ShardMap, _ body: @escaping @Sendable (ShardMap.Shard) async throws -> Value
+    ) async throws -> (shard: UInt32, value: Value) {
+        for shard in map.shards {
+            if let value = try await ifAvailable(shard, { try await body(shard) }) {
+                return (shard.number, value)
+            }
+        }
+        throw Moved()
+    }
+
+    /// nil if the shard has no majority, loses it meanwhile, or takes more than half of the call's remaining time.
+    private func ifAvailable<Value: Sendable>(
+        _ shard: ShardMap.Shard, _ body: @escaping @Sendable () async throws -> Value
+    ) async throws -> Value? {
+        guard !lacksMajority(shard) else { return nil }
+        let deadline = call.deadline.map {
+            NIODeadline.now() + .nanoseconds(($0 - .now()).nanoseconds / 2)
+        }
+        return try await withThrowingTaskGroup(of: Value?.self) { group in
+            group.addTask {
+                do { return try await body() } catch let error as RPCClientError
+                    where error.status.code == .unavailable
+                {
+                    return nil
+                }
+            }
+            group.addTask {
+                while !lacksMajority(shard), .now() < deadline ?? .distantFuture {
+                    try await Task.sleep(for: Self.mapPollInterval)
+                }
+                return nil
+            }
+            defer { group.cancelAll() }
+            return try await group.next() ?? nil
+        }
     }
 
     func respondFromAll(to path: String, _ message: ByteBuffer) async throws -> ByteBuffer {
         switch path {
         case MethodPath.Records.openSession:
             let id = Int64.random(in: 1...Int64.max)
-            return try await sendToAll(path, message, with: (.session, "\(id)")) {
+            return try await send(path, message, to: .available, with: (.session, "\(id)")) {
                 $0.message == EtcdError.leaseExists.message
             }
-        case MethodPath.Records.keepSession: return try await sendToAll(path, message)
-        case MethodPath.Records.closeSession, MethodPath.Records.releaseHold:
-            return try await sendToAll(path, message) { $0.code == .notFound }
-        case MethodPath.Records.setRetention: return try await sendToAll(path, message)
+        case MethodPath.Records.keepSession, MethodPath.Records.closeSession:
+            return try await send(path, message, to: .available) { $0.code == .notFound }
+        case MethodPath.Records.releaseHold:
+            return try await send(path, message, to: .all) { $0.code == .notFound }
+        case MethodPath.Records.setRetention: return try await send(path, message, to: .all)
         case MethodPath.Records.hold:
             guard (try decode(message) as Spine_V1_HoldRequest).revision == 0 else {
                 throw EtcdError.acrossShards("a hold at a revision")
             }
-            var response = try Spine_V1_HoldResponse(try await sendToAll(path, message))
+            var response = try Spine_V1_HoldResponse(try await send(path, message, to: .all))
             response.hold.revision = 0
             return try response.buffer()
         case MethodPath.Records.retention:
             var response = try Spine_V1_RetentionResponse(
-                try await retrying { try await send(path, message, to: $0.shards[0]) })
+                try await retrying { map in
+                    try await atAnyShard(of: map) { try await send(path, message, to: $0) }.value
+                })
             (response.revision, response.compactRevision, response.historyFloor) = (0, 0, 0)
             for index in response.holds.indices { response.holds[index].revision = 0 }
             return try response.buffer()
@@ -83,7 +159,7 @@ extension ShardedCall {
 }
 
 extension KeyspaceRouter {
-    /// The methods that one member calls at further shards, once the first has admitted the client.
+    /// The methods that one member calls at further shards, once one has admitted the client.
     package static func trustedMethods(of service: some StoreService) -> [String: RPCMethod] {
         let paths = [
             MethodPath.Records.openSession, MethodPath.Records.keepSession,

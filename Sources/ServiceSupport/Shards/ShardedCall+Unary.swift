@@ -17,12 +17,16 @@ extension ShardedCall {
 
     func respond(to path: String, _ message: ByteBuffer) async throws -> ByteBuffer {
         /// - Parameter past: the ranges that it reads at given revisions.
-        func single(_ what: String, _ keys: [KeyInterval], past: [(KeyInterval, Int64)] = [])
+        func single(
+            _ what: String, _ keys: [KeyInterval], past: [(KeyInterval, Int64)] = [],
+            failsFast: Bool = false
+        )
             async throws -> ByteBuffer
         {
             try await retrying { map in
                 let shard = try onlyShard(of: Self.hull(keys), in: map, for: what)
                 for (keys, revision) in past { try check(keys, at: revision, in: shard) }
+                if failsFast { try checkMajority(of: shard) }
                 return try await send(path, message, to: shard)
             }
         }
@@ -41,7 +45,9 @@ extension ShardedCall {
         case MethodPath.Records.get:
             let request: Spine_V1_GetRequest = try decode(message)
             let key = KeyInterval(request.key)
-            return try await single("a get", [key], past: [(key, request.revision)])
+            return try await single(
+                "a get", [key], past: [(key, request.revision)],
+                failsFast: !request.serializable && request.maxStalenessMilliseconds == 0)
         case MethodPath.Records.history: return try await history(try decode(message), message)
         case MethodPath.Records.write:
             return try await write(try decode(message, .command(.writeRequest)), message)
@@ -78,9 +84,9 @@ extension ShardedCall {
         let keys = Self.hull(request.writes.map { KeyInterval($0.key) })
         return try await retrying { map in
             guard map.shards(of: keys).count > 1, request.hasToken else {
-                return try await send(
-                    MethodPath.Records.write, message,
-                    to: try onlyShard(of: keys, in: map, for: "a write"))
+                let shard = try onlyShard(of: keys, in: map, for: "a write")
+                try checkMajority(of: shard)
+                return try await send(MethodPath.Records.write, message, to: shard)
             }
             return try await send(
                 MethodPath.Records.write, message, to: map.shard(of: keys.lower),

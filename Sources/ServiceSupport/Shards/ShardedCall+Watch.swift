@@ -7,13 +7,29 @@ import SwiftProtobuf
 import Synchronization
 import WireProtocol
 
-/// Watches, each of keys in one shard and on a stream of its own. When a shard is replaced, the client's stream ends
-/// with `UNAVAILABLE`, and the client resumes its watches at their revisions.
+/// Watches, each of keys in one shard and on a stream of its own. A watch whose replica is lost continues at another, or
+/// waits for one, and the stream's other watches go on. When a shard is replaced, the client's stream ends with
+/// `UNAVAILABLE`, and the client resumes its watches at their revisions.
 extension ShardedCall {
     private static let watchersMax = 1_024
+    private static let replicaPollInterval: Duration = .milliseconds(250)
+    /// Not "no leader", at which etcd's Go client gives up its watches.
+    private static let watchesMoved = EtcdError(
+        14, "spine: a watched shard has moved; resume the watches")
+
+    private final class Watcher: Sendable {
+        let upstream = Mutex<RPCRequestWriter?>(nil)
+        /// These three only finish: once the client has its first response, has cancelled, and has its last response.
+        let created = AsyncStream<Void>.makeStream()
+        let cancelled = AsyncStream<Void>.makeStream()
+        let ended = AsyncStream<Void>.makeStream()
+        let progress: Mutex<WatchProgress>
+
+        init(_ progress: WatchProgress) { self.progress = Mutex(progress) }
+    }
 
     private final class Watchers: Sendable {
-        let byID = Mutex<[Int64: RPCRequestWriter]>([:])
+        let byID = Mutex<[Int64: Watcher]>([:])
     }
 
     func watch(_ requests: TaskStream.Requests, _ writer: RPCStreamWriter) async throws {
@@ -31,36 +47,35 @@ extension ShardedCall {
                     if create.watchID == 0 { nextID += 1 }
                     create.watchID = 0
                     guard let shard = try shard(for: create, id, watchers, writer) else { continue }
-                    guard let member = members(of: shard, isLasting: true).first else {
-                        throw Moved()
-                    }
-                    let (upstream, responses) = member.bidirectional(
-                        call.path, metadata: metadata(for: shard))
-                    watchers.byID.withLock { $0[id] = upstream }
-                    upstream.write(
-                        try Etcdserverpb_WatchRequest.with { $0.createRequest = create }.buffer()
-                    ) {}
-                    let (created, signal) = AsyncStream.makeStream(of: Void.self)
+                    let header = store.header(revision: .none, keyspace: keyspace)
+                    let watcher = Watcher(WatchProgress(create, id: id, header: header))
+                    watchers.byID.withLock { $0[id] = watcher }
                     group.addTask { [stop = requests.stop] in
-                        defer { signal.finish() }
+                        defer {
+                            watcher.created.continuation.finish()
+                            watcher.ended.continuation.finish()
+                        }
                         do {
-                            try await relay(
-                                responses, of: shard, as: id, watchers, to: writer, first: signal)
+                            let last = try await serve(watcher, from: shard, to: writer)
+                            watchers.byID.withLock { $0[id] = nil }
+                            writer.write(try last.buffer())
                         } catch {
                             stop()
-                            throw error
+                            throw error is Moved ? Self.watchesMoved : error
                         }
                     }
                     // Clients match the responses to their requests by order.
-                    for await _ in created {}
+                    for await _ in watcher.created.stream {}
                 case .cancelRequest(let cancel):
-                    let message = try Etcdserverpb_WatchRequest.with {
-                        $0.cancelRequest.watchID = 0
-                    }.buffer()
-                    let upstream = watchers.byID.withLock { $0.removeValue(forKey: cancel.watchID) }
-                    upstream?.write(message) {}
+                    guard let watcher = watchers.byID.withLock({ $0[cancel.watchID] }) else {
+                        continue
+                    }
+                    watcher.cancelled.continuation.finish()
+                    for await _ in watcher.ended.stream {}
                 case .progressRequest:
-                    for upstream in watchers.byID.withLock(\.values) { upstream.write(message) {} }
+                    for watcher in watchers.byID.withLock(\.values) {
+                        watcher.upstream.withLock { $0 }?.write(message) {}
+                    }
                     // Bounds what a client that only asks can queue.
                     try await Task.sleep(for: .milliseconds(10))
                 case nil: continue
@@ -109,27 +124,88 @@ extension ShardedCall {
         return nil
     }
 
-    /// A response to a progress request becomes this watch's own progress notification.
-    private func relay(
-        _ responses: RPCMessageStream, of shard: ShardMap.Shard, as id: Int64, _ watchers: Watchers,
-        to writer: RPCStreamWriter, first: AsyncStream<Void>.Continuation
-    ) async throws {
-        try await withThrowingTaskGroup(of: Void.self) { group in
-            group.addTask { try await awaitReplacement(of: [shard]) }
+    /// - Returns: the response that cancels the watch.
+    private func serve(_ watcher: Watcher, from shard: ShardMap.Shard, to writer: RPCStreamWriter)
+        async throws
+        -> Etcdserverpb_WatchResponse
+    {
+        try await withThrowingTaskGroup(of: Etcdserverpb_WatchResponse?.self) { group in
             group.addTask {
-                for try await message in responses {
-                    var response = try Etcdserverpb_WatchResponse(message)
-                    if !(response.created && response.canceled) { response.watchID = id }
-                    if response.canceled { watchers.byID.withLock { $0[id] = nil } }
-                    writer.write(try response.buffer())
-                    first.finish()
-                    if response.canceled { return }
-                    try await writer.drain()
-                }
+                try await awaitReplacement(of: [shard])
+                return nil
+            }
+            group.addTask {
+                for await _ in watcher.cancelled.stream {}
+                return nil
+            }
+            group.addTask { try await follow(watcher, in: shard, to: writer) }
+            defer { group.cancelAll() }
+            return try await group.next() ?? nil
+        } ?? watcher.progress.withLock { $0.cancellation(reason: "") }
+    }
+
+    private func follow(_ watcher: Watcher, in shard: ShardMap.Shard, to writer: RPCStreamWriter)
+        async throws
+        -> Etcdserverpb_WatchResponse
+    {
+        while true {
+            var wasServed = false
+            for member in members(of: shard, isLasting: true) {
+                do {
+                    return try await relay(watcher, from: member, shard, to: writer) {
+                        wasServed = true
+                    }
+                } catch let error as RPCClientError {
+                    guard
+                        error.status.code == .unavailable
+                            || Relay.mayRepeat(call.path, nil, after: error)
+                    else {
+                        throw error
+                    }
+                } catch is Moved {}
+                guard watcher.progress.withLock({ $0.canResume }) else { throw Moved() }
+            }
+            // A shard that has been replaced is not a lost one.
+            guard try map().shards.contains(where: { $0.number == shard.number }) else {
                 throw Moved()
             }
-            try await group.next()
-            group.cancelAll()
+            guard
+                wasServed || !call.metadata.needsLeader && watcher.progress.withLock({ $0.canWait })
+            else {
+                return watcher.progress.withLock {
+                    $0.cancellation(reason: EtcdError.noLeader.message)
+                }
+            }
+            if let created = watcher.progress.withLock({ $0.confirm() }) {
+                writer.write(try created.buffer())
+            }
+            watcher.created.continuation.finish()
+            try await Task.sleep(for: Self.replicaPollInterval)
         }
+    }
+
+    /// A response to a progress request becomes this watch's own progress notification.
+    private func relay(
+        _ watcher: Watcher, from member: RPCClient, _ shard: ShardMap.Shard,
+        to writer: RPCStreamWriter,
+        responded: () -> Void
+    ) async throws -> Etcdserverpb_WatchResponse {
+        let (upstream, responses) = member.bidirectional(call.path, metadata: metadata(for: shard))
+        let create = watcher.progress.withLock { $0.request }
+        upstream.write(try Etcdserverpb_WatchRequest.with { $0.createRequest = create }.buffer()) {}
+        watcher.upstream.withLock { $0 = upstream }
+        defer { watcher.upstream.withLock { $0 = nil } }
+        for try await message in responses {
+            responded()
+            let received = try Etcdserverpb_WatchResponse(message)
+            guard let response = watcher.progress.withLock({ $0.received(received) }) else {
+                continue
+            }
+            if response.canceled { return response }
+            writer.write(try response.buffer())
+            watcher.created.continuation.finish()
+            try await writer.drain()
+        }
+        throw Moved()
     }
 }

@@ -68,11 +68,12 @@ struct ShardedCall: Sendable {
         }
     }
 
-    /// Fails unless the caller has some permission in the keyspace.
+    /// Fails unless the caller has some permission in the keyspace. This member checks it, so it needs no shard.
     private func admit() async throws {
-        _ = try await retrying {
-            try await send(MethodPath.Records.retention, ByteBuffer(), to: $0.shards[0])
-        }
+        guard let own = connections(store.member, false) else { throw Moved() }
+        var metadata = Relay.metadata(of: call, keyspace)
+        metadata.add(ShardInstruction.admitOnly.rawValue, "1")
+        _ = try await own.unary(MethodPath.Records.retention, ByteBuffer(), metadata: metadata)
     }
 
     /// This member's own refusals tell where shards begin, so only a user of the keyspace gets them.
@@ -131,6 +132,18 @@ struct ShardedCall: Sendable {
         }
     }
 
+    /// As far as this member knows. A shard that has just been replaced does not count as lost.
+    func lacksMajority(_ shard: ShardMap.Shard) -> Bool {
+        store.availability(of: keyspace.shard(shard.number))?.hasMajority == false
+    }
+
+    /// Refuses at once what would wait for a leader in vain. Such calls would fill a pipeline, and hold a session's
+    /// tokens, at the cost of the other shards.
+    func checkMajority(of shard: ShardMap.Shard) throws(RPCClientError) {
+        guard lacksMajority(shard) else { return }
+        throw RPCClientError(status: RPCStatus(EtcdError.noLeader), wasSent: false)
+    }
+
     func send(
         _ path: String, _ message: ByteBuffer, to shard: ShardMap.Shard,
         with instruction: (name: ShardInstruction, value: String)? = nil
@@ -145,7 +158,7 @@ struct ShardedCall: Sendable {
                 return try await member.unary(path, message, metadata: metadata, timeout: timeout)
             } catch {
                 if error.status.message == EtcdError.closed.message { break }
-                guard Relay.hadNoEffect(error) else { throw error }
+                guard Relay.mayRepeat(path, message, after: error) else { throw error }
             }
         }
         throw Moved()
