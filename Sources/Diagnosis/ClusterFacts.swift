@@ -49,6 +49,21 @@ package struct ZoneFacts: Sendable {
     package init() {}
 }
 
+/// A created keyspace, or a shard.
+package struct KeyspaceFacts: Sendable {
+    package var name: String
+    package var replicasWanted: Int
+    package var voters: Int
+    /// The members whose replicas are to vote, and are unreachable or quarantined.
+    package var missing: [String]
+
+    package init(name: String, replicasWanted: Int, voters: Int, missing: [String]) {
+        (self.name, self.replicasWanted, self.voters, self.missing) = (
+            name, replicasWanted, voters, missing
+        )
+    }
+}
+
 package struct BackupFacts: Sendable {
     package var isEnabled = false
     /// The cluster was restored, and `snapshot release` has not been run.
@@ -76,6 +91,7 @@ package struct ClusterFacts: Sendable {
     /// Given endpoints that lead to no member of this cluster, each with the reason.
     package var strayEndpoints: [(endpoint: String, reason: String)] = []
     package var zones: Fact<ZoneFacts> = .failure(Unavailable("no member responded"))
+    package var keyspaces: Fact<[KeyspaceFacts]> = .failure(Unavailable("no member responded"))
     package var backup: Fact<BackupFacts> = .failure(Unavailable("no member responded"))
     package var isUpgradeHeld: Fact<Bool> = .failure(Unavailable("no member responded"))
     /// The least amount by which the cluster's time is ahead of this machine's; negative if behind.

@@ -49,6 +49,34 @@ extension Examination {
         }
     }
 
+    mutating func checkKeyspaces() {
+        guard let keyspaces = facts.keyspaces.value else {
+            return cannotCheck(
+                "the list of keyspaces is unavailable: \(facts.keyspaces.reason ?? "")")
+        }
+        for keyspace in keyspaces {
+            let running = keyspace.voters - keyspace.missing.count
+            let missing =
+                keyspace.missing.isEmpty ? "" : "; missing: \(Words.list(keyspace.missing))"
+            if running <= keyspace.voters / 2 {
+                report(
+                    .critical, nil,
+                    "keyspace \(keyspace.name) has no majority (\(running) of \(keyspace.voters) replicas run\(missing))",
+                    action:
+                        "Start the missing members with their data. If it is lost, restore a backup.",
+                    .keyspaces)
+            } else if running < keyspace.replicasWanted {
+                report(
+                    .warning, nil,
+                    "keyspace \(keyspace.name) is degraded (\(running) of \(keyspace.replicasWanted) replicas run\(missing))",
+                    action: keyspace.missing.isEmpty
+                        ? "Add a storage member, unless a replica is joining."
+                        : "Start or replace the missing members.",
+                    .keyspaces)
+            }
+        }
+    }
+
     mutating func checkMembers() {
         let isAnyReachable = facts.members.contains(where: \.isReachable)
         for (endpoint, reason) in facts.strayEndpoints {

@@ -3,13 +3,13 @@ package enum Check: String, CaseIterable, Encodable, Sendable {
     case quorum, members, zones, replicas, lag, alarms
     case diskLatency = "disk-latency"
     case diskSpace = "disk-space"
-    case clocks, certificates, tls, authentication, backups, versions
+    case clocks, certificates, tls, authentication, backups, versions, keyspaces
 }
 
 /// A page of the operations manual.
 package enum Runbook: String, CaseIterable, Encodable, Sendable {
     case install, upgrades, rotate, alerts, backup, space, clocks, stalls, zones, integrity
-    case membership, recovery, tls, audit
+    case membership, recovery, tls, audit, keyspaces
     case replaceNode = "replace-node"
     case loseZone = "lose-zone"
     case loseQuorum = "lose-quorum"

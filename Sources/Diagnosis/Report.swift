@@ -74,6 +74,7 @@ extension Examination {
         }
         switch check {
         case .quorum: checkQuorum()
+        case .keyspaces: checkKeyspaces()
         case .members: checkMembers()
         case .zones: checkZones()
         case .replicas: checkReplicas()

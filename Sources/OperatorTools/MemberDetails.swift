@@ -14,6 +14,7 @@ struct MemberDetails: Sendable {
     let clocks: Fact<Spine_V1_ClocksResponse>
     let alarms: Fact<Etcdserverpb_AlarmResponse>
     let upgrade: Fact<Spine_V1_UpgradeResponse>
+    let keyspaces: Fact<Spine_V1_KeyspacesResponse>
     let backup: Fact<Spine_V1_BackupStatus>
     /// This machine's time, in seconds since 1970, before and after the backup status was read.
     let backupTime: (sent: Double, received: Double)
@@ -31,13 +32,16 @@ struct MemberDetails: Sendable {
             MethodPath.Maintenance.alarm, Etcdserverpb_AlarmRequest(), until: deadline)
         async let upgrade: Fact<Spine_V1_UpgradeResponse> = contact.ask(
             MethodPath.Upgrade.status, Spine_V1_UpgradeRequest(), until: deadline)
+        async let keyspaces: Fact<Spine_V1_KeyspacesResponse> = contact.ask(
+            MethodPath.Keyspaces.list,
+            Spine_V1_ListKeyspacesRequest.with { $0.serializable = true }, until: deadline)
         let sent = Date().timeIntervalSince1970
         let backup: Fact<Spine_V1_BackupStatus> = await contact.ask(
             MethodPath.Backup.status, Spine_V1_BackupRequest(), until: deadline)
         let received = Date().timeIntervalSince1970
         return await MemberDetails(
             contact: contact, metrics: metrics, version: version, readFailure: read, zones: zones,
-            clocks: clocks, alarms: alarms, upgrade: upgrade, backup: backup,
+            clocks: clocks, alarms: alarms, upgrade: upgrade, keyspaces: keyspaces, backup: backup,
             backupTime: (sent, received))
     }
 

@@ -19,6 +19,17 @@ extension Survey {
         (facts.memberListFailure, facts.strayEndpoints) = (memberListFailure, strayEndpoints)
         facts.isUpgradeHeld = upgrade.map(\.held)
         facts.backup = first(\.backup).map(BackupFacts.init)
+        facts.keyspaces = first(\.keyspaces).map { response in
+            response.keyspaces.flatMap { $0.shards.isEmpty ? [$0] : $0.shards }
+                .filter { !$0.builtIn && !$0.deleting }.map(KeyspaceFacts.init)
+        }
+        // Release 0.1.0 has neither the list, nor created keyspaces, nor this metric.
+        let scrapes = facts.members.compactMap(\.metrics.value)
+        if facts.keyspaces.value == nil, !scrapes.isEmpty,
+            scrapes.allSatisfy({ $0.value("spine_cluster_level") ?? 1 < 2 })
+        {
+            facts.keyspaces = .success([])
+        }
         facts.zones = first(\.zones).map { wire in
             var zones = ZoneFacts()
             for member in wire.members { zones.zones[member.id] = member.zone }
@@ -67,6 +78,17 @@ extension MemberDetails {
         guard let microseconds = backup.value?.nowUs, microseconds > 0 else { return nil }
         let now = Double(microseconds) / 1e6
         return now > backupTime.received ? now - backupTime.received : min(0, now - backupTime.sent)
+    }
+}
+
+extension KeyspaceFacts {
+    fileprivate init(_ wire: Spine_V1_KeyspaceState) {
+        let voters = wire.replicas.filter { $0.state == .serving }
+        self.init(
+            name: wire.name, replicasWanted: Int(wire.replicasWanted), voters: voters.count,
+            missing: voters.filter { !$0.reachable || $0.quarantined }.map {
+                $0.memberName.isEmpty ? String($0.memberID, radix: 16) : $0.memberName
+            }.sorted())
     }
 }
 

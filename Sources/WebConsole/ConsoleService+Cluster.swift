@@ -13,7 +13,7 @@ extension ConsoleService {
     func cluster(_ context: RequestContext) async throws -> HTTP1Response {
         let zones = try await store.zones(context).get()
         let health = store.health(context)
-        let membership = try? await store.memberReport(supposing: nil, context).get().membership
+        let report = try? await store.memberReport(supposing: nil, context).get()
         let principal = (context.ticket as? Admission)?.principal
         let privileges = principal?.privileges
         let rule: JSONValue = [
@@ -36,18 +36,20 @@ extension ConsoleService {
             "user": principal.map { .string($0.name) } ?? .null, "may": permissions,
             "members": .array(
                 zones.members.map {
-                    member($0, membership?.member($0.member.id), health.progress[$0.member.id])
+                    member($0, report, health.progress[$0.member.id])
                 }),
             "keyspaces": .array(held.map(keyspace)), "zoneRule": rule,
+            "placements": .array((created ?? []).compactMap(store.availability).map(placement)),
             "alarms": .array(alarms(health)),
             "stateBytes": .integer(health.stateBytes), "quotaBytes": .integer(health.quotaBytes),
         ])
     }
 
     private func member(
-        _ seat: ZoneReport.Seat, _ state: ClusterMember?, _ progress: MemberProgress?
+        _ seat: ZoneReport.Seat, _ report: MemberReport?, _ progress: MemberProgress?
     ) -> JSONValue {
         let member = seat.member
+        let state = report?.membership.member(member.id)
         // Learners are not asked by `zones`, and members of release 0.1.0 send no probes.
         let isReachable =
             seat.answers || progress.map { $0.silence <= MemberProgress.silenceMax } == true
@@ -59,6 +61,7 @@ extension ConsoleService {
             "id": .string("\(member.id)"), "name": .string(member.name),
             "zone": .string(member.zone), "isLearner": .bool(member.isLearner),
             "isDrained": .bool(state?.isDrained ?? false),
+            "isQuarantined": .bool(report?.quarantined[member.id]?.isEmpty == false),
             "isStandby": .bool(state?.isStandby ?? false),
             "clientURLs": .array(member.clientURLs.map { .string($0) }),
             "isReachable": .bool(isReachable),
@@ -75,6 +78,15 @@ extension ConsoleService {
             "term": .integer(status?.term.rawValue ?? 0),
             "revision": .string("\(store.revision(of: keyspace)?.rawValue ?? 0)"),
             "isTrusted": .bool(store.isTrusted(keyspace)),
+        ]
+    }
+
+    /// Of every created keyspace and shard, also those without a replica here.
+    private func placement(_ availability: KeyspaceAvailability) -> JSONValue {
+        [
+            "name": .string(availability.name), "hasMajority": .bool(availability.hasMajority),
+            "running": .integer(availability.running), "wanted": .integer(availability.wanted),
+            "missing": .array(availability.missing.map { .string("\($0)") }),
         ]
     }
 

@@ -41,7 +41,7 @@ import Testing
         (backup.isEnabled, backup.pointAgeSeconds, backup.archiveAgeSeconds) = (true, 3_600, 5)
         (backup.fullEverySeconds, backup.archiveIntervalSeconds) = (86_400, 5)
         (facts.zones, facts.backup) = (.success(placement), .success(backup))
-        facts.isUpgradeHeld = .success(false)
+        (facts.isUpgradeHeld, facts.keyspaces) = (.success(false), .success([]))
         return facts
     }
 
@@ -165,6 +165,24 @@ import Testing
         #expect(found(facts) == ["critical quorum - lose-quorum"])
         facts.members[0].readFailure = .success("a keyspace is being restored")
         #expect(found(facts) == ["critical quorum - recovery"])
+    }
+
+    @Test(
+        arguments: [
+            (3, 3, 0, nil), (3, 3, 1, "warning"), (3, 3, 2, "critical"), (1, 1, 1, "critical"),
+            (3, 2, 0, "warning"),
+            (3, 2, 1, "critical"), (5, 5, 2, "warning"),
+        ] as [(Int, Int, Int, String?)])
+    func aKeyspaceIsJudgedByItsOwnReplicas(
+        wanted: Int, voters: Int, missing: Int, severity: String?
+    ) throws {
+        var facts = try cluster()
+        facts.keyspaces = .success([
+            KeyspaceFacts(
+                name: "people.2", replicasWanted: wanted, voters: voters,
+                missing: (0..<missing).map { "s\($0)" })
+        ])
+        #expect(found(facts) == (severity.map { ["\($0) keyspaces - keyspaces"] } ?? []))
     }
 
     @Test func nothingPassesWithoutAMember() {

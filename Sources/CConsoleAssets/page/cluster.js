@@ -21,6 +21,7 @@ export const memberName = (member) => name(member.name || member.id);
 
 const nameOf = (data, id) => memberName(data.members.find((member) => member.id === id) ?? { id });
 const byName = (a, b) => a.name.localeCompare(b.name, "en", { numeric: true });
+const isDegraded = (placement) => !placement.hasMajority || placement.running < placement.wanted;
 const isLagging = (member) => Object.values(member.lag).some((lag) => lag >= LAG_NOTABLE);
 
 export function showCluster(monitor) {
@@ -38,15 +39,39 @@ export function showCluster(monitor) {
     h("div", { class: "panel" }, h("dt", {}, term), h("dd", {}, value))));
   update(byId("zones"), [...new Set(data.members.map((member) => member.zone))].sort().map((zone) => zoneCard(data, zone, error)));
   update(byId("alarms"), alarms.length ? h("ul", {}, alarms.map((alarm) => alarmItem(data, alarm))) : h("p", {}, status("good", "No alarms")));
-  update(byId("keyspaces"), table("Keyspaces", ["Keyspace", "Leader", "#Term", "#Revision"], data.keyspaces.map((keyspace) => [
-    [keyspace.name, !keyspace.isTrusted && [" ", badge("bad", "Damaged here")]],
-    keyspace.leader ? nameOf(data, keyspace.leader) : badge("bad", "No leader"),
-    count(keyspace.term), count(BigInt(keyspace.revision))])));
+  update(byId("keyspaces"), table("Keyspaces", ["Keyspace", "Leader", "#Term", "#Revision"], keyspaceRows(data)));
+}
+
+/** The keyspaces with a replica on this member, then the others. */
+function keyspaceRows(data) {
+  const placementOf = (keyspace) => data.placements.find((placement) => placement.name === keyspace.name);
+  const elsewhere = data.placements.filter((placement) => !data.keyspaces.some((keyspace) => keyspace.name === placement.name));
+  return [
+    ...data.keyspaces.map((keyspace) => [
+      [keyspace.name, !keyspace.isTrusted && [" ", badge("bad", "Damaged here")], availabilityBadge(placementOf(keyspace))],
+      keyspace.leader && placementOf(keyspace)?.hasMajority !== false ? nameOf(data, keyspace.leader) : badge("bad", "No leader"),
+      count(keyspace.term), count(BigInt(keyspace.revision))]),
+    ...elsewhere.map((placement) => [[placement.name, availabilityBadge(placement)], "No replica here", "", ""]),
+  ];
+}
+
+function availabilityBadge(placement) {
+  if (!placement || !isDegraded(placement)) return null;
+  return [" ", placement.hasMajority ? badge("warn", `${placement.running} of ${placement.wanted} replicas`) : badge("bad", "No majority")];
+}
+
+function lostKeyspaces(data) {
+  const lost = data.placements.filter((placement) => !placement.hasMajority);
+  if (!lost.length) return null;
+  const missing = [...new Set(lost.flatMap((placement) => placement.missing))];
+  return notice("bad", `No majority in ${lost.map((placement) => placement.name).join(", ")}`,
+    "Their writes and linearizable reads fail.",
+    ["Unreachable or quarantined: ", missing.map((id, index) => [index > 0 && ", ", nameOf(data, id)])]);
 }
 
 function banner(monitor) {
   const { data, at, error } = monitor.cluster;
-  if (!error && (!data || monitor.hasQuorum)) return null;
+  if (!error && (!data || monitor.hasQuorum)) return data ? lostKeyspaces(data) : null;
   const own = data ? nameOf(data, data.member) : "The member";
   const links = (data?.members ?? []).filter((member) => member.id !== data.member && consoleURL(member)).sort(byName).map((member, index) =>
     [index > 0 && ", ", h("a", { href: consoleURL(member), "data-key": member.id }, memberName(member))]);
@@ -73,10 +98,12 @@ function overview(monitor, alarms) {
   const [, tone, condition] = [
     [error, "warn", "Unknown"],
     [!monitor.hasQuorum, "bad", "No quorum"],
+    [data.placements.some((placement) => !placement.hasMajority), "bad", "Keyspace unavailable"],
     [alarms.some((alarm) => alarm.stopsWrites), "bad", "Writes stopped"],
     [rule.isWaiting, "bad", "Writes wait for a zone"],
     [data.keyspaces.some((keyspace) => !keyspace.leader), "warn", "Electing a leader"],
     [reached < data.members.length || alarms.length || rule.isOverridden || data.members.some(isLagging)
+      || data.placements.some(isDegraded) || data.members.some((member) => member.isQuarantined)
       || data.keyspaces.some((keyspace) => !keyspace.isTrusted), "warn", "Degraded"],
     [true, "good", "Healthy"],
   ].find(([applies]) => applies);
@@ -100,6 +127,7 @@ function memberBadges(data, member, error) {
   if (error?.status === 0 && member.id === data.member) return badge("bad", "Not responding");
   return [
     member.isLearner && badge("info", member.isStandby ? "Standby" : "Learner"),
+    member.isQuarantined && badge("bad", "Quarantined"),
     member.isDrained && badge("warn", "Drained"),
     member.isReachable && isLagging(member) && badge("warn", "Lagging"),
     member.isReachable ? (error ? badge("info", "Was up") : badge("good", "Up")) : member.name ? badge("bad", "Lost") : badge("warn", "Not started"),
