@@ -55,7 +55,7 @@ final class FHIRClient {
         _ method: HTTPMethod, _ path: String, headers: HTTPHeaders = [:], body: [UInt8] = [],
         sink: Sink? = nil
     ) throws -> Response {
-        var deadline: ContinuousClock.Instant?
+        var failingSince: ContinuousClock.Instant?
         var (attempts, handshakeFailures, mayBeApplied) = (0, 0, false)
         var headers = headers
         while true {
@@ -68,8 +68,9 @@ final class FHIRClient {
             do {
                 let open = try connection ?? connect(base)
                 connection = open
+                servers.outage.connected()
                 open.send(head(method, path, base, headers, body.count), body: body)
-                let response = try receive(open, sink)
+                let response = try receive(open, from: base, sink)
                 guard [429, 502, 503, 504].contains(response.status) else { return response }
                 mayBeApplied = mayBeApplied || [502, 504].contains(response.status)
                 cause = response.cause
@@ -86,16 +87,22 @@ final class FHIRClient {
             connection = nil
             current = (current + 1) % servers.bases.count
             attempts += 1
-            let end = deadline ?? ContinuousClock.now + .seconds(servers.timeout)
-            deadline = end
+            let since = failingSince ?? .now
+            failingSince = since
+            let left =
+                servers.outage.retrySeconds(timeout: servers.timeout) - (.now - since) / .seconds(1)
             // Waiting does not fix a wrong certificate.
-            let isOver = ContinuousClock.now >= end || handshakeFailures == attempts
+            let isOver = left <= 0 || handshakeFailures == attempts
             if isOver, attempts >= servers.bases.count {
                 var failure = ToolError("no server is available; \(base.url): \(cause)")
                 failure.isOutcomeUnknown = mayBeApplied && method != .GET
                 throw failure
             }
-            Thread.sleep(forTimeInterval: min(pause, servers.timeout))
+            if attempts >= servers.bases.count {
+                servers.outage.report(
+                    "\(base.url): \(cause); retrying for up to \(Int(left.rounded(.up))) s")
+            }
+            Thread.sleep(forTimeInterval: max(0, min(pause, left)))
         }
     }
 
@@ -122,7 +129,9 @@ final class FHIRClient {
         return HTTPRequestHead(version: .http1_1, method: method, uri: uri, headers: headers)
     }
 
-    private func receive(_ open: HTTPConnection, _ sink: Sink?) throws -> Response {
+    private func receive(_ open: HTTPConnection, from base: Servers.Base, _ sink: Sink?) throws
+        -> Response
+    {
         var response = Response(status: 0, headers: [:])
         var (offset, isKeepAlive) = (0, false)
         func deliver(_ bytes: [UInt8], to sink: Sink) throws {
@@ -130,7 +139,10 @@ final class FHIRClient {
             offset += bytes.count
         }
         while true {
-            switch try open.receive() {
+            let part = try open.receive {
+                servers.outage.report("\(base.url): waiting for a response")
+            }
+            switch part {
             case .head(let head):
                 response = Response(status: Int(head.status.code), headers: head.headers)
                 isKeepAlive = head.isKeepAlive

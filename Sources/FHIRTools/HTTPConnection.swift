@@ -44,13 +44,19 @@ final class HTTPConnection {
         channel.writeAndFlush(HTTPClientRequestPart.end(nil), promise: nil)
     }
 
-    func receive() throws -> HTTPClientResponsePart {
+    /// - Parameter isSlow: called now and then while nothing arrives.
+    func receive(isSlow: () -> Void) throws -> HTTPClientResponsePart {
         let deadline = DispatchTime.now() + timeout
         while true {
             if let part = inbox.parts.withLock({ $0.popFirst() }) { return try part.get() }
             channel.read()
-            guard inbox.changed.wait(timeout: deadline) == .success else {
-                throw ToolError("no response within \(timeout) seconds")
+            while inbox.changed.wait(timeout: min(deadline, .now() + Outage.noticeIntervalSeconds))
+                == .timedOut
+            {
+                guard .now() < deadline else {
+                    throw ToolError("no response within \(timeout) seconds")
+                }
+                isSlow()
             }
         }
     }

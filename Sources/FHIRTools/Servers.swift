@@ -34,6 +34,7 @@ package struct Servers: Sendable {
     let timeout: Double
     /// Sent to `bases` only: the tools follow neither redirects nor links to other servers.
     let token: AccessToken?
+    let outage: Outage
 
     /// Parses a comma-separated list.
     package static func bases(_ list: String) throws -> [Base] {
@@ -45,10 +46,11 @@ package struct Servers: Sendable {
     /// The TLS arguments are paths of PEM files, or empty.
     package init(
         urls: String, timeout: Double, cacert: String, cert: String, key: String,
-        token: AccessToken?
+        token: AccessToken?, outage: Outage
     ) throws {
         bases = try Self.bases(urls)
         self.timeout = timeout
+        self.outage = outage
         self.token = try token?.checked()
         if !cacert.isEmpty || !cert.isEmpty, let plain = bases.first(where: { !$0.isSecure }) {
             throw ToolError("--cacert and --cert need https URLs, but --url has \(plain.url)")

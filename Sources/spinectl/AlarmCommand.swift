@@ -53,7 +53,7 @@ struct AlarmListCommand: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
 
     func run() async throws {
-        try await connection.run { client in
+        try await connection.runOnCluster { client in
             let alarms = try await client.alarms().map(AlarmCommand.Row.init)
             let others =
                 try await AlarmCommand.clockAlarms(client) + AlarmCommand.backupAlarms(client)
@@ -71,7 +71,7 @@ struct AlarmDisarmCommand: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
 
     func run() async throws {
-        try await connection.run { client in
+        try await connection.runOnCluster { client in
             let alarms = try await client.alarms()
             for alarm in alarms { try await client.endAlarm(alarm) }
             try AlarmCommand.print(alarms.map(AlarmCommand.Row.init), output)

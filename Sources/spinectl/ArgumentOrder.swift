@@ -1,38 +1,39 @@
-/// Lets the options that verbs share stand before the verb, as etcdctl's users write them:
+import ArgumentParser
+
+/// Lets the options that verbs share stand before the verb, or between its words, as etcdctl's users write them:
 /// `spinectl --endpoints H:P put k v` is read as `spinectl put --endpoints H:P k v`.
 enum ArgumentOrder {
+    /// Each takes a value.
     private static let sharedOptions: Set<String> = [
         "--endpoints", "--keyspace", "--timeout", "--output", "-o", "--cacert", "--cert", "--key",
-        "--url", "--credentials", "--context",
-    ]
-    /// Verbs whose own verbs follow.
-    private static let families: Set<String> = [
-        "snapshot", "member", "zones", "alarm", "retention", "hold", "upgrade", "fhir", "backup",
-        "drill", "auth", "user", "role", "audit", "approval", "context", "debug", "zone",
-        "autopilot", "pds", "keyspace",
+        "--url", "--credentials", "--context", "--token-file", "--base",
     ]
 
-    static func verbFirst(_ arguments: [String]) -> [String] {
-        var leading: [String] = []
+    static func verbFirst(_ arguments: [String], of root: any ParsableCommand.Type) -> [String] {
+        var (command, words, options) = (root, [String](), [String]())
         var rest = arguments[...]
-        while let option = rest.first, sharedOptions.contains(name(of: option)) {
-            leading.append(option)
-            rest = rest.dropFirst()
-            if !option.contains("="), let value = rest.first {
-                leading.append(value)
-                rest = rest.dropFirst()
+        while let word = rest.first, !command.configuration.subcommands.isEmpty {
+            if sharedOptions.contains(String(word.prefix { $0 != "=" })) {
+                let count = word.contains("=") ? 1 : 2
+                options += rest.prefix(count)
+                rest = rest.dropFirst(count)
+            } else if let next = command.subcommand(named: word) {
+                command = next
+                words.append(rest.removeFirst())
+            } else {
+                // So that the error names a misspelt verb, and not an option.
+                if !word.hasPrefix("-") { words.append(rest.removeFirst()) }
+                break
             }
         }
-        guard !leading.isEmpty, let verb = rest.first, !verb.hasPrefix("-") else {
-            return arguments
-        }
-        let isNested = [["fhir", "package"], ["pds", "block"]].contains { rest.starts(with: $0) }
-        let depth = isNested ? 3 : families.contains(verb) ? 2 : 1
-        let words = rest.prefix(depth).prefix { !$0.hasPrefix("-") }
-        return words + leading + rest.dropFirst(words.count)
+        return words + options + rest
     }
+}
 
-    private static func name(of option: String) -> String {
-        String(option.prefix { $0 != "=" })
+extension ParsableCommand {
+    fileprivate static func subcommand(named word: String) -> (any ParsableCommand.Type)? {
+        configuration.subcommands.first {
+            $0._commandName == word || $0.configuration.aliases.contains(word)
+        }
     }
 }

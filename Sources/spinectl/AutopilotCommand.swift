@@ -17,7 +17,7 @@ struct AutopilotCommand: AsyncParsableCommand {
         @OptionGroup var output: OutputOptions
 
         func run() async throws {
-            try await connection.run {
+            try await connection.runOnCluster {
                 try AutopilotCommand.print(try await $0.requireMemberStates(), output)
             }
         }
@@ -72,7 +72,7 @@ struct AutopilotCommand: AsyncParsableCommand {
     private static func set(
         _ seconds: UInt32, _ connection: ConnectionOptions, _ output: OutputOptions
     ) async throws {
-        try await connection.run { client in
+        try await connection.runOnCluster { client in
             var request = Spine_V1_ChangeMembersRequest.Autopilot()
             request.deadAfterSeconds = seconds
             try print(try await client.changeMembers(.autopilot(request)), output)

@@ -106,6 +106,15 @@ struct ConnectionOptions: ParsableArguments {
         }
     }
 
+    /// For a verb that concerns the cluster, or takes its keyspace as an argument. Scripts may give `--keyspace` to
+    /// every verb, so it is not refused.
+    func runOnCluster(_ body: (SpineClient) async throws -> Void) async throws {
+        if namedKeyspace != nil {
+            complain("--keyspace does not apply to this command, and is ignored")
+        }
+        try await run(keyspace: "default", body)
+    }
+
     private func selection() throws -> ContextSelection? {
         try ContextSelection.select(named: namedContext, hasAddress: namedEndpoints != nil)
     }

@@ -40,8 +40,12 @@ struct FHIRConnectionOptions: ParsableArguments {
     var url: String?
     @Option(help: ContextSelection.help)
     var context: String?
-    @Option(help: "Seconds to wait for a response, and to keep retrying a request.")
-    var timeout = 60.0
+    @Option(
+        name: .customLong("timeout"),
+        help: ArgumentHelp(
+            "Seconds to wait for a response, and to keep retrying a request. (default: 60, but 3 until a server has accepted a connection)",
+            valueName: "timeout"))
+    var namedTimeout: Double?
     @Option(help: "PEM file of the authorities that may have signed the server's certificate.")
     var cacert: String?
     @Option(help: "PEM file of the client certificate.")
@@ -50,6 +54,8 @@ struct FHIRConnectionOptions: ParsableArguments {
     var key: String?
     @Option(help: "File that holds a bearer token. SPINE_FHIR_TOKEN may hold the token instead.")
     var tokenFile: String?
+
+    private var timeout: Double { namedTimeout ?? 60 }
 
     /// `--context` comes before the environment.
     private var namedURL: String? {
@@ -84,6 +90,7 @@ struct FHIRConnectionOptions: ParsableArguments {
             ?? stored.map(AccessToken.file)
         return try Servers(
             urls: urls, timeout: timeout, cacert: cacert ?? tls?[.cacert] ?? "",
-            cert: cert ?? tls?[.cert] ?? "", key: key ?? tls?[.key] ?? "", token: token)
+            cert: cert ?? tls?[.cert] ?? "", key: key ?? tls?[.key] ?? "", token: token,
+            outage: Outage(firstContactSeconds: namedTimeout ?? 3) { complain(printable($0)) })
     }
 }

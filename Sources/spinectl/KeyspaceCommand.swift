@@ -21,7 +21,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
         @Argument var name: String
 
         func run() async throws {
-            try await connection.run { client in
+            try await connection.runOnCluster { client in
                 for state in try await client.createKeyspace(
                     name, replicas: replicas, sharding: sharding.wire)
                 {
@@ -38,7 +38,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
         @OptionGroup var output: OutputOptions
 
         func run() async throws {
-            try await connection.run { client in
+            try await connection.runOnCluster { client in
                 let rows = try await Row.read(named: "", client)
                 try output.print(
                     columns: ["NAME", "STATUS", "REPLICAS", "MEMBERS"],
@@ -71,7 +71,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
         }
 
         func run() async throws {
-            try await connection.run { client in
+            try await connection.runOnCluster { client in
                 for row in try await Row.read(named: name, client) { try row.print(output) }
             }
         }
@@ -108,7 +108,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
                 )
                 throw ExitCode(1)
             }
-            try await connection.run { client in
+            try await connection.runOnCluster { client in
                 let left =
                     try await client.deleteKeyspace(name).map {
                         $0.replicas + $0.shards.flatMap(\.replicas)
@@ -132,6 +132,8 @@ struct KeyspaceCommand: AsyncParsableCommand {
             var state: String
             var reachable: Bool
             var clientUrls: [String]
+            /// Absent unless it is set.
+            var quarantined: Bool?
         }
 
         var name: String
@@ -150,10 +152,11 @@ struct KeyspaceCommand: AsyncParsableCommand {
                 Replica(
                     member: hexadecimal($0.memberID), name: $0.memberName, zone: $0.zone,
                     state: "\($0.state)",
-                    reachable: $0.reachable, clientUrls: $0.clientUrls)
+                    reachable: $0.reachable, clientUrls: $0.clientUrls,
+                    quarantined: $0.quarantined ? true : nil)
             }
             let serving = state.replicas.filter { $0.state == .serving }
-            let running = serving.count(where: \.reachable)
+            let running = serving.count { $0.reachable && !$0.quarantined }
             status =
                 if state.deleting {
                     "deleting"
@@ -195,7 +198,8 @@ struct KeyspaceCommand: AsyncParsableCommand {
                 row.replicas.map {
                     (shards == nil ? [] : [row.name])
                         + [
-                            $0.member, printable($0.name), printable($0.zone), $0.state,
+                            $0.member, printable($0.name), printable($0.zone),
+                            $0.quarantined == true ? "quarantined" : $0.state,
                             $0.reachable ? "yes" : "no",
                         ]
                 }

@@ -38,7 +38,7 @@ struct MemberAddCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        try await connection.run { client in
+        try await connection.runOnCluster { client in
             let advice = zone == nil ? await Self.zoneAdvice(client) : nil
             let (id, members) = try await add(client)
             let options = JoinOptions.make(

@@ -21,7 +21,9 @@ struct MemberListCommand: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
 
     func run() async throws {
-        try await connection.run { client in try await MemberTable.read(client).print(output) }
+        try await connection.runOnCluster { client in
+            try await MemberTable.read(client).print(output)
+        }
     }
 }
 
@@ -37,7 +39,7 @@ struct MemberRemoveCommand: AsyncParsableCommand {
     var id: MemberID
 
     func run() async throws {
-        try await connection.run { client in
+        try await connection.runOnCluster { client in
             _ = try await client.removeMember(id.value)
             try output.print(
                 columns: [], rows: [["OK", "member \(hexadecimal(id.value)) removed"]],
@@ -59,7 +61,7 @@ struct MemberUpdateCommand: AsyncParsableCommand {
     var id: MemberID
 
     func run() async throws {
-        try await connection.run { client in
+        try await connection.runOnCluster { client in
             _ = try await client.updateMember(
                 id.value, peerURLs: peerUrls.split(separator: ",").map(String.init))
             try output.print(
@@ -81,7 +83,7 @@ struct MemberPromoteCommand: AsyncParsableCommand {
     var id: MemberID
 
     func run() async throws {
-        try await connection.run { client in
+        try await connection.runOnCluster { client in
             _ = try await client.promoteMember(id.value)
             try output.print(
                 columns: [], rows: [["OK", "member \(hexadecimal(id.value)) votes"]],

@@ -10,7 +10,8 @@ struct MemberDrainCommand: AsyncParsableCommand {
             "Moves leadership and load-balanced clients off a member, so that it can be stopped.",
         discussion: """
             A drained member still votes and serves requests, but its /readyz fails. The drain lasts across \
-            restarts, until --undo. It is refused unless the other voters could commit writes by themselves.
+            restarts, until --undo. It is refused unless the other voters could commit writes by themselves, \
+            or if a created keyspace needs a replica there that cannot move. It waits for such replicas to move.
             """)
 
     @OptionGroup var connection: ConnectionOptions
@@ -20,7 +21,7 @@ struct MemberDrainCommand: AsyncParsableCommand {
     var member: String
 
     func run() async throws {
-        try await connection.run { client in
+        try await connection.runOnCluster { client in
             let member = try await client.requireMemberStates().member(member)
             try await drain.run(on: [member], client, output)
         }
@@ -41,7 +42,7 @@ struct ZoneEvacuateCommand: AsyncParsableCommand {
     var zone: String
 
     func run() async throws {
-        try await connection.run { client in
+        try await connection.runOnCluster { client in
             let all = try await client.requireMemberStates().staying
             let members = all.filter { !zone.isEmpty && $0.zone == zone }
             guard !members.isEmpty else {
@@ -67,6 +68,40 @@ struct DrainOptions: ParsableArguments {
         var drained: Bool
         var members: [String]
         var steps: [String]
+        /// The keyspaces and shards with a replica that cannot move off the members.
+        var staying: [String]
+    }
+
+    private static let pollInterval: Duration = .milliseconds(250)
+
+    /// Until no keyspace needs the members for its majority.
+    private func awaitMoves(
+        off ids: [UInt64], from start: Spine_V1_MembersResponse, _ client: SpineClient
+    )
+        async throws -> Spine_V1_MembersResponse
+    {
+        var (states, announced) = (start, Set<String>())
+        while true {
+            let members = states.members.filter { ids.contains($0.id) }
+            if let member = members.first(where: { !$0.drained }) {
+                throw refusal("the drain of \(member.label) was undone meanwhile")
+            }
+            let needed = members.flatMap(\.remaining).filter(\.neededForMajority)
+            if needed.isEmpty { return states }
+            for replica in needed {
+                let name = escaped(replica.keyspace)
+                guard replica.obstacle.isEmpty else {
+                    throw refusal(
+                        "do not stop \(members.labels): the drain is in force, but keyspace \(name) needs its replica "
+                            + "there, which cannot move: \(escaped(replica.obstacle))")
+                }
+                if announced.insert(name).inserted {
+                    complain("waiting for the replica of keyspace \(name) to move")
+                }
+            }
+            try await Task.sleep(for: Self.pollInterval)
+            states = try await client.requireMemberStates()
+        }
     }
 
     func run(on members: [Spine_V1_MemberState], _ client: SpineClient, _ output: OutputOptions)
@@ -74,7 +109,14 @@ struct DrainOptions: ParsableArguments {
     {
         var request = Spine_V1_ChangeMembersRequest.Drain()
         (request.ids, request.undo) = (members.map(\.id), undo)
-        let after = try await client.changeMembers(.drain(request), dryRun: mode.dryRun)
+        var after = try await client.changeMembers(.drain(request), dryRun: mode.dryRun)
+        if !undo, !mode.dryRun {
+            after = try await awaitMoves(off: request.ids, from: after, client)
+        }
+        let drained = after.members.filter { request.ids.contains($0.id) }
+        let staying = Set(
+            drained.flatMap(\.remaining).filter { !$0.obstacle.isEmpty }.map(\.keyspace)
+        ).sorted()
         var steps = members.flatMap { member -> [String] in
             if undo {
                 return [
@@ -87,6 +129,15 @@ struct DrainOptions: ParsableArguments {
             return [member.drained ? "\(member.label) is already drained" : "drain \(member.label)"]
                 + moves
         }
+        steps += drained.flatMap { member in
+            member.remaining.map { replica in
+                let subject = "the replica of keyspace \(escaped(replica.keyspace))"
+                return replica.obstacle.isEmpty
+                    ? "move \(subject) off \(member.label)"
+                        + (replica.neededForMajority ? "" : ", in the background")
+                    : "\(subject) stays on \(member.label): \(escaped(replica.obstacle))"
+            }
+        }
         if !undo {
             let voters = after.members.filter { $0.role == .voter }
             let serving = voters.filter { !$0.drained && $0.reachable }
@@ -95,10 +146,16 @@ struct DrainOptions: ParsableArguments {
                 "\(serving.labels) keep the quorum; with the drained members stopped, it survives "
                     + (spare > 0 ? "\(spare) more down" : "no further failure"))
         }
+        let heading =
+            staying.isEmpty || mode.dryRun
+            ? mode.heading
+            : [
+                "Drained, but some replicas cannot move. Their keyspaces lack them while the members are stopped."
+            ]
         try output.print(
-            columns: [], rows: [mode.heading] + steps.map { ["  " + $0] },
+            columns: [], rows: [heading] + steps.map { ["  " + $0] },
             json: Report(
                 dryRun: mode.dryRun, drained: !undo, members: members.map { hexadecimal($0.id) },
-                steps: steps))
+                steps: steps, staying: staying))
     }
 }

@@ -58,7 +58,7 @@ struct MemberReplaceCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        try await connection.run { client in
+        try await connection.runOnCluster { client in
             let before = try await client.requireMemberStates()
             let old = try before.member(member)
             let standby = try with.map(before.member)

@@ -10,19 +10,22 @@ struct MemberTable {
         var name: String
         /// `started`, `unstarted`, or `leaving`: a group still has it.
         var status: String
-        /// By keyspace: `voter`, `learner`, `catching up`, or `absent`.
+        /// By keyspace: `voter`, `learner`, `catching up`, `quarantined`, or `absent`.
         var groups: [String: String]
         var peers: [String]
         var clients: [String]
-        /// These four are absent unless they are set.
+        /// These five are absent unless they are set.
         var drained: Bool?
         var standby: Bool?
         var storage: Bool?
         var replaces: String?
+        /// The keyspaces and shards in which its replica is quarantined.
+        var quarantined: [String]?
 
         var statusText: String {
             let notes = [
-                drained.map { _ in "drained" }, standby.map { _ in "standby" },
+                quarantined.map { _ in "quarantined" }, drained.map { _ in "drained" },
+                standby.map { _ in "standby" },
                 storage.map { _ in "storage" },
                 replaces.map { "replaces \($0)" },
             ]
@@ -47,6 +50,10 @@ struct MemberTable {
             table.rows[i].standby = state.role == .standby ? true : nil
             table.rows[i].storage = state.role == .storage ? true : nil
             table.rows[i].replaces = state.replaces == 0 ? nil : hexadecimal(state.replaces)
+            table.rows[i].quarantined = state.quarantined.isEmpty ? nil : state.quarantined
+            for keyspace in keyspaces where state.quarantined.contains(keyspace) {
+                table.rows[i].groups[keyspace] = "quarantined"
+            }
         }
         return table
     }

@@ -10,6 +10,8 @@ struct MembersCommand: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
 
     func run() async throws {
-        try await connection.run { client in try await MemberTable.read(client).print(output) }
+        try await connection.runOnCluster { client in
+            try await MemberTable.read(client).print(output)
+        }
     }
 }

@@ -20,7 +20,7 @@ struct ShardCommand: AsyncParsableCommand {
         /// Prints the shards afterwards.
         func run(_ change: Spine_V1_ReshardRequest.OneOf_Change?, waits: Bool = false) async throws
         {
-            try await connection.run(keyspace: "default") { client in
+            try await connection.runOnCluster { client in
                 if let change {
                     var state = try await client.reshard(name, change)
                     let targets = state.targets.map(\.number)

@@ -26,7 +26,7 @@ struct Spinectl: AsyncParsableCommand {
         ])
 
     static func main() async {
-        await main(ArgumentOrder.verbFirst(Array(CommandLine.arguments.dropFirst())))
+        await main(ArgumentOrder.verbFirst(Array(CommandLine.arguments.dropFirst()), of: self))
     }
 }
 

@@ -48,7 +48,9 @@ struct UpgradeStatusCommand: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
 
     func run() async throws {
-        try await connection.run { try UpgradeCommand.print(try await $0.upgradeStatus(), output) }
+        try await connection.runOnCluster {
+            try UpgradeCommand.print(try await $0.upgradeStatus(), output)
+        }
     }
 }
 
@@ -62,7 +64,7 @@ struct UpgradeHoldCommand: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
 
     func run() async throws {
-        try await connection.run { client in
+        try await connection.runOnCluster { client in
             let status = try await client.holdUpgrade()
             try UpgradeCommand.print(status, output)
             if status.members.allSatisfy({ $0.supportedLevel ?? 0 <= status.level }) {
@@ -86,7 +88,7 @@ struct UpgradeFinalizeCommand: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
 
     func run() async throws {
-        try await connection.run {
+        try await connection.runOnCluster {
             try UpgradeCommand.print(try await $0.finalizeUpgrade(), output)
         }
     }

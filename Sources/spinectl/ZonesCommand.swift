@@ -23,7 +23,7 @@ struct ZonesShowCommand: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
 
     func run() async throws {
-        try await connection.run { client in
+        try await connection.runOnCluster { client in
             try ZoneTable(try await client.zones()).print(output)
         }
     }
@@ -44,7 +44,7 @@ struct ZonesRequireCommand: AsyncParsableCommand {
     var zones: ZoneCount
 
     func run() async throws {
-        try await connection.run { client in
+        try await connection.runOnCluster { client in
             try ZoneTable(try await client.requireZones(zones.value)).print(output)
         }
     }
@@ -69,7 +69,7 @@ struct ZonesPreferCommand: AsyncParsableCommand {
     }
 
     func run() async throws {
-        try await connection.run { client in
+        try await connection.runOnCluster { client in
             try ZoneTable(try await client.preferZone(none ? nil : zone)).print(output)
         }
     }
@@ -87,7 +87,7 @@ struct ZonesOverrideCommand: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
 
     func run() async throws {
-        try await connection.run { client in
+        try await connection.runOnCluster { client in
             try ZoneTable(try await client.overrideZoneRule(true)).print(output)
         }
     }
@@ -102,7 +102,7 @@ struct ZonesRestoreCommand: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
 
     func run() async throws {
-        try await connection.run { client in
+        try await connection.runOnCluster { client in
             try ZoneTable(try await client.overrideZoneRule(false)).print(output)
         }
     }
