@@ -46,6 +46,7 @@ soak-model       test  first   Tests/Durability/soak_model_test.py
 soak             test  second  Cluster/soak/__main__.py --seed 1 --steps 4 --restores 1
 up               full  first   Tests/Clients/up_test.py
 flags            full  first   Tests/Clients/flags_test.py
+options          full  first   Tests/Clients/options_test.py
 config-file      full  first   Tests/Clients/config_file_test.py
 listeners        full  first   Tests/Clients/listeners_test.py
 service          full  first   Tests/Clients/service_test.py
@@ -95,6 +96,7 @@ fhir-bases       full  first   Tests/Keyspaces/fhir_bases_test.py
 scaling          full  second  Tests/Keyspaces/scaling_test.py
 capacity         full  second  Tests/Keyspaces/capacity_test.py
 shards           full  first   Tests/Keyspaces/shards_test.py
+outages          full  second  Tests/Keyspaces/outages_test.py
 shard-backups    full  second  Tests/Recovery/shards_test.py
 mirror           full  first   Tests/Keyspaces/mirror_test.py
 maintenance      full  second  Tests/Operations/maintenance_test.py

@@ -152,7 +152,7 @@ def explorer(checks, browser, node, versions):
             assert browser.script(INJECTED) == 0
 
 
-def losses(checks, browser, cluster):
+def losses(checks, browser, cluster, binaries):
     first, second, third = cluster.nodes
     with checks.check("a lost member is shown as lost, falls behind, and catches up"):
         browser.open(first)
@@ -165,6 +165,19 @@ def losses(checks, browser, cluster):
         processes.wait_until("its lag", lambda: int(browser.wait(".member", "n3").split("Lag, default ")[1].split()[0]) >= 30, 60)
         cluster.start([third])
         browser.wait(".member", "n3", "Up", "Lag, default 0")
+    with checks.check("a keyspace without a majority is shown by a member that has no replica of it"):
+        ctl = backups.Spinectl(binaries)
+        name = ctl.json("keyspace", "create", "notes", "--replicas", 1, *endpoints(cluster))["replicas"][0]["name"]
+        browser.open(next(node for node in (first, third) if node.name != name))
+        browser.wait("#keyspaces tr", "notes", "No replica here")
+        cluster.kill([node for node in cluster.nodes if node.name == name])
+        browser.wait("#banner", "No majority in notes", name)
+        browser.wait("#overview", "Keyspace unavailable")
+        cluster.start()
+        cluster.wait_serving()
+        ctl.ok("keyspace", "delete", "notes", "--confirm", "notes", *endpoints(cluster))
+        browser.open(first)
+        browser.wait("#overview", "Healthy")
     with checks.check("a member without a quorum says so, and links to the others"):
         cluster.kill([second, third])
         browser.wait("#banner", "n1 has no quorum", "1 of 3 voters", NAME)
@@ -244,7 +257,7 @@ def run(checks, folder, binaries):
     try:
         overview(checks, browser, cluster, binaries)
         explorer(checks, browser, node, versions)
-        losses(checks, browser, cluster)
+        losses(checks, browser, cluster, binaries)
         logins(checks, browser, cluster, binaries)
         # Chromium logs each failed request itself, and those were provoked.
         errors = [message for message in browser.errors() if "Failed to load resource" not in message]

@@ -1,6 +1,7 @@
 """Faults of members, zones, disks and clocks, each followed through the runbook."""
 
 import itertools
+import json
 import shutil
 import signal
 import struct
@@ -130,6 +131,16 @@ def quarantine(on_call):
         (victim.folder / "copy").rename(victim.data)
         cluster.start([victim])
         on_call.follow("SpineReplicaQuarantined", f"{leader.name} +{leader.name}", instance=victim.endpoint)
+
+
+def lost_keyspace(on_call):
+    with on_call.watching(LocalCluster(on_call.folder / "keyspace", on_call.binaries / "spined")) as cluster:
+        on_call.ctl("keyspace", "create", "notes", "--replicas", 1)
+        name = json.loads(on_call.ctl("keyspace", "describe", "notes", "-o", "json"))["replicas"][0]["name"]
+        cluster.kill([node for node in cluster.nodes if node.name == name])
+        on_call.follow("SpineKeyspaceUnavailable", rf"(?s){name} +z\d +serving +no.*is unavailable", variables={"KEYSPACE": "notes"}, keyspace="notes")
+        cluster.start()
+        on_call.prometheus.wait_cleared("SpineKeyspaceUnavailable")
 
 
 def drain_and_autopilot(on_call):

@@ -69,6 +69,11 @@ CASES = [
     critical("SpineNoLeader", 0, 2, ['etcd_server_has_leader{keyspace="fhir"} 0x30', 'etcd_server_has_leader{keyspace="system"} 1x30'],
              ['etcd_server_has_leader{keyspace="fhir"} 0x30', 'etcd_server_has_leader{keyspace="fhir",instance="2"} 1x30',
               'etcd_server_has_leader{job="etcd"} 0x30'], FHIR),
+    # One member that is cut off reaches no replica.
+    critical("SpineKeyspaceUnavailable", 0, 2,
+             ['spine_keyspace_has_majority{keyspace="people.2"} 0x30', 'spine_keyspace_has_majority{keyspace="people.3"} 1x30'],
+             ['spine_keyspace_has_majority{keyspace="people.2"} 0x30', 'spine_keyspace_has_majority{keyspace="people.2",instance="2"} 1x30'],
+             {"keyspace": "people.2"}),
     # A new member's term starts at 0.
     Case("SpineFrequentElections", 6, 10, ['spine_raft_term{keyspace="fhir"} 50+1x30'],
          ['spine_raft_term{keyspace="fhir"} 50+1x5 55x30', 'spine_raft_term{keyspace="fhir",instance="2"} 0 0 55x30'], FHIR),

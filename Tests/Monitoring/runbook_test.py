@@ -24,7 +24,7 @@ def no_targets(on_call):
 
 SCENARIOS = [
     no_targets, cluster_faults.members, cluster_faults.disks_and_clocks, cluster_faults.corruption,
-    cluster_faults.quarantine, cluster_faults.drain_and_autopilot,
+    cluster_faults.quarantine, cluster_faults.lost_keyspace, cluster_faults.drain_and_autopilot,
     service_faults.backups_and_security, service_faults.certificates, service_faults.quota_and_upgrade,
     service_faults.full_disk, service_faults.fhir_clients,
 ]

@@ -74,6 +74,8 @@ def check_rebuilds(checks, cluster):
         cluster.kill([second])
         cluster.start([third])
         eventually("the refusal", lambda: "cannot replace a member yet" in log(first))
+        eventually("the quarantine in the list", lambda: "quarantined" in cluster.listed()[third.name]["groups"].values())
+        assert "started, quarantined" in cluster.spinectl("member", "list").stdout
         assert get(third, "/readyz")[0] == 503 and f"member {old}\n" in (third.data / "identity").read_text()
         cluster.start([second])
         wait_rebuilt(cluster, third, old)
@@ -100,7 +102,8 @@ def check_rebuilds(checks, cluster):
         cluster.flags.append("--no-self-rebuild")
         cluster.start([second])
         assert second.process.wait(60) == 1 and f"spinectl member replace {old}" in log(second), log(second)
-        assert cluster.listed()[second.name]["id"] == old
+        listed = cluster.listed()[second.name]
+        assert listed["id"] == old and "quarantined" in listed["groups"].values(), listed
     with checks.check("a member that an operator has replaced does not delete its data"):
         cluster.flags.remove("--no-self-rebuild")
         cluster.spinectl("member", "replace", second.name)

@@ -1,0 +1,271 @@
+"""A paused member, and keyspaces and shards without a majority: who is affected, and who says so (docs/operations/keyspaces.md)."""
+
+import json
+import queue
+import signal
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import grpc
+import support
+from support import Watch, eventually, failure
+
+# isort: split
+from lib import auth, fhir, processes, records
+
+PLAIN, WIDE, BASE, PEOPLE = "rx", "wide", "fhir-eps", "people"
+FIRST, LAST = b"a/1", b"x/1"
+# A forwarding connection that has been idle for longer is checked before a call is sent on it.
+IDLE_SECONDS = 1
+
+
+def wait_stable(site):
+    """Until the planner has had several turns without starting a move."""
+    def is_stable():
+        before = site.wait_placed("the replicas")
+        time.sleep(4)
+        return before == site.placements()
+
+    eventually("a stable placement", is_stable)
+
+
+def shard_names(site, keyspace):
+    return [f"{keyspace}.{shard['number']}" for shard in site.json("shard", "list", keyspace)["shards"]]
+
+
+def set_up(site):
+    """Zones z1 and z2 have a storage member each, so two members lack any keyspace of three replicas."""
+    site.start()
+    site.wait_serving()
+    eventually("cluster level 2", lambda: site.run("keyspace", "create", PEOPLE, "--sharded", "--replicas", 1).returncode == 0)
+    for zone in ("z1", "z2"):
+        site.add_storage(zone)
+    site.wait_serving()
+    for key in ("h", "p"):
+        site.ok("shard", "split", PEOPLE, "--at", key)
+    for words in ([PLAIN], [BASE], [WIDE, "--sharded"]):
+        site.ok("keyspace", "create", *words)
+    eventually("the old shards' deletion", lambda: len(site.placements()) == 6)
+    wait_stable(site)
+
+
+def route(site, group):
+    """A member without a replica, and the member in its zone to which it forwards."""
+    holders, others = site.split(group)
+    return others[0], next(node for node in holders if node.zone == others[0].zone)
+
+
+@contextmanager
+def paused(site, node):
+    processes.suspend(node.pid)
+    began = time.monotonic()
+    try:
+        yield
+        print(f"        served {time.monotonic() - began:.1f} s after the pause", flush=True)
+    finally:
+        node.process.send_signal(signal.SIGCONT)
+        site.wait_serving()
+        site.wait_placed("the member's return")
+
+
+def together(*calls):
+    with ThreadPoolExecutor(len(calls)) as pool:
+        return [future.result() for future in [pool.submit(call) for call in calls]]
+
+
+def paused_for_records(checks, site, keyspace, group):
+    entry, target = route(site, group)
+    client = site.connect(entry, keyspace)
+    with checks.check(f"{keyspace}: reads, writes and new streams pass a paused member"):
+        revision = client.put(b"k", b"1", timeout=30)["header"]["revision"]
+        old = Watch(client, b"new")
+        time.sleep(IDLE_SECONDS)
+
+        def piped():
+            pipeline = client.pipeline()
+            pipeline.send({1: {"write": {"writes": [records.put(b"piped", b"1")]}}})
+            return pipeline.results(1)[1]["error"] or pipeline.end()
+
+        with paused(site, target):
+            found, _, error, events, changes = together(
+                lambda: client.get(b"k", timeout=30), lambda: client.put(b"new", b"1", timeout=30), piped,
+                lambda: Watch(client, b"k", start_revision=revision).events(1),
+                lambda: next(part["changes"] for part in client.feed(key=b"k", from_revision=revision) if part["changes"]))
+            assert (found["kvs"][0]["value"], events[0]["kv"]["value"], changes[0]["key"]) == (b"1", b"1", b"k") and not error
+            if keyspace == WIDE:
+                assert old.events(1)[0]["kv"]["key"] == b"new"
+            else:
+                assert old.end().startswith("UNAVAILABLE")
+        assert [client.get(key, timeout=30)["kvs"][0]["version"] for key in (b"new", b"piped")] == [1, 1]
+    with checks.check(f"{keyspace}: a read that the paused member has received is repeated, and a write is not"):
+        def put():
+            try:
+                return bool(client.put(b"once", b"1", timeout=30))
+            except grpc.RpcError as error:
+                assert error.code() == grpc.StatusCode.UNAVAILABLE and "no leader" not in error.details(), error
+                return False
+
+        client.get(b"k", timeout=30)
+        with paused(site, target):
+            found, is_acknowledged = together(lambda: client.get(b"k", timeout=30), put)
+            assert found["count"] == 1
+        site.connect(target, keyspace).put(b"after", b"1", timeout=30)
+        assert [kv["version"] for kv in client.get(b"once", timeout=30)["kvs"]] in ([[1]] if is_acknowledged else [[], [1]])
+
+
+def paused_for_fhir(checks, site):
+    entry, target = route(site, BASE)
+
+    def server():
+        return fhir.Server(f"{entry.fhir.removesuffix('/fhir')}/{BASE}")
+
+    patient = {"resourceType": "Patient", "id": "p"}
+    with checks.check("FHIR reads, creates and deletes pass a paused member, and each is applied once"):
+        for name in "pq":
+            eventually("the base", lambda name=name: server().put(f"Patient/{name}", patient | {"id": name}).status == 201)
+        time.sleep(IDLE_SECONDS)
+        with paused(site, target):
+            responses = together(lambda: server().get("Patient/p"), lambda: server().post("Patient", patient),
+                                 lambda: server().request("DELETE", "Patient/q"))
+            assert [response.status // 100 for response in responses] == [2, 2, 2], responses
+        assert len(json.loads(server().get("Patient").body)["entry"]) == 2
+
+
+def sample(site, node, name, keyspace):
+    lines = site.get(f"{node.client}/metrics", 30).decode()
+    prefix = f'{name}{{keyspace="{keyspace}"}} '
+    return next(int(line.removeprefix(prefix)) for line in lines.splitlines() if line.startswith(prefix))
+
+
+def keyspace_findings(site, node):
+    report = json.loads(site.run("doctor", "--skip", support.DOCTOR_SKIPS, "-o", "json", at=node).stdout)
+    return [(finding["severity"], finding["summary"]) for finding in report["findings"] if finding["check"] == "keyspaces"]
+
+
+def lost_majority(checks, site):
+    groups = [PLAIN, BASE, *shard_names(site, WIDE)]
+    group = next(name for name in groups if any(node not in site.voters for node in site.split(name)[0]))
+    holders, others = site.split(group)
+    storage = next(node for node in holders if node not in site.voters)
+    second, survivor = (node for node in holders if node is not storage)
+    with checks.check("a drain is refused if a degraded keyspace needs the member"):
+        site.kill([storage])
+        eventually("the loss", lambda: sample(site, site.voters[0], "spine_keyspace_replicas_running", group) == 2)
+        for more in ([], ["--dry-run"]):
+            site.refuses("member", "drain", second.name, *more, saying="would lose its majority")
+        assert "drained" not in site.ok("member", "list")
+    with checks.check("metrics, the console and doctor show a lost majority, at members with and without a replica"):
+        site.kill([second])
+        for node in (survivor, others[0]):
+            eventually("the metric", lambda node=node: sample(site, node, "spine_keyspace_has_majority", group) == 0)
+            shown = json.loads(site.get(f"{node.client}/console/api/cluster", 30))["placements"]
+            assert [(one["hasMajority"], len(one["missing"])) for one in shown if one["name"] == group] == [(False, 2)], shown
+        missing = ", ".join(sorted([storage.name, second.name]))
+        assert ("critical", f"keyspace {group} has no majority (1 of 3 replicas run; missing: {missing})") in keyspace_findings(site, others[0])
+    site.start([storage, second])
+    site.wait_serving()
+    site.wait_placed("the members' return")
+    with checks.check("the findings end when the members return"):
+        assert keyspace_findings(site, others[0]) == []
+
+
+def first_shard_down(checks, site):
+    users = auth.Users(site, site.server.parent)
+    users.add_role("clerk", 2, b"", PEOPLE)
+    users.add("clerk", "clerk")
+    users.add("stranger")
+    ctl = users.ctl("clerk")
+    site.spinectl = users.ctl("root")
+    shards = site.json("keyspace", "describe", PEOPLE)["shards"]
+    victim = next(node for node in site.nodes if node.name == shards[0]["replicas"][0]["name"])
+    healthy = next(key for key, shard in zip((b"m/1", LAST), shards[1:]) if shard["replicas"][0]["name"] != victim.name)
+    entry = next(node for node in site.voters if node is not victim)
+    client = users.client("clerk", site.nodes.index(entry), PEOPLE)
+    requests = queue.SimpleQueue()
+    stream = client.stream("Watch", iter(requests.get, None), 600)
+    for key in (FIRST, healthy):
+        requests.put({"create_request": {"key": key}})
+        assert next(stream)["created"]
+    earlier = client.open_session(600)["session"]
+    site.kill([victim])
+    site.wait_serving([node for node in site.nodes if node is not victim])
+
+    with checks.check("with the first shard down, spinectl and etcd calls reach the others"):
+        where = ["--keyspace", PEOPLE, *site.options(at=entry)]
+        ctl.ok("put", healthy.decode(), "1", *where)
+        assert ctl.ok("get", healthy.decode(), "--print-value-only", *where).stdout == "1\n"
+        ctl.ok("history", healthy.decode(), *where)
+        ctl.ok("retention", "show", *where)
+        assert client.get(healthy)["count"] == 1
+        assert len(site.json("shard", "list", PEOPLE, at=entry)["shards"]) == 3
+    with checks.check("sessions open, stay and close, and apply a token once"):
+        session, spare = (client.open_session(600)["session"] for _ in range(2))
+        write = [records.put(healthy, b"2")]
+        assert client.write(write, records.token(session, 1)) == client.write(write, records.token(session, 1))
+        assert [client.records("KeepSession", {"session": one})["seconds"] for one in (earlier, session)] == [600, 600]
+        client.records("CloseSession", {"session": spare})
+        assert failure(client.records, "KeepSession", {"session": spare})[0] == "NOT_FOUND"
+    with checks.check("a pipeline fails only the operations of the lost shard"):
+        pipeline = client.pipeline()
+        pipeline.send({1: {"get": {"key": FIRST}}, 2: {"write": {"writes": [records.put(FIRST, b"")]}}, 3: {"get": {"key": healthy}}})
+        results = pipeline.results(3)
+        assert [results[n]["error"]["code"] for n in (1, 2)] == [14, 14] and results[3]["get"]["record"]["value"] == b"2", results
+        assert pipeline.end() == []
+    with checks.check("old and new watches and feeds of the others deliver"):
+        seen = []
+        while len(seen) < 2:
+            seen += next(stream)["events"]
+        assert [event["kv"]["value"] for event in seen] == [b"1", b"2"]
+        revision = seen[0]["kv"]["mod_revision"]
+        assert len(Watch(client, healthy, start_revision=revision).events(2)) == 2
+        assert next(part["changes"] for part in client.feed(key=healthy, from_revision=revision) if part["changes"])[0]["key"] == healthy
+        assert Watch(client, FIRST).end() == "etcdserver: no leader"
+    with checks.check("callers are still checked, and what needs every shard names the lost one"):
+        stranger = users.client("stranger", site.nodes.index(entry), PEOPLE)
+        for call in (stranger.open_session, lambda: next(stranger.feed()), lambda: stranger.delete(b"a", range_end=b"z"),
+                     lambda: stranger.pipeline().results(1), lambda: Watch(stranger, healthy)):
+            assert failure(call)[0] == "PERMISSION_DENIED"
+        assert failure(client.delete, b"a", range_end=b"z")[0] == "FAILED_PRECONDITION"
+        site.refuses("retention", "set", "--all", "--keyspace", PEOPLE, saying=f"shard {shards[0]['name']} has no majority", at=entry)
+    with checks.check("the shard returns: its watch continues, and it refuses the tokens of a session that it missed"):
+        site.start([victim])
+        site.wait_serving()
+        site.ok("put", FIRST.decode(), "back", "--keyspace", PEOPLE)
+        response = next(stream)
+        assert (response["watch_id"], response["events"][0]["kv"]["value"]) == (0, b"back"), response
+        assert failure(client.write, [records.put(FIRST, b"")], records.token(session, 2))[0] == "ABORTED"
+        client.write([records.put(FIRST, b"")], records.token(earlier, 1))
+    requests.put(None)
+
+
+def drains(checks, site):
+    with checks.check("a drain names the replicas that stay, and returns once an only replica has moved"):
+        # Nothing else is in its zone.
+        node = next(node for node in site.voters if node.zone == "z3")
+        site.wait_placed("the replicas")
+        said = site.ok("member", "drain", node.name)
+        assert not said.startswith("OK") and f"keyspace {PLAIN} stays on {node.name}" in said and "its zone" in said, said
+        assert site.json("member", "drain", node.name)["staying"] == sorted([BASE, PLAIN, *shard_names(site, WIDE)])
+        site.ok("member", "drain", node.name, "--undo")
+        group = shard_names(site, PEOPLE)[0]
+        site.wait_placed("the replicas")
+        node = site.split(group)[0][0]
+        site.ok("member", "drain", node.name)
+        assert site.placements()[group].get(node.name, {}).get("state") != support.SERVING
+        site.ok("member", "drain", node.name, "--undo")
+
+
+def run(checks, site):
+    set_up(site)
+    paused_for_records(checks, site, PLAIN, PLAIN)
+    paused_for_records(checks, site, WIDE, shard_names(site, WIDE)[0])
+    paused_for_fhir(checks, site)
+    lost_majority(checks, site)
+    drains(checks, site)
+    wait_stable(site)
+    first_shard_down(checks, site)
+
+
+if __name__ == "__main__":
+    support.main("Outages", run)
