@@ -50,6 +50,15 @@ groups:
           summary: "{{ $labels.cluster }}: keyspace {{ $labels.keyspace }} has no leader"
           runbook_url: docs/operations/alerts.md#spinenoleader
 
+      # The followers of an idle group keep naming a lost leader, and a keyspace may have no running replica at all.
+      - alert: SpineKeyspaceUnavailable
+        expr: max by (cluster, keyspace) (spine_keyspace_has_majority{job="spined"}) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.cluster }}: keyspace {{ $labels.keyspace }} has lost the majority of its replicas"
+          runbook_url: docs/operations/alerts.md#spinekeyspaceunavailable
+
       # A rolling restart causes up to one election for each member.
       - alert: SpineFrequentElections
         expr: |
