@@ -16,7 +16,9 @@ from lib import processes
 from lib.checks import Checks
 from lib.cluster import ClusterError
 
+from soak.administration import ADMINISTRATION
 from soak.connections import Unexpected
+from soak.faults import FAULTS
 from soak.scenario import Limits, Scenario
 from soak.waiting import Failure
 from soak.world import World
@@ -39,6 +41,8 @@ def parse_arguments() -> argparse.Namespace:
     length.add_argument("--seconds", type=positive, default=60, help="begin no step after this time (default: 60)")
     length.add_argument("--steps", type=positive, help="take exactly this many steps, each an administrative action with a fault")
     parser.add_argument("--restores", type=positive, default=3, help="restores to random times, besides --latest (default: 3)")
+    parser.add_argument("--only", action="append", default=[], choices=[action.__name__ for action in (*ADMINISTRATION, *FAULTS)],
+                        help="use only this administrative action, or this fault; repeatable")
     parser.add_argument("--dir", type=Path, help="where each seed gets a directory, which stays if it fails (default: $TMPDIR)")
     return parser.parse_args()
 
@@ -62,7 +66,7 @@ def run_seed(checks: Checks, arguments: argparse.Namespace, seed: int) -> None:
     world = World(folder, arguments.bin.resolve(), seed)
     if reason := world.deployment.no_power_loss:
         checks.skip("power loss, for which kill -9 stands in", reason)
-    scenario = Scenario(world, seed, Limits(arguments.seconds, arguments.steps, arguments.restores))
+    scenario = Scenario(world, seed, Limits(arguments.seconds, arguments.steps, arguments.restores, arguments.only))
     try:
         scenario.run()
     except (Failure, Unexpected, ClusterError) as error:
@@ -78,7 +82,8 @@ def run_seed(checks: Checks, arguments: argparse.Namespace, seed: int) -> None:
     keep_histories(world)
     checks.fail(f"seed {seed}", "\n".join([
         *list(dict.fromkeys(world.problems))[:PROBLEMS_SHOWN], f"logs and data: {folder}",
-        f"repeat with: Cluster/run soak --seed {seed} --steps {max(1, scenario.steps)} --restores {arguments.restores}"]))
+        f"repeat with: Cluster/run soak --seed {seed} --steps {max(1, scenario.steps)} --restores {arguments.restores}"
+        + "".join(f" --only {name}" for name in arguments.only)]))
 
 
 def main() -> None:

@@ -11,6 +11,7 @@ from .apis import stored_key
 from .client import PARTITIONS
 from .connections import TRANSIENT, Unavailable
 from .model import History, Revert, format_time, now, parse_time
+from .timing import POLL_SECONDS, REQUEST_SECONDS
 from .waiting import Failure, eventually, require
 from .workload import Workload
 from .world import BASE, PLAIN, SHARDED, World
@@ -83,11 +84,11 @@ def _reshard(world: World, key: str, is_boundary: bool) -> None:
             world.ctl("shard", "merge", SHARDED, "--shard", shards[max(first for first in shards if first < key)])
 
     world.log(f"  {'splitting' if is_boundary else 'merging'} {SHARDED} at {key}")
-    eventually(f"the {'split' if is_boundary else 'merge'} at {key}", attempt, pause=1)
+    eventually(f"the {'split' if is_boundary else 'merge'} at {key}", attempt, pause=POLL_SECONDS)
 
 
 def split(world: World, chance: Random) -> None:
-    shards = eventually("the shards", lambda: _boundaries(world), pause=1)
+    shards = eventually("the shards", lambda: _boundaries(world), pause=POLL_SECONDS)
     free = [key for partition in PARTITIONS[1:] if (key := f"{partition}/") not in shards]
     if not free:
         return merge(world, chance)
@@ -95,7 +96,7 @@ def split(world: World, chance: Random) -> None:
 
 
 def merge(world: World, chance: Random) -> None:
-    while not (inner := sorted(eventually("the shards", lambda: _boundaries(world), pause=1))[1:]):
+    while not (inner := sorted(eventually("the shards", lambda: _boundaries(world), pause=POLL_SECONDS))[1:]):
         split(world, chance)
     _reshard(world, chance.choice(inner), is_boundary=False)
 
@@ -108,11 +109,11 @@ def drain(world: World, chance: Random) -> None:
         return {node.name: [keyspace for member, keyspace in replicas if member == node.name] for node in pair}
 
     pair = [node for node in world.deployment.nodes if node.zone == world.deployment.storage.zone]
-    held = eventually("the placements", holdings, pause=1)
+    held = eventually("the placements", holdings, pause=POLL_SECONDS)
     name = chance.choice([member for member in held if held[member]])
     world.log(f"  draining {name}, which holds {', '.join(held[name])}")
     world.insist("member", "drain", name)
-    eventually(f"the moves from {name}", lambda: require(not (left := holdings()[name]), f"it still holds {left}"), pause=1)
+    eventually(f"the moves from {name}", lambda: require(not (left := holdings()[name]), f"it still holds {left}"), pause=POLL_SECONDS)
     world.is_calm.wait()
     world.insist("member", "drain", name, "--undo")
 
@@ -133,7 +134,7 @@ def revert(world: World, chance: Random) -> None:
         time.sleep(REVERTED_SECONDS)
         end = now()
         world.await_archive(end)
-        eventually(f"the revert of {name}", lambda: undo(start, end), pause=1)
+        eventually(f"the revert of {name}", lambda: undo(start, end), pause=POLL_SECONDS)
 
     def undo(start: int, end: int) -> None:
         try:
@@ -156,7 +157,7 @@ def compact_and_back_up(world: World, chance: Random) -> None:
     def compact() -> None:
         node = workload.member()
         try:
-            world.root_connections.client(node, workload.history.name).call("Compact", {"revision": revision})
+            world.root_connections.client(node, workload.history.name).call("Compact", {"revision": revision}, REQUEST_SECONDS)
         except grpc.RpcError as error:
             if error.code() != grpc.StatusCode.OUT_OF_RANGE:  # Otherwise an earlier attempt has succeeded.
                 raise world.root_connections.classify(node, error) from None

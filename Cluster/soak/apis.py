@@ -10,8 +10,8 @@ from lib.cluster import Node
 
 from .connections import Connections, Unavailable, Unexpected
 from .model import Version, Write, partition_of
+from .timing import REQUEST_SECONDS
 
-REQUEST_SECONDS = 4
 IDENTIFIER_SYSTEM = "urn:soak:partition"
 
 

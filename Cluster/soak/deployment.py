@@ -5,6 +5,7 @@ import shlex
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from random import Random
 
@@ -12,13 +13,17 @@ from lib.backups import Spinectl
 from lib.cluster import Node, free_base_port, http_get
 from lib.secured import SecuredCluster
 
+from .connections import Unavailable
+from .timing import ELECTION_MILLISECONDS, HEARTBEAT_MILLISECONDS, REQUEST_SECONDS
+from .waiting import Failure, eventually
+
 sys.path.append(str(Path(__file__).resolve().parents[2] / "Tests" / "Durability"))
 import lossyfs
 
 VOTERS = 3
 # A short log makes members that were away fetch snapshots. The clients log in only once.
 FLAGS = ["--disk-reserve-bytes", "0", "--log-bytes-kept", str(8 << 20), "--auth-token-ttl", "43200",
-         "--heartbeat-interval", "150", "--election-timeout", "1500"]
+         "--heartbeat-interval", str(HEARTBEAT_MILLISECONDS), "--election-timeout", str(ELECTION_MILLISECONDS)]
 
 
 class Deployment(SecuredCluster):
@@ -97,6 +102,19 @@ class Deployment(SecuredCluster):
             if disk.process is None and not self.no_power_loss:
                 disk.mount(self.chance.randrange(1 << 32))
         self.start(nodes)
+
+    def await_serving(self, nodes: list[Node]) -> None:
+        """Unlike `wait_serving`, this polls slowly enough for a busy machine."""
+        def serves(node: Node) -> None:
+            if not node.running():
+                raise Failure(f"{node.name} has exited:\n{node.log_tail(15)}")
+            try:
+                self.get(f"{node.client}/health", REQUEST_SECONDS)
+            except OSError as error:
+                raise Unavailable(str(error)) from None
+
+        for node in nodes:
+            eventually(f"the health of {node.name}", partial(serves, node))
 
     def add_storage_member(self) -> None:
         node = self.storage

@@ -12,11 +12,12 @@ from random import Random
 from lib import processes
 from lib.cluster import Node
 
-from .waiting import PATIENCE_SECONDS, eventually, require
+from .waiting import Failure, eventually, require
 from .world import World
 
 AT_FDCWD, RENAME_EXCHANGE = -100, 2
 SET_ASIDE = "it is set aside"
+EXITS_TO_REBUILD = "The next start takes the state from the other members"
 
 
 @contextmanager
@@ -25,7 +26,7 @@ def _outage(world: World, nodes: list[Node]) -> Iterator[None]:
     world.deployment.faulty = {node.name for node in nodes}
     yield
     world.deployment.boot(nodes)
-    world.deployment.wait_serving(nodes)
+    world.deployment.await_serving(nodes)
     world.deployment.faulty = set()
 
 
@@ -70,8 +71,12 @@ def damage_table(world: World, chance: Random) -> None:
         return (node.folder / "log").read_text(errors="replace").count(SET_ASIDE)
 
     def is_rebuilding() -> None:
-        deployment.boot([node])
-        require(rebuilds() > before, "it has not set its state aside")
+        if not node.running():
+            if EXITS_TO_REBUILD not in node.log_tail(10):
+                raise Failure(f"{node.name} exited without reporting the damage:\n{node.log_tail(15)}")
+            deployment.boot([node])
+        # The table may go unread with an erased or replaced replica.
+        require(rebuilds() > before or not table.exists(), "it has not set its state aside")
 
     deployment = world.deployment
     node = chance.choice(deployment.nodes)
@@ -79,13 +84,13 @@ def damage_table(world: World, chance: Random) -> None:
         deployment.stop([node])
         before = rebuilds()
         table = max((node.data / "state").glob("*.sst"), key=lambda path: path.stat().st_size)
-        _flip_bits(table, chance)
+        _flip_bit(table, chance)
         with deployment.scrubbing():
-            eventually(f"the detection of the damage to {table}", is_rebuilding)
-        deployment.wait_serving([node], PATIENCE_SECONDS)
+            deployment.boot([node])
+        eventually(f"the detection of the damage to {table}", is_rebuilding)
 
 
-def _flip_bits(table: Path, chance: Random) -> None:
+def _flip_bit(table: Path, chance: Random) -> None:
     """In the first half of the table, which holds rows. An encrypted file starts with a header of 4 KiB."""
     with open(table, "r+b", buffering=0) as file:
         place = 4096 + int(chance.random() * (table.stat().st_size - 4096) / 2)

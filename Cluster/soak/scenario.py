@@ -11,6 +11,7 @@ from .check_history import check_histories
 from .faults import FAULTS
 from .model import NEVER, Outcome, now
 from .restoring import check_restores
+from .timing import POLL_SECONDS
 from .waiting import concurrently, eventually, in_background, require
 from .world import World
 
@@ -25,10 +26,13 @@ class Limits:
     seconds: float
     steps: int | None
     restores: int
+    # Names of actions. A table that has none of them is used in full.
+    only: list[str]
 
 
-def shuffled(actions: list[Action], chance: Random) -> Iterator[Action]:
+def shuffled(actions: list[Action], only: list[str], chance: Random) -> Iterator[Action]:
     """Every action comes once before any comes again."""
+    actions = [action for action in actions if action.__name__ in only] or actions
     while True:
         yield from chance.sample(actions, len(actions))
 
@@ -62,7 +66,8 @@ class Scenario:
 
     def _take_steps(self) -> None:
         world, deadline = self.world, time.monotonic() + self.limits.seconds
-        pairs = zip(shuffled(ADMINISTRATION, self._chance("administration")), shuffled(FAULTS, self._chance("faults")))
+        pairs = zip(shuffled(ADMINISTRATION, self.limits.only, self._chance("administration")),
+                    shuffled(FAULTS, self.limits.only, self._chance("faults")))
         for administer, fault in itertools.islice(pairs, self.limits.steps):
             if world.problems or (self.limits.steps is None and time.monotonic() > deadline):
                 return
@@ -90,7 +95,7 @@ class Scenario:
         world = self.world
         workloads = list(world.workloads.values())
         concurrently(*(workload.stop_clients for workload in workloads))
-        eventually("the placement of all keyspaces", is_placed, pause=1)
+        eventually("the placement of all keyspaces", is_placed, pause=POLL_SECONDS)
         concurrently(*(workload.read_everywhere for workload in workloads))
         concurrently(*(workload.catch_up for workload in workloads))
         last = now()

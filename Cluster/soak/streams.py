@@ -6,9 +6,7 @@ from typing import Any
 from .apis import is_fhir, model_key, model_value
 from .connections import Unexpected
 from .model import Change, History
-
-# A stream ends after this time, which also frees it from a paused member.
-STREAM_SECONDS = 5
+from .timing import STREAM_SECONDS
 
 
 class Feed:

@@ -7,17 +7,16 @@ from concurrent.futures import Future
 from typing import TypeVar
 
 from .connections import Unavailable
+from .timing import PATIENCE_SECONDS, RETRY_SECONDS
 
 Result = TypeVar("Result")
-# Long enough for a loaded machine: a cluster that needs more is stuck.
-PATIENCE_SECONDS = 90
 
 
 class Failure(Exception):
     """The cluster has broken a promise."""
 
 
-def eventually(what: str, attempt: Callable[[], Result], pause: float = 0.3) -> Result:
+def eventually(what: str, attempt: Callable[[], Result], pause: float = RETRY_SECONDS) -> Result:
     """Repeats `attempt` while it raises `Unavailable`."""
     deadline = time.monotonic() + PATIENCE_SECONDS
     while True:

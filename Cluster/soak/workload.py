@@ -16,11 +16,10 @@ from .connections import Connections, Unavailable, Unexpected
 from .deployment import Deployment
 from .model import NEVER, History, Write, now
 from .streams import Feed, Watch
+from .timing import PAUSE_SECONDS, REQUEST_SECONDS, RETRY_SECONDS
 from .waiting import eventually, in_background, require
 
 CLIENTS = 2
-# The mean time between the requests of a client.
-PAUSE_SECONDS = 0.6
 # The share of requests that may go to a stopped or paused member.
 BLIND_SHARE = 0.15
 
@@ -39,7 +38,7 @@ class Workload:
 
     @staticmethod
     def _compacted_through(client: Any) -> int:
-        retention = client.records("Retention", {})
+        retention = client.records("Retention", {}, REQUEST_SECONDS)
         return int(max(retention["history_floor"], retention["compact_revision"]))
 
     def client(self) -> Client:
@@ -74,14 +73,14 @@ class Workload:
     def _send(self, client: Client) -> None:
         """Slow responses slow the client down, so that it does not overload a busy machine."""
         took = 0.0
-        while not self.stops_clients.wait(client.chance.expovariate(1 / PAUSE_SECONDS) + min(3 * took, 3)):
+        while not self.stops_clients.wait(client.chance.expovariate(1 / PAUSE_SECONDS) + min(5 * took, REQUEST_SECONDS / 2)):
             began = time.monotonic()
             node = client.chance.choice(self.deployment.nodes) if client.chance.random() < BLIND_SHARE else self.member()
             self._tolerating_faults(partial(client.random_request, node))
             took = time.monotonic() - began
 
     def _follow(self, stream: Feed | Watch) -> None:
-        while not self.stops_streams.wait(0.2):
+        while not self.stops_streams.wait(RETRY_SECONDS):
             self._tolerating_faults(partial(self._call, self.member(), stream.follow))
 
     def write_everywhere(self) -> set[str | None]:

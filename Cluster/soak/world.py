@@ -13,13 +13,12 @@ from lib.backups import make_identity
 from .connections import Connections, Unavailable
 from .deployment import Deployment
 from .model import History, format_time, now, parse_time
-from .waiting import Failure, concurrently, eventually, require
+from .timing import ARCHIVE_SECONDS, COMMAND_SECONDS, POLL_SECONDS
+from .waiting import Failure, concurrently, eventually, in_background, require
 from .workload import Workload
 
 SHARDED, PLAIN, BASE = "people", "scripts", "fhir-eps"
 USER, ROLE = "service", "records"
-ARCHIVE_INTERVAL = "2s"
-COMMAND_SECONDS = 30
 
 
 class World:
@@ -53,38 +52,42 @@ class World:
         command = " ".join(map(str, words))
         result = self.deployment.ctl("root").run(*words, *self.deployment.connection, "--output", "json", "--timeout", COMMAND_SECONDS)
         self.log(f"spinectl {command}: {result.returncode} {result.stderr.strip()}", is_detail=True)
-        if result.returncode not in (0, 1, 2):
+        if result.returncode not in (0, 1, 2, 3):  # 2: `doctor` could not check; 3: the outcome is unknown
             raise Failure(f"spinectl {command} exited with {result.returncode}: {result.stderr[-2000:]}")
         require(result.returncode == 0, result.stderr.strip() or result.stdout)
         return json.loads(result.stdout or "null")
 
     def insist(self, *words: object) -> Any:
         """Repeats an idempotent command until it succeeds."""
-        return eventually(f"spinectl {' '.join(map(str, words))}", lambda: self.ctl(*words), pause=1)
+        return eventually(f"spinectl {' '.join(map(str, words))}", lambda: self.ctl(*words), pause=POLL_SECONDS)
 
     def set_up(self) -> None:
         deployment = self.deployment
         self.repository.parent.mkdir()
         deployment.boot(deployment.voters)
-        deployment.wait_serving()
+        deployment.await_serving(deployment.nodes)
         deployment.add_storage_member()
         deployment.enable_access_control({USER: [ROLE]}, self.auditing, two_person=False)
-        deployment.wait_serving()
+        deployment.await_serving(deployment.nodes)
         self.connections = Connections(deployment, USER)
         self.root_connections = Connections(deployment, "root")
-        concurrently(lambda: self.create(SHARDED, is_sharded=True), lambda: self.create(PLAIN), lambda: self.create(BASE))
-        for name in ("default", "fhir"):
-            self.start_workload(History(name))
+        created = [in_background(partial(self._create, name, name == SHARDED)) for name in (SHARDED, PLAIN, BASE)]
+        histories = [History("default"), History("fhir"), *(future.result() for future in created)]
         status = self.insist("backup", "enable", "--repository", self.repository, "--recipient", make_identity(self.identity),
-                             "--archive-interval", ARCHIVE_INTERVAL)
+                             "--archive-interval", f"{ARCHIVE_SECONDS}s")
         self.trust = ["--repository", self.repository, "--signer", status["signer"]]
+        for history in histories:
+            self._start_workload(history)
         self.heal()
         self.log(f"serving, with {deployment.storage.name} in {deployment.storage.zone} and auditing of {self.auditing}")
 
     def keyspaces(self) -> dict[str, Any]:
         return {row["name"]: row for row in self.ctl("keyspace", "list")}
 
-    def create(self, name: str, is_sharded: bool = False) -> None:
+    def create(self, name: str, is_sharded: bool) -> None:
+        self._start_workload(self._create(name, is_sharded))
+
+    def _create(self, name: str, is_sharded: bool) -> History:
         def attempt() -> None:
             try:
                 self.ctl("keyspace", "create", name, *(["--sharded", "--partition-segments", 1] if is_sharded else []))
@@ -94,15 +97,15 @@ class World:
                     raise
 
         sent = now()
-        eventually(f"the creation of {name}", attempt, pause=1)
+        eventually(f"the creation of {name}", attempt, pause=POLL_SECONDS)
         history = History(name, is_sharded, created=(sent, now()))
         # Both settings belong to the name, and outlive a deletion.
         if all(other.name != name for other in self.histories):
             self.insist("role", "grant-permission", ROLE, "readwrite", "", "--prefix", "--keyspace", name)
             self.insist("audit", "set", self.auditing, "--keyspace", name)
-        self.start_workload(history)
+        return history
 
-    def start_workload(self, history: History) -> None:
+    def _start_workload(self, history: History) -> None:
         self.histories.append(history)
         self.workloads[history.name] = Workload(self.deployment, self.connections, history, Random(self.chance.random()), self.report)
 
@@ -119,7 +122,7 @@ class World:
         workload.catch_up()
         history, sent = workload.history, now()
         history.deleted = (sent, history.deleted[1])
-        eventually(f"the deletion of {name}", attempt, pause=1)
+        eventually(f"the deletion of {name}", attempt, pause=POLL_SECONDS)
         history.deleted = (sent, now())
         workload.stop()
 
@@ -139,12 +142,12 @@ class World:
             status = self.ctl("backup", "status")
             require("alarm" not in status and "archived_through" in status and parse_time(status["archived_through"]) > moment, status)
 
-        eventually(f"the archive through {format_time(moment)}", attempt, pause=1)
+        eventually(f"the archive through {format_time(moment)}", attempt, pause=POLL_SECONDS)
 
     def heal(self) -> None:
         """Waits until every member serves, every keyspace accepts writes and the archive advances."""
         moment = now()
-        self.deployment.wait_serving()
+        self.deployment.await_serving(self.deployment.nodes)
         self.await_writes()
         self.await_archive(moment)
 
