@@ -77,6 +77,11 @@ resource "aws_s3_bucket_policy" "backup" {
     Statement = concat(
       [for statement in local.backup_policies.cluster.Statement : merge(statement, { Principal = local.member_roles })],
       [
+        for statement in local.backup_policies.recovery.Statement :
+        merge(statement, { Sid = "Readers${statement.Sid}", Principal = { AWS = var.backup_readers } })
+        if length(var.backup_readers) > 0
+      ],
+      [
         {
           Sid       = "OnlyTLS"
           Effect    = "Deny"

@@ -2,16 +2,32 @@
 
 locals {
   package_arns = [for key in keys(var.packages) : "${local.arn}:s3:::${var.package_bucket}/${key}"]
+
+  instance_trust = jsonencode({
+    Version   = "2012-10-17"
+    Statement = [{ Effect = "Allow", Action = "sts:AssumeRole", Principal = { Service = "ec2.amazonaws.com" } }]
+  })
+  # What every instance needs.
+  instance_statements = [
+    { Sid = "Packages", Effect = "Allow", Action = ["s3:GetObject"], Resource = local.package_arns },
+    {
+      # There is no SSH. These actions take no resource.
+      Sid    = "SessionManager"
+      Effect = "Allow"
+      Action = [
+        "ssm:UpdateInstanceInformation", "ssmmessages:CreateControlChannel", "ssmmessages:CreateDataChannel",
+        "ssmmessages:OpenControlChannel", "ssmmessages:OpenDataChannel",
+      ]
+      Resource = ["*"]
+    },
+  ]
 }
 
 resource "aws_iam_role" "member" {
   for_each = local.members
 
-  name = "${var.name}-${each.key}"
-  assume_role_policy = jsonencode({
-    Version   = "2012-10-17"
-    Statement = [{ Effect = "Allow", Action = "sts:AssumeRole", Principal = { Service = "ec2.amazonaws.com" } }]
-  })
+  name               = "${var.name}-${each.key}"
+  assume_role_policy = local.instance_trust
 }
 
 resource "aws_iam_instance_profile" "member" {
@@ -28,8 +44,7 @@ resource "aws_iam_role_policy" "member" {
   role = aws_iam_role.member[each.key].name
   policy = jsonencode({
     Version = "2012-10-17"
-    Statement = concat(local.backup_policies.cluster.Statement, [
-      { Sid = "Packages", Effect = "Allow", Action = ["s3:GetObject"], Resource = local.package_arns },
+    Statement = concat(local.backup_policies.cluster.Statement, local.instance_statements, [
       {
         Sid      = "OwnCertificates"
         Effect   = "Allow"
@@ -54,16 +69,6 @@ resource "aws_iam_role_policy" "member" {
         Action    = ["kms:Decrypt", "kms:GenerateDataKeyWithoutPlaintext"]
         Resource  = [aws_kms_key.this.arn]
         Condition = { StringEquals = { "kms:EncryptionContext:member" = "${var.name}-${each.key}" } }
-      },
-      {
-        # There is no SSH. These actions take no resource.
-        Sid    = "SessionManager"
-        Effect = "Allow"
-        Action = [
-          "ssm:UpdateInstanceInformation", "ssmmessages:CreateControlChannel", "ssmmessages:CreateDataChannel",
-          "ssmmessages:OpenControlChannel", "ssmmessages:OpenDataChannel",
-        ]
-        Resource = ["*"]
       },
     ])
   })

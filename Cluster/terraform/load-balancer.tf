@@ -8,7 +8,7 @@ resource "aws_lb" "this" {
   name                             = var.name
   load_balancer_type               = "network"
   internal                         = true
-  subnets                          = [for subnet in aws_subnet.member : subnet.id]
+  subnets                          = local.voter_subnets
   security_groups                  = [aws_security_group.balancer.id]
   enable_cross_zone_load_balancing = true
 
@@ -26,6 +26,12 @@ resource "aws_lb_target_group" "this" {
   port        = each.value
   # For the audit log and the limit on failed logins.
   preserve_client_ip = true
+
+  # A stopping member fails /readyz and goes on serving. By default its connections would be reset at that moment.
+  target_health_state {
+    enable_unhealthy_connection_termination = false
+    unhealthy_draining_interval             = 60
+  }
 
   health_check {
     protocol            = "HTTP"
@@ -53,7 +59,7 @@ resource "aws_lb_listener" "this" {
 }
 
 resource "aws_lb_target_group_attachment" "member" {
-  for_each = { for pair in setproduct(keys(local.listeners), keys(local.members)) : join(" ", pair) => pair }
+  for_each = { for pair in setproduct(keys(local.listeners), keys(local.voters)) : join(" ", pair) => pair }
 
   target_group_arn = aws_lb_target_group.this[each.value[0]].arn
   target_id        = local.members[each.value[1]].address

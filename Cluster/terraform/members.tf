@@ -8,7 +8,16 @@ resource "terraform_data" "fhir_handling" {
 }
 
 locals {
-  settings = merge({ log-format = "json", fhir-handling = terraform_data.fhir_handling.input }, var.settings)
+  settings = merge({
+    log-format    = "json"
+    fhir-handling = terraform_data.fhir_handling.input
+    # Two failed health checks take 10 s, and the load balancer needs some more to act on them.
+    shutdown-delay = "25s"
+  }, var.settings)
+
+  new_disks = var.new_disk == null ? [] : split(",", var.new_disk)
+  peers     = { for name, member in local.members : name => "${name}=https://${member.address}:2380" }
+  disks     = { for name in keys(local.members) : name => can(local.voters[name]) ? var.disk : coalesce(var.storage_disk, var.disk) }
 
   configuration = {
     for name, member in local.members : name => merge(local.settings, {
@@ -21,11 +30,11 @@ locals {
       listen-peer-urls            = "https://${member.address}:2380"
       advertise-client-urls       = "https://${member.address}:2379"
       initial-advertise-peer-urls = "https://${member.address}:2380"
-      initial-cluster             = local.initial_cluster
+      initial-cluster             = join(",", [for other in distinct(concat(keys(local.voters), [name])) : local.peers[other]])
       initial-cluster-token       = var.name
 
       # A member with data ignores this. Without data, `existing` never founds a second cluster.
-      initial-cluster-state = var.bootstrap ? "new" : "existing"
+      initial-cluster-state = var.bootstrap && can(local.voters[name]) ? "new" : "existing"
       cert-file             = "/run/spine-secrets/server.pem"
       key-file              = "/run/spine-secrets/server-key.pem"
       peer-cert-file        = "/run/spine-secrets/peer.pem"
@@ -35,20 +44,24 @@ locals {
       encryption-key-file   = "/run/spine-secrets/encryption-key"
     })
   }
-  initial_cluster = join(",", [for name, member in local.members : "${name}=https://${member.address}:2380"])
+
+  install_packages = templatefile("${path.module}/templates/install-packages.sh.tftpl", {
+    region         = local.region
+    package_bucket = var.package_bucket
+    packages       = var.packages
+  })
 
   user_data = {
     for name, member in local.members : name => templatefile("${path.module}/templates/user-data.sh.tftpl", {
-      region         = local.region
-      member         = "${var.name}-${name}"
-      volume         = replace(aws_ebs_volume.data[name].id, "-", "")
-      may_format     = var.bootstrap || var.new_disk == name
-      package_bucket = var.package_bucket
-      packages       = var.packages
-      kms_key        = aws_kms_key.this.arn
-      secret         = aws_secretsmanager_secret.tls[name].arn
-      configuration  = yamlencode(local.configuration[name])
-      fetch_secrets  = file("${path.module}/templates/fetch-secrets.sh")
+      region           = local.region
+      member           = "${var.name}-${name}"
+      volume           = replace(aws_ebs_volume.data[name].id, "-", "")
+      may_format       = var.bootstrap || contains(local.new_disks, name)
+      install_packages = local.install_packages
+      kms_key          = aws_kms_key.this.arn
+      secret           = aws_secretsmanager_secret.tls[name].arn
+      configuration    = yamlencode(local.configuration[name])
+      fetch_secrets    = file("${path.module}/templates/fetch-secrets.sh")
     })
   }
 }
@@ -58,9 +71,9 @@ resource "aws_ebs_volume" "data" {
 
   availability_zone = each.value.zone
   type              = "gp3"
-  size              = var.disk.size
-  iops              = var.disk.iops
-  throughput        = var.disk.throughput
+  size              = local.disks[each.key].size
+  iops              = local.disks[each.key].iops
+  throughput        = local.disks[each.key].throughput
   encrypted         = true
   kms_key_id        = aws_kms_key.this.arn
   tags              = { Name = "${var.name}-${each.key}" }
@@ -74,7 +87,7 @@ resource "aws_instance" "member" {
   for_each = local.members
 
   ami                  = var.ami
-  instance_type        = var.instance_type
+  instance_type        = can(local.voters[each.key]) ? var.instance_type : coalesce(var.storage_instance_type, var.instance_type)
   iam_instance_profile = aws_iam_instance_profile.member[each.key].name
   user_data            = local.user_data[each.key]
   tags                 = { Name = "${var.name}-${each.key}" }
@@ -97,7 +110,7 @@ resource "aws_instance" "member" {
   }
 
   lifecycle {
-    # A change of any of these would stop or replace all three instances together. They take effect for one member
+    # A change of any of these would stop or replace all instances together. They take effect for one member
     # with `apply -replace`.
     ignore_changes = [
       ami, instance_type, user_data, iam_instance_profile, primary_network_interface, root_block_device,

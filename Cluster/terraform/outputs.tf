@@ -5,12 +5,12 @@ output "load_balancer" {
 
 output "endpoints" {
   description = "For spinectl --endpoints."
-  value       = join(",", [for member in local.members : "https://${member.address}:2379"])
+  value       = join(",", [for member in local.voters : "https://${member.address}:2379"])
 }
 
 output "initial_cluster" {
   description = "For spinectl cert create --member."
-  value       = local.initial_cluster
+  value       = join(",", values(local.peers))
 }
 
 output "members" {
@@ -39,6 +39,19 @@ output "network" {
 output "backup_repository" {
   description = "For spinectl backup enable --repository."
   value       = "s3://${var.backup_bucket}/${var.backup_prefix}?region=${local.region}"
+}
+
+output "restore" {
+  description = "With restore_from: the recovery host, its role, the repository, and the statements that the other bucket's policy needs."
+  value = one([for name, source in local.restores : {
+    instance   = aws_instance.recovery[name].id
+    role       = aws_iam_role.recovery[name].arn
+    repository = "s3://${source.bucket}/${source.prefix}?region=${local.region}"
+    bucket_statements = jsonencode([
+      for statement in local.restore_reads :
+      merge(statement, { Sid = "Readers${statement.Sid}", Principal = { AWS = [aws_iam_role.recovery[name].arn] } })
+    ])
+  }])
 }
 
 output "backup_policies" {

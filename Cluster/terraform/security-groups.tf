@@ -17,20 +17,23 @@ resource "aws_security_group" "endpoints" {
 }
 
 locals {
-  groups = {
+  groups = merge({ for name, group in aws_security_group.recovery : name => group.id }, {
     member    = aws_security_group.member.id
     balancer  = aws_security_group.balancer.id
     endpoints = aws_security_group.endpoints.id
-  }
+  })
   # Each flow between two groups needs an egress and an ingress rule.
-  flows = {
+  flows = merge({
     peer            = { from = "member", to = "member", port = 2380 }
     member-client   = { from = "member", to = "member", port = 2379 }
     balancer-client = { from = "balancer", to = "member", port = 2379 }
     balancer-fhir   = { from = "balancer", to = "member", port = 8080 }
     balancer-health = { from = "balancer", to = "member", port = 2381 }
     aws-apis        = { from = "member", to = "endpoints", port = 443 }
-  }
+    }, var.restore_from == null ? {} : {
+    recovery-client   = { from = "recovery", to = "member", port = 2379 }
+    recovery-aws-apis = { from = "recovery", to = "endpoints", port = 443 }
+  })
   # Clients may also address each member, as `spinectl status` does.
   outside = concat(
     [for rule in setproduct(var.client_cidrs, ["balancer", "member"], values(local.listeners)) : { cidr = rule[0], to = rule[1], port = rule[2] }],

@@ -73,6 +73,29 @@ variable "disk" {
   default     = {}
 }
 
+variable "storage_members" {
+  description = "Members that hold created keyspaces and do not vote. s1, s2 and s3 are in the three zones, s4 in the first, and so on."
+  type        = set(string)
+  default     = []
+
+  validation {
+    condition     = alltrue([for name in var.storage_members : can(regex("^s([1-9]|[12][0-9]|30)$", name))])
+    error_message = "storage_members must be names from s1 to s30."
+  }
+}
+
+variable "storage_instance_type" {
+  description = "The storage members' instance type, if it differs from instance_type."
+  type        = string
+  default     = null
+}
+
+variable "storage_disk" {
+  description = "The storage members' data volumes, if they differ from disk."
+  type        = object({ size = optional(number, 200), iops = optional(number, 6000), throughput = optional(number, 250) })
+  default     = null
+}
+
 variable "package_bucket" {
   description = "An existing bucket in this region that holds the packages."
   type        = string
@@ -102,13 +125,13 @@ variable "bootstrap" {
 }
 
 variable "new_disk" {
-  description = "The member whose next instance may format a blank disk, after its volume was lost."
+  description = "The members, separated by commas, whose next instance may format a blank disk: new ones, or after a volume was lost."
   type        = string
   default     = null
 
   validation {
-    condition     = var.new_disk == null ? true : contains(["n1", "n2", "n3"], var.new_disk)
-    error_message = "new_disk must be n1, n2 or n3."
+    condition     = var.new_disk == null ? true : can(regex("^((n[1-3]|s[1-9][0-9]?)(,|$))+$", var.new_disk))
+    error_message = "new_disk must name members, such as n2 or s1,s2,s3."
   }
 }
 
@@ -155,5 +178,31 @@ variable "backup_lock_days_max" {
   validation {
     condition     = var.backup_lock_days_max >= 1
     error_message = "backup_lock_days_max must be at least 1."
+  }
+}
+
+variable "backup_readers" {
+  description = "Roles of other accounts that may read this cluster's backups, such as another deployment's recovery host."
+  type        = set(string)
+  default     = []
+
+  validation {
+    condition     = alltrue([for arn in var.backup_readers : can(regex("^arn:[a-z-]+:iam::[0-9]{12}:role/[A-Za-z0-9+=,.@_/-]+$", arn))])
+    error_message = "backup_readers must be the ARNs of roles."
+  }
+}
+
+variable "restore_from" {
+  description = "Another deployment's backups in this region: adds a recovery host with a disk of disk_size GiB. kms_key is the ARN of the bucket's SSE-KMS key, if it has one."
+  type        = object({ bucket = string, prefix = optional(string, "cluster-1"), kms_key = optional(string), disk_size = optional(number, 200) })
+  default     = null
+
+  validation {
+    condition = var.restore_from == null ? true : (
+      can(regex("^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$", var.restore_from.bucket)) &&
+      can(regex("^[A-Za-z0-9_.-]+(/[A-Za-z0-9_.-]+)*$", var.restore_from.prefix)) &&
+      (var.restore_from.kms_key == null || can(regex("^arn:[a-z-]+:kms:[a-z0-9-]+:[0-9]{12}:key/[a-z0-9-]+$", var.restore_from.kms_key)))
+    )
+    error_message = "restore_from needs a bucket's name and a prefix without wildcards; kms_key must be the ARN of a key, not an alias."
   }
 }

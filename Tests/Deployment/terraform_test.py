@@ -26,6 +26,14 @@ run "change" {{
   command = plan
   {CHANGED}
 }}
+run "grow" {{
+  command = plan
+  variables {{
+    storage_members = ["s1"]
+    new_disk        = "s1"
+    restore_from    = {{ bucket = "old-backups" }}
+  }}
+}}
 run "replace" {{
   command = plan
   plan_options {{ replace = [aws_instance.member["n2"]] }}
@@ -75,7 +83,7 @@ def main():
         for words in (["fmt", "-check", "-diff", "-recursive"], ["validate"], ["test"]):
             with checks.check(f"tofu {words[0]}"):
                 output = run("tofu", *words, "-no-color")
-                assert "Warning" not in output and (words != ["test"] or "5 passed, 0 failed" in output), output
+                assert "Warning" not in output and (words != ["test"] or "9 passed, 0 failed" in output), output
 
         events = run_life()
         resources = result(events, "create", "test_state")["values"]["root_module"]["resources"]
@@ -87,6 +95,12 @@ def main():
 
         with checks.check("a new image, instance type and configuration change no resource"):
             assert changes(events, "change") == {}, changes(events, "change").keys()
+
+        with checks.check("adding a storage member and a recovery host changes only two policies of what exists"):
+            updated = {name: change["actions"] for name, change in changes(events, "grow").items()
+                       if change["actions"] != ["create"]}
+            assert updated.keys() <= {"aws_s3_bucket_policy.backup", "aws_vpc_endpoint.s3"}, updated
+            assert all(actions == ["update"] for actions in updated.values()), updated
 
         with checks.check("-replace gives one member the new settings, and keeps its volume and interface"):
             planned = changes(events, "replace")
@@ -109,7 +123,8 @@ def main():
 
         first = {item["index"]: item["values"]["user_data"] for item in resources if item["type"] == "aws_instance"}
         replacement = changes(events, "replace")['aws_instance.member["n2"]']["after"]["user_data"]
-        check_user_data(checks, binaries, folder, first, replacement)
+        check_user_data(checks, binaries, folder, first, replacement,
+                        changes(events, "grow")['aws_instance.member["s1"]']["after"]["user_data"])
     checks.finish()
 
 

@@ -17,6 +17,8 @@ TERRAFORM = ROOT / ".build" / "terraform"
 UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 # In seconds, for anything that only has to happen eventually.
 PATIENCE = 240
+# The directory of spined and spinectl for each image tag. Set by `begin`.
+IMAGES = {}
 
 
 def begin(title, *needed):
@@ -26,7 +28,10 @@ def begin(title, *needed):
     """
     parser = argparse.ArgumentParser(description=sys.modules["__main__"].__doc__)
     parser.add_argument("--bin", type=Path, required=True)
-    binaries = parser.parse_args().bin.resolve()
+    parser.add_argument("--released", type=Path, help="the programs of release 0.2.0, for the upgrade of a Helm release")
+    arguments = parser.parse_args()
+    binaries = arguments.bin.resolve()
+    IMAGES.update(test=binaries, released=(arguments.released or binaries).resolve())
     checks = Checks(title)
     if os.getpid() != 1:
         missing = [str(path) for path in needed if not path.exists()]

@@ -13,10 +13,10 @@ import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from tools import ROOT, attempt, processes, refusal, run, wait
+from tools import IMAGES, ROOT, attempt, processes, refusal, run, wait
 
 GATEWAY = "10.80.3.1"
-ADDRESSES = {"n1": "10.80.0.10", "n2": "10.80.1.10", "n3": "10.80.2.10"}
+ADDRESSES = {"n1": "10.80.0.10", "n2": "10.80.1.10", "n3": "10.80.2.10", "s1": "10.80.3.4"}
 DISK_BYTES = 2 << 30
 SANDBOX = """
 mount --bind "$1/etc" /etc
@@ -76,7 +76,11 @@ class Instance:
         run("sh", "-c", 'cp -a /dev/null /dev/zero /dev/urandom /dev/loop* "$0"', devices)
         (devices / "stdin").symlink_to("/proc/self/fd/0")
         (devices / "disk" / "by-id" / re.search(r"DEVICE='/dev/disk/by-id/(.*)'", script)[1]).symlink_to(disk)
-        stubs = {"aws": f'exec /usr/bin/aws --endpoint-url http://{GATEWAY}:9000 "$@"',
+        (programs / "spined").symlink_to(IMAGES["test"] / "spined")
+        # spine-fetch-secrets drops the environment, so the stub itself keeps the CLI away from real credentials.
+        stubs = {"aws": 'echo "aws in $PWD with HOME=$HOME" >>/etc/calls\n'
+                        'export AWS_ACCESS_KEY_ID=dummy AWS_SECRET_ACCESS_KEY=dummy AWS_EC2_METADATA_DISABLED=true\n'
+                        f'exec /usr/bin/aws --endpoint-url http://{GATEWAY}:9000 "$@"',
                  "dpkg": 'echo dpkg "$@" >>/etc/calls', "systemctl": 'echo systemctl "$@" >>/etc/calls'}
         for program, line in stubs.items():
             (programs / program).write_text(f"#!/bin/sh\n{line}\n")
@@ -92,11 +96,16 @@ class Instance:
         (self.folder / "user-data").write_text(script)
         self.boot = [*self.enter, "bash", self.folder / "user-data"]
 
+    def fetch_secrets(self):
+        """The command of the drop-in, with the home and working directory that the unit gives it."""
+        drop_in = (self.folder / "etc/systemd/system/spined.service.d/aws.conf").read_text()
+        return [*self.enter, "env", "--chdir=/var/lib/spine", "HOME=/var/lib/spine",
+                re.search(r"ExecStartPre=-\+(.*)", drop_in)[1]]
+
     def start(self, binaries):
         """Does what the unit and its drop-in say."""
-        drop_in = (self.folder / "etc/systemd/system/spined.service.d/aws.conf").read_text()
-        run(*self.enter, re.search(r"ExecStartPre=-\+(.*)", drop_in)[1])
-        run(*self.enter, "cp", binaries / "spined", "/usr/local/bin")
+        run(*self.fetch_secrets())
+        run(*self.enter, "cp", "--remove-destination", binaries / "spined", "/usr/local/bin")
         self.server = processes.start_owned(
             [*self.enter, "setpriv", "--reuid=spine", "--regid=spine", "--clear-groups",
              "spined", "--config-file", "/etc/spine/spined.yaml"], self.folder / "log")
@@ -110,6 +119,9 @@ class Instance:
 
     def terminate(self):
         if self.server:
+            self.server.terminate()
+            processes.wait_until("the shutdown delay", lambda: "shutdown delay started" in (self.folder / "log").read_text()
+                                 or self.server.poll() is not None, 60)
             processes.end(self.server)
         attempt(*self.enter, "umount", "/var/lib/spine")
         run("ip", "link", "delete", self.folder.name)
@@ -153,8 +165,27 @@ def check_refusals(checks, folder, first, replacement):
     AWS.package = b"package"
 
 
-def check_user_data(checks, binaries, folder, first, replacement):
-    """`first` has each member's user data with `bootstrap`, and `replacement` has n2's without."""
+def check_root(checks, instance):
+    """Root must take nothing from the volume that spined writes."""
+    def as_spine(script):
+        run(*instance.enter, "setpriv", "--reuid=spine", "--regid=spine", "--clear-groups", "sh", "-ec",
+            f"cd /var/lib/spine; {script}")
+
+    with checks.check("the AWS CLI runs outside the volume, and ignores a configuration in spined's home"):
+        calls = instance.folder / "etc" / "calls"
+        calls.write_text("")
+        as_spine("mkdir .aws; echo '[unfinished' >.aws/config")
+        run(*instance.fetch_secrets())
+        assert set(calls.read_text().splitlines()) == {"aws in / with HOME=/root"}, calls.read_text()
+    with checks.check("the wrapped key is read with the service user's rights"):
+        run(*instance.enter, "install", "-m", "600", "/var/lib/spine/encryption-key.kms", "/run/only-root")
+        as_spine("mv encryption-key.kms saved; ln -s /run/only-root encryption-key.kms")
+        assert "Permission denied" in refusal(*instance.fetch_secrets())
+        as_spine("mv saved encryption-key.kms")
+
+
+def check_user_data(checks, binaries, folder, first, replacement, storage):
+    """`first` has each voter's user data with `bootstrap`, `replacement` has n2's without, and `storage` has s1's."""
     with checks.check("the rendered user data passes shellcheck"):
         run("shellcheck", "-", input=replacement)
 
@@ -163,7 +194,7 @@ def check_user_data(checks, binaries, folder, first, replacement):
     threading.Thread(target=ThreadingHTTPServer((GATEWAY, 9000), AWS).serve_forever, daemon=True).start()
     check_refusals(checks, folder, first, replacement)
     if attempt("losetup", "--find").returncode != 0:
-        checks.skip("a cluster from the user data", "there are no loop devices", 3)
+        checks.skip("a cluster from the user data", "there are no loop devices", 6)
         return
 
     tls = folder / "tls"
@@ -194,6 +225,7 @@ def check_user_data(checks, binaries, folder, first, replacement):
         wait("three zones", lambda: all(f"eu-west-2{zone}" in ctl("n1", "zones") for zone in "abc"))
         assert "\nspine_encryption_enabled 1\n" in run("curl", f"http://{ADDRESSES['n1']}:2381/metrics")
         assert "systemctl enable --now" in (instances["n1"].folder / "etc" / "calls").read_text()
+        assert '"shutdown-delay": "25s"' in (instances["n1"].folder / "etc/spine/spined.yaml").read_text()
         members = member_ids()
     if members:
         for name, script in (("a replacement", replacement), ("one with bootstrap left on", first["n2"])):
@@ -203,5 +235,14 @@ def check_user_data(checks, binaries, folder, first, replacement):
                 instances["n2"].wait_ready()
                 assert member_ids() == members and len(AWS.keys) == 3
                 assert "penicillin" in ctl("n2", "get", "allergy")
+        check_root(checks, instances["n2"])
+        with checks.check("a storage member joins once it has been added, and takes a replica"):
+            ctl("n1", "member", "add", "s1", "--storage", "--peer-urls", f"https://{ADDRESSES['s1']}:2380")
+            blank_disk(folder / "s1.img")
+            boot("s1", storage)
+            instances["s1"].wait_ready()
+            assert "penicillin" in ctl("s1", "get", "allergy")
+            ctl("n1", "keyspace", "create", "rx", "--replicas", "3")
+            wait("a replica", lambda: ADDRESSES["s1"] in ctl("n1", "keyspace", "describe", "rx", "--output", "json"))
     for instance in instances.values():
         instance.terminate()

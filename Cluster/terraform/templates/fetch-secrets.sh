@@ -1,6 +1,12 @@
 #!/bin/bash
 # Puts the member's certificates and its key for encryption at rest into /run/spine-secrets, which is in memory.
+#
+# This runs as root, but from spined's unit, whose HOME and working directory are on the volume that spined writes. The
+# AWS CLI would load its configuration, aliases and Python modules from there. So the environment is dropped, and only
+# the service user touches that volume.
 set -euo pipefail
+cd /
+[ "${1:-}" = --clean ] || exec /usr/bin/env -i HOME=/root PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin "$0" --clean
 umask 027
 set -a
 # shellcheck source=/dev/null
@@ -8,6 +14,9 @@ set -a
 set +a
 SECRETS=/run/spine-secrets
 WRAPPED=/var/lib/spine/encryption-key.kms
+
+# The time limit ends a read from something that is not a file.
+as_spine() { timeout 60 setpriv --reuid spine --regid spine --clear-groups --no-new-privs "$@" 9<&-; }
 
 install -d -m 750 -g spine "$SECRETS"
 exec 9<"$SECRETS"
@@ -23,20 +32,23 @@ for file in ca.pem server.pem server-key.pem peer-ca.pem peer.pem peer-key.pem; 
 done
 
 # The key is kept on the data volume, wrapped by KMS, so that it moves to the next instance.
-if [ ! -e "$WRAPPED" ]; then
-    if [ -e /var/lib/spine/data/keys ]; then
+if ! as_spine test -e "$WRAPPED"; then
+    if as_spine test -e /var/lib/spine/data/keys; then
         echo "$WRAPPED is missing, so the data cannot be decrypted; replace the member" >&2
         exit 1
     fi
     aws kms generate-data-key-without-plaintext --key-id "$KMS_KEY" --key-spec AES_256 \
         --encryption-context "member=$MEMBER" --query CiphertextBlob --output text | base64 --decode >"$new/.wrapped"
-    # The service user owns that directory, so root must not write through a link in it.
-    install -m 600 "$new/.wrapped" "$WRAPPED.new"
-    sync "$WRAPPED.new"
-    mv --no-target-directory "$WRAPPED.new" "$WRAPPED"
-    sync /var/lib/spine
+    as_spine rm --force "$WRAPPED.new"
+    as_spine dd of="$WRAPPED.new" conv=fsync status=none <"$new/.wrapped"
+    # Never replaces a key, even if the test above failed for another reason.
+    as_spine ln --no-target-directory "$WRAPPED.new" "$WRAPPED"
+    as_spine rm "$WRAPPED.new"
+    as_spine sync /var/lib/spine
 fi
-aws kms decrypt --key-id "$KMS_KEY" --ciphertext-blob "fileb://$WRAPPED" --encryption-context "member=$MEMBER" \
+# KMS takes at most 6144 bytes.
+as_spine head --bytes 6144 "$WRAPPED" >"$new/.wrapped"
+aws kms decrypt --key-id "$KMS_KEY" --ciphertext-blob "fileb://$new/.wrapped" --encryption-context "member=$MEMBER" \
     --query Plaintext --output text >"$new/encryption-key"
 
 chgrp spine "$new"/*

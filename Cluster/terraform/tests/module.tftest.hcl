@@ -5,6 +5,7 @@ mock_provider "aws" {
   mock_data "aws_partition" { defaults = { partition = "aws" } }
   mock_data "aws_caller_identity" { defaults = { account_id = "111111111111" } }
   mock_resource "aws_kms_key" { defaults = { arn = "arn:aws:kms:eu-west-2:111111111111:key/mock" } }
+  mock_resource "aws_iam_role" { defaults = { arn = "arn:aws:iam::111111111111:role/mock" } }
   mock_resource "aws_lb" { defaults = { arn = "arn:aws:elasticloadbalancing:eu-west-2:111111111111:loadbalancer/net/mock/1" } }
   mock_resource "aws_lb_target_group" { defaults = { arn = "arn:aws:elasticloadbalancing:eu-west-2:111111111111:targetgroup/mock/1" } }
 }
@@ -96,6 +97,94 @@ run "properties" {
   }
 }
 
+run "shutdown" {
+  command = plan
+
+  assert {
+    condition = alltrue([for group in aws_lb_target_group.this :
+      group.health_check[0].interval * group.health_check[0].unhealthy_threshold < tonumber(trimsuffix(local.settings["shutdown-delay"], "s")) &&
+      !group.target_health_state[0].enable_unhealthy_connection_termination
+    ])
+    error_message = "A stopping member must outlast the health checks, and keep its connections."
+  }
+}
+
+run "storage_members" {
+  command = plan
+  variables {
+    vpc_cidr              = "10.80.0.0/24"
+    storage_members       = ["s1", "s2", "s4", "s30"]
+    storage_disk          = { size = 4000 }
+    storage_instance_type = "r7i.2xlarge"
+    bootstrap             = true
+  }
+
+  assert {
+    condition = [for name in ["s1", "s2", "s4", "s30"] : "${aws_ebs_volume.data[name].availability_zone} ${one(aws_network_interface.member[name].private_ips)}"] == [
+      "eu-west-2a 10.80.0.196", "eu-west-2b 10.80.0.212", "eu-west-2a 10.80.0.197", "eu-west-2c 10.80.0.237",
+    ]
+    error_message = "A storage member's zone and address must follow from its name, even in the smallest VPC."
+  }
+  assert {
+    condition     = [for name in ["n1", "s1"] : "${aws_ebs_volume.data[name].size} ${aws_instance.member[name].instance_type}"] == ["200 m7i.xlarge", "4000 r7i.2xlarge"]
+    error_message = "Storage members must have their own disks and instance type."
+  }
+  assert {
+    condition     = local.configuration.s1["initial-cluster-state"] == "existing" && !strcontains(local.configuration.n1["initial-cluster"], "s1=")
+    error_message = "A storage member must never found the cluster."
+  }
+  assert {
+    condition     = length(aws_lb_target_group_attachment.member) == 6 && length(local.voter_subnets) == 3
+    error_message = "The load balancer must use only the voters and their subnets."
+  }
+}
+
+run "restore" {
+  command = plan
+  variables {
+    restore_from = { bucket = "old-backups", kms_key = "arn:aws:kms:eu-west-2:222222222222:key/old" }
+  }
+
+  assert {
+    condition = alltrue([
+      for statements in [
+        jsondecode(aws_iam_role_policy.recovery["recovery"].policy).Statement, jsondecode(aws_vpc_endpoint.s3.policy).Statement,
+        jsondecode(output.restore.bucket_statements),
+      ] :
+      anytrue([for statement in statements : contains(statement.Action, "s3:GetObjectVersion") && contains(statement.Resource, "arn:aws:s3:::old-backups/cluster-1/*")]) &&
+      anytrue([for statement in statements : contains(statement.Action, "s3:ListBucketVersions") && contains(statement.Resource, "arn:aws:s3:::old-backups")]) &&
+      alltrue([for statement in statements : can(regex("^(s3:(Get|List)[A-Za-z]+,?)+$", join(",", statement.Action))) if strcontains(join(",", statement.Resource), "old-backups")])
+    ])
+    error_message = "The role, the endpoint and the bucket must all allow reading the other deployment's backups, and nothing more."
+  }
+  assert {
+    condition = anytrue([for statement in jsondecode(aws_iam_role_policy.recovery["recovery"].policy).Statement :
+      contains(statement.Action, "kms:Decrypt") && contains(statement.Resource, var.restore_from.kms_key)
+    ])
+    error_message = "The recovery host must be able to use the bucket's key."
+  }
+  assert {
+    condition     = !anytrue([for policy in aws_iam_role_policy.member : strcontains(policy.policy, "old-backups")])
+    error_message = "Members must have no access to the other bucket."
+  }
+  assert {
+    condition     = aws_vpc_security_group_ingress_rule.flow["recovery-client"].to_port == 2379 && !strcontains(aws_instance.recovery["recovery"].user_data, "systemctl")
+    error_message = "The recovery host must reach the members, and run no member itself."
+  }
+}
+
+run "backup_readers" {
+  command = plan
+  variables { backup_readers = ["arn:aws:iam::333333333333:role/spine-2-recovery-host"] }
+
+  assert {
+    condition = toset(flatten([
+      for statement in jsondecode(aws_s3_bucket_policy.backup.policy).Statement : statement.Action if strcontains(jsonencode(statement.Principal), "333333333333")
+    ])) == toset(flatten(local.backup_policies.recovery.Statement[*].Action))
+    error_message = "A reader must get exactly the policy `recovery`, from any VPC."
+  }
+}
+
 run "one_new_disk" {
   command = plan
   variables { new_disk = "n2" }
@@ -133,6 +222,13 @@ run "bad_values" {
     packages     = { "it's.deb" = "1234" }
     new_disk     = "n4"
     settings     = { initial-cluster-state = "new" }
+
+    storage_members = ["s31"]
+    backup_readers  = ["*"]
+    restore_from    = { bucket = "old-backups", prefix = "*" }
   }
-  expect_failures = [var.zones, var.vpc_cidr, var.client_cidrs, var.packages, var.new_disk, var.settings]
+  expect_failures = [
+    var.zones, var.vpc_cidr, var.client_cidrs, var.packages, var.new_disk, var.settings, var.storage_members,
+    var.backup_readers, var.restore_from,
+  ]
 }
