@@ -122,14 +122,23 @@ install_conda() {
         echo "$*" >"$place/installed"
 }
 
-# Unpacks Debian's Prometheus into .build/prometheus, unless there is one. Installing it would start a system service,
-# and conda-forge's package lacks promtool.
-install_prometheus() {
-    local place="$ROOT/.build/prometheus"
-    install_packages python3-yaml || return 1
-    [ ! -x "$place/usr/bin/promtool" ] && ! command -v promtool >/dev/null || return 0
-    echo "Unpacking prometheus"
+# Unpacks a Debian package into .build/PACKAGE. Installing it would start a system service.
+unpack_package() {
+    local place="$ROOT/.build/$1"
+    echo "Unpacking $1"
     mkdir -p "$place"
-    (cd "$place" && with_progress download.log timeout 600 apt-get -q download prometheus &&
-        dpkg-deb --extract prometheus_*.deb . && rm prometheus_*.deb)
+    (cd "$place" && with_progress download.log timeout 600 apt-get -q download "$1" &&
+        dpkg-deb --extract "$1"_*.deb . && rm "$1"_*.deb)
+}
+
+# Unpacks Debian's Prometheus, unless there is one. conda-forge's package lacks promtool.
+install_prometheus() {
+    install_packages python3-yaml || return 1
+    [ ! -x "$ROOT/.build/prometheus/usr/bin/promtool" ] && ! command -v promtool >/dev/null || return 0
+    unpack_package prometheus
+}
+
+install_haproxy() {
+    install_packages liblua5.3-0 libopentracing-c-wrapper0 || return 1
+    [ -x "$ROOT/.build/haproxy/usr/sbin/haproxy" ] || unpack_package haproxy
 }
