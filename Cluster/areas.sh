@@ -117,6 +117,8 @@ lab              full  second  Tests/Durability/lab_test.py
 charts           full  first   Tests/Deployment/charts_test.py
 terraform        full  first   Tests/Deployment/terraform_test.py
 kubernetes       full  second  Tests/Deployment/rehearsal_test.py
+helm-upgrades    full  second  Tests/Deployment/upgrades_test.py
+load-balancer    full  second  Tests/Deployment/balancer_test.py
 sync-order       full  second  Tests/Durability/sync_order.py
 "
 

@@ -78,8 +78,9 @@ install_packages "${TEST_PACKAGES[@]}" || [ -z "${SPINE_CI:-}" ] || tally 0 1 0
 ! wanted pds nrl nhs-access nhs-failover || install_packages "${NHS_PACKAGES[@]}" ||
     echo "The schema validator could not be installed; PDS and NRL responses are not validated"
 ! wanted package || install_packages "${PACKAGE_TEST_PACKAGES[@]}" || true
-! wanted charts kubernetes terraform || install_packages python3-yaml shellcheck || true
-! wanted charts kubernetes || install_conda kubernetes "${KUBERNETES_TOOLS[@]}" || true
+! wanted charts kubernetes helm-upgrades terraform || install_packages python3-yaml shellcheck || true
+! wanted load-balancer || install_haproxy || echo "HAProxy could not be installed; its test is skipped"
+! wanted charts kubernetes helm-upgrades || install_conda kubernetes "${KUBERNETES_TOOLS[@]}" || true
 ! wanted terraform || { install_packages awscli e2fsprogs && install_conda terraform "${TERRAFORM_TOOLS[@]}"; } || true
 ! wanted s3 drill kubernetes || install_minio || echo "No S3 server could be installed; its tests are skipped"
 ! wanted console || install_packages "${CONSOLE_PACKAGES[@]}" || echo "Chromium could not be installed; the console's test fails"

@@ -25,6 +25,8 @@ GOOD = {
         "tls": {"requireClientCertificates": True}, "storage": {"className": "gp3"}, "zones": {"source": "node"},
         "networkPolicy": {"clients": PEERS, "monitoring": PEERS, "egress": EGRESS}, "podAnnotations": {"a": "1"},
         "service": {"type": "LoadBalancer", "annotations": {"a": "b"}}, "extraArgs": ["--fhir-validation=warn"],
+        "shutdownDelaySeconds": 0, "storageMembers": {
+            "enabled": True, "replicas": 55, "storage": {"size": "2Ti"}, "resources": {"limits": {"memory": "64Gi"}}},
         "extraVolumes": [{"name": "jwks", "configMap": {"name": "jwks"}}],
         "extraVolumeMounts": [{"name": "jwks", "mountPath": "/etc/jwks"}]}),
     "a drill from S3": ("spine-drill", DRILL | SHARED | {"credentialsSecret": "aws", "networkPolicy": {"egress": EGRESS}}),
@@ -40,6 +42,9 @@ BAD = [
     ("spine", {"backup": BACKUP | {"recipients": ["AGE-SECRET-KEY-1QQ"]}}, "recipients"),
     ("spine", {"backup": BACKUP | {"archiveInterval": "16m"}}, "archiveInterval"),
     ("spine", {"extraArgs": ["--initial-cluster-state=new"]}, "extraArgs"),
+    ("spine", {"storageMembers": {"replicas": 56}}, "replicas"),
+    ("spine", {"storage": {"size": "900Gi", "initialSize": "1Ti"}}, "cannot shrink"),
+    ("spine", {"shutdownDelaySeconds": 170}, "terminationGracePeriodSeconds"),
     ("spine", {"networkPolicy": {"clients": [{}]}}, "clients"),
     ("spine-drill", DRILL | {"signers": []}, "signers"), ("spine-drill", DRILL | {"schedule": "daily"}, "schedule"),
     ("spine-drill", DRILL | {"repository": ""}, "repositoryClaim"),
@@ -80,6 +85,16 @@ def check_rendering(checks, folder):
         assert handling_flags(of_kind(render("spine", {}), "StatefulSet")[0]) == [STRICT]
         assert handling_flags(of_kind(render("spine", {"extraArgs": [LENIENT]}), "StatefulSet")[0]) == [LENIENT]
 
+    with checks.check("no zone may hold a majority of the voters, and each may be filled while another is empty"):
+        for replicas, minimum, skew in ((3, 3, 1), (5, 3, 2), (7, 3, 3), (9, 3, 4), (3, 2, 2), (5, 1, 5)):
+            (item,) = of_kind(render("spine", {"replicas": replicas, "zones": {"minimum": minimum}}), "StatefulSet")
+            assert item["spec"]["template"]["spec"]["topologySpreadConstraints"][0]["maxSkew"] == skew, replicas
+
+    with checks.check("without a cluster to look at, initialSize keeps the claim template unchanged"):
+        objects = render("spine", {"storage": {"size": "1Ti", "initialSize": "100Gi"}, "storageMembers": {"enabled": True}})
+        assert [item["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"]
+                for item in of_kind(objects, "StatefulSet")] == ["100Gi", "1Ti"]
+
     with checks.check("only Kubernetes before 1.35 needs a ClusterRole"):
         assert of_kind(render("spine", {}, "--kube-version", "v1.34.2-eks-1"), "ClusterRole")
         assert not of_kind(render("spine", {}, "--kube-version", "v1.35.0-eks-1"), "ClusterRole")
@@ -119,6 +134,12 @@ def apply(objects, *options):
                    input=json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
 
 
+def expect_permissions(account, cases):
+    for request, allowed in cases.items():
+        done = attempt("kubectl", "auth", "can-i", *request.split(), f"--as=system:serviceaccount:default:{account}")
+        assert done.stdout.strip() == allowed, f"{request}: {done.stdout}{done.stderr}"
+
+
 def check_server(checks, api):
     api.create_namespace("records")
     api.call("POST", "/api/v1/namespaces/records/serviceaccounts", {"metadata": {"name": "default"}})
@@ -139,10 +160,15 @@ def check_server(checks, api):
         api.helm_upgrade("spine", "default", {"zones": {"source": "podLabel"}})
         cases = {"get statefulsets/spine --subresource=scale": "yes", "patch configmaps/spine-bootstrap": "yes",
                  "patch statefulsets/spine --subresource=scale": "no", "patch configmaps/spine-scripts": "no",
-                 "get secrets/spine-auth": "no", "get nodes": "no", "create pods": "no"}
-        for request, allowed in cases.items():
-            done = attempt("kubectl", "auth", "can-i", *request.split(), "--as=system:serviceaccount:default:spine")
-            assert done.stdout.strip() == allowed, f"{request}: {done.stdout}{done.stderr}"
+                 "get secrets/spine-auth": "no", "get nodes": "no", "create pods": "no",
+                 "delete pods/spine-0": "no", "patch configmaps/spine-storage": "no"}
+        expect_permissions("spine", cases)
+
+    with checks.check("the controller may replace this release's pods and grow its claims, and no others"):
+        expect_permissions("spine-controller", {
+            "delete pods/spine-0": "yes", "patch persistentvolumeclaims/data-spine-8": "yes", "delete pods/other": "no",
+            "delete persistentvolumeclaims/data-spine-0": "no", "patch statefulsets/spine": "no",
+            "get secrets/spine-auth": "no", "create pods": "no"})
 
     with checks.check("an upgrade keeps strict FHIR handling, and does not turn it on"):
         for extra, expected in (([], [STRICT]), ([LENIENT], [LENIENT]), ([], [])):

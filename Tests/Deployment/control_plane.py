@@ -11,8 +11,8 @@ import urllib.request
 import yaml
 from tools import CHARTS, processes, run, wait
 
-CONTROLLERS = ("statefulset,job,cronjob,disruption,serviceaccount,garbagecollector,persistentvolume-binder,"
-               "pvc-protection,pv-protection,ephemeral-volume,root-ca-cert-publisher")
+CONTROLLERS = ("statefulset,deployment,replicaset,job,cronjob,disruption,serviceaccount,garbagecollector,"
+               "persistentvolume-binder,pvc-protection,pv-protection,ephemeral-volume,root-ca-cert-publisher")
 IMAGE = {"repository": "registry.example/spine", "tag": "test"}
 
 
@@ -96,6 +96,6 @@ class ControlPlane:
         path = f"/api/v1/namespaces/{namespace}/secrets"
         assert self.call("PUT", f"{path}/{name}", body) or self.call("POST", path, body)
 
-    def helm_upgrade(self, chart, namespace, values):
-        run("helm", "upgrade", "--install", chart, CHARTS / chart, "--namespace", namespace, "--values", "-",
-            input=json.dumps({"image": IMAGE, **values}))
+    def helm_upgrade(self, chart, namespace, values, *options, source=None):
+        run("helm", "upgrade", "--install", chart, source or CHARTS / chart, "--namespace", namespace, "--values", "-",
+            *options, input=json.dumps({"image": IMAGE, **values}))

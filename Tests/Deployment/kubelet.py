@@ -6,10 +6,10 @@ import threading
 import time
 
 from pods import BRIDGE, Pod
-from tools import run
+from tools import IMAGES, run
 
 ZONE = "topology.kubernetes.io/zone"
-NODES = {f"node-{zone}{number}": f"eu-west-2{zone}" for zone in "abc" for number in (1, 2)}
+NODES = {f"node-{zone}{number}": f"eu-west-2{zone}" for zone in "abc" for number in (1, 2, 3)}
 
 
 def create_network():
@@ -18,18 +18,22 @@ def create_network():
 
 
 class Kubelet(threading.Thread):
-    def __init__(self, api, binaries, folder):
+    def __init__(self, api, folder):
         super().__init__(daemon=True)
-        self.api, self.folder, self.binaries = api, folder, folder / "image"
+        self.api, self.folder, self.binaries = api, folder, folder / "image" / "test"
         self.pods = {}
         # The names of pods whose containers are not started.
         self.held = set()
         self.errors = []
+        # For each deleted pod whose spined was running: its name, and the other member pods that were not ready.
+        self.stops = []
         self.is_stopping = False
-        for name in ("root", "etc", "image"):
+        for name in ("root", "etc"):
             (folder / name).mkdir(parents=True)
-        for program in ("spined", "spinectl"):
-            shutil.copy(binaries / program, self.binaries)
+        for tag, binaries in IMAGES.items():
+            (folder / "image" / tag).mkdir(parents=True)
+            for program in ("spined", "spinectl"):
+                shutil.copy(binaries / program, folder / "image" / tag)
         (folder / "etc" / "nsswitch.conf").write_text("hosts: files\n")
         (folder / "etc" / "hosts").touch()
         self.hosts = folder / "hosts"
@@ -82,6 +86,12 @@ class Kubelet(threading.Thread):
         with self.hosts.open("r+") as file:
             file.write("\n".join(lines).ljust(2047) + "\n")
 
+    def record_stop(self, stopping):
+        latest = {pod.name: pod for pod in self.pods.values() if "spined" in pod.containers}
+        if stopping.name in latest and stopping.containers["spined"].started:
+            self.stops.append((stopping.name, [name for name, pod in latest.items() if pod is not stopping
+                                               and (pod.deleted.is_set() or not pod.containers["spined"].ready)]))
+
     def run(self):
         while not self.is_stopping:
             try:
@@ -92,7 +102,8 @@ class Kubelet(threading.Thread):
                     if uid not in self.pods:
                         self.pods[uid] = Pod(self, item, len(self.pods) + 2)
                         self.pods[uid].start()
-                    if "deletionTimestamp" in item["metadata"]:
+                    if "deletionTimestamp" in item["metadata"] and not self.pods[uid].deleted.is_set():
+                        self.record_stop(self.pods[uid])
                         self.pods[uid].deleted.set()
                 self.publish(items)
             except (AssertionError, OSError) as error:

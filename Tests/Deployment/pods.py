@@ -48,7 +48,8 @@ class Container:
         kubelet, security = self.pod.kubelet, self.pod.spec["securityContext"]
         root = kubelet.folder / "root"
         mounts = [(name, name, True) for name in IMAGE_DIRECTORIES] + [("/dev", "/dev", False)]
-        mounts += [(kubelet.binaries, "/image", True), (kubelet.hosts, "/etc/hosts", True)]
+        image = kubelet.folder / "image" / self.spec["image"].rpartition(":")[2]
+        mounts += [(image, "/image", True), (kubelet.hosts, "/etc/hosts", True)]
         mounts += [(self.pod.volumes[mount["name"]], mount["mountPath"], mount.get("readOnly", False))
                    for mount in self.spec["volumeMounts"]]
         steps = [["mount", "-t", "tmpfs", "-o", "mode=755", "root", root],
@@ -129,9 +130,9 @@ class Pod(threading.Thread):
         self.folder = kubelet.folder / f"{number}-{self.name}"
         self.folder.mkdir()
         self.containers = {spec["name"]: Container(self, spec) for spec in self.spec["containers"]}
-        self.volumes, self.contents = {}, {}
+        self.volumes, self.contents, self.listed = {}, {}, {}
         self.deleted = threading.Event()
-        self.sandbox = self.token = self.reported = None
+        self.sandbox = self.token = self.reported = self.statuses = None
 
     def field(self, path):
         label = re.fullmatch(r"metadata\.labels\['(.*)'\]", path)
@@ -141,7 +142,10 @@ class Pod(threading.Thread):
         return self.item[part][key]
 
     def read(self, kind, name):
-        item = self.kubelet.api.call("GET", f"/api/v1/namespaces/{self.namespace}/{kind}/{name}")
+        if kind not in self.listed:
+            items = self.kubelet.api.call("GET", f"/api/v1/namespaces/{self.namespace}/{kind}")["items"]
+            self.listed[kind] = {item["metadata"]["name"]: item for item in items}
+        item = self.listed[kind].get(name)
         decode = base64.b64decode if kind == "secrets" else str.encode
         return item and {key: decode(text) for key, text in item["data"].items()}
 
@@ -163,6 +167,7 @@ class Pod(threading.Thread):
 
     def sync_volumes(self):
         """Creates the volumes, or updates their files as the kubelet does: by replacing the link `..data`."""
+        self.listed = {}
         group = self.spec["securityContext"]["fsGroup"]
         for volume in self.spec["volumes"]:
             name = volume["name"]
@@ -203,11 +208,14 @@ class Pod(threading.Thread):
             input=f"link set lo up\naddress add {self.address}/24 dev eth0\nlink set eth0 up\n")
 
     def report(self, phase, ready):
-        if (phase, ready) != self.reported:
-            self.reported = (phase, ready)
+        statuses = [{"name": name, "image": container.spec["image"], "ready": container.ready, "started": container.started}
+                    for name, container in sorted(self.containers.items())]
+        if (phase, ready) != self.reported or statuses != self.statuses:
+            self.reported, self.statuses = (phase, ready), statuses
             condition = {"type": "Ready", "status": str(ready),
                          "lastTransitionTime": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())}
-            self.kubelet.api.call("PATCH", f"{self.path}/status", {"status": {"phase": phase, "conditions": [condition]}})
+            self.kubelet.api.call("PATCH", f"{self.path}/status", {"status": {
+                "phase": phase, "conditions": [condition], "containerStatuses": statuses}})
 
     def supervise(self):
         """Returns when the pod is deleted or has run to completion."""
@@ -224,7 +232,7 @@ class Pod(threading.Thread):
                 elif self.name not in self.kubelet.held:
                     container.start()
                 else:
-                    container.ready = False
+                    container.started = container.ready = False
             ready = all(container.ready for container in containers)
             self.report("Running", ready)
             self.deleted.wait(5 if ready else 2)

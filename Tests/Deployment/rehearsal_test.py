@@ -1,5 +1,4 @@
-"""The life of a release: Helm, kube-apiserver, the controllers and the scheduler are real, and kubelet.py runs the pods
-that they create. TLS, client certificates, authentication and encryption are on, and a client writes throughout."""
+"""The life of a release: founding, restarts, lost volumes, scaling, backups and drills."""
 
 import json
 import signal
@@ -7,65 +6,23 @@ import socket
 import ssl
 from pathlib import Path
 
-from tools import KUBERNETES, begin, processes, refusal, run, s3, wait
+from tools import refusal, run, s3, wait
 
 # isort: split
-from control_plane import ControlPlane
-from kubelet import NODES, Kubelet, create_network
 from lib import backups
 from pods import BRIDGE
-from release import CORE, NAMESPACE, STATEFULSET, Release, Writer, host
-
-VALUES = {
-    "tls": {"requireClientCertificates": True}, "encryption": {"secret": "spine-key"}, "minReadySeconds": 0,
-    "logFormat": "json",
-    # Five members share the processors with the control plane.
-    "extraArgs": ["--disk-reserve-bytes=0", "--election-timeout=2000", "--heartbeat-interval=200"]}
+from release import CORE, NAMESPACE, STATEFULSET, host
+from story import Story, play
 
 
-class Story:
-    """Each step starts from the state that the one before left. Its docstring names the check."""
-
-    def __init__(self, binaries, folder):
-        create_network()
-        self.folder = folder
-        self.api = ControlPlane(binaries, folder / "control", BRIDGE)
-        self.api.start_controllers()
-        self.kubelet = Kubelet(self.api, binaries, folder / "nodes")
-        self.kubelet.start()
-        self.release = Release(self.api, self.kubelet, folder / "release", dict(VALUES))
-        self.writer = Writer(self.release)
-        self.members = {}
-
-    def expect(self, count, replaced=()):
-        """Waits for `count` voters, of which exactly the `replaced` ordinals have a new ID, and checks the writes."""
-        before, self.members = self.members, self.release.settled(count)
-        new = {name for name, member in self.members.items() if before.get(name) != member}
-        assert new == {f"spine-{ordinal}" for ordinal in replaced}, f"{before} became {self.members}"
-        self.writer.verify(count)
-
-    def expect_zones(self):
-        zones = {name: row["zone"] for row in self.release.ctl("zones")["zones"] for name in row["members"]}
-        assert zones == {name: NODES[self.kubelet.pod(name).spec["nodeName"]] for name in self.members}, zones
-        assert len(set(zones.values())) == 3, zones
-
-    def expect_waiting(self, ordinals, reason):
-        for ordinal in ordinals:
-            wait(f"spine-{ordinal} to log {reason!r} twice", lambda at=ordinal: self.release.log(at).count(reason) >= 2)
-            assert not (self.kubelet.volume(NAMESPACE, f"data-spine-{ordinal}") / "data").exists()
-
-    def crash(self, ordinal):
-        self.kubelet.held.add(f"spine-{ordinal}")
-        self.release.container(ordinal).send(signal.SIGKILL)
-
-    def scale(self, replicas):
-        run("kubectl", "--namespace", NAMESPACE, "scale", "statefulset/spine", f"--replicas={replicas}")
+class Life(Story):
+    values = {"shutdownDelaySeconds": 1}  # noqa: RUF012
 
     def incomplete_start(self):
         """two new pods do not found a cluster without the third"""
         self.kubelet.held.add("spine-2")
         self.release.upgrade()
-        wait("the pods", lambda: len(self.kubelet.pods) == 4)
+        wait("the pods", lambda: len(self.kubelet.pods) == 5)
         self.expect_waiting([0, 1], "has not reported an empty volume")
 
     def bootstrap(self):
@@ -220,25 +177,10 @@ class Story:
         self.expect_waiting([0, 1], "has not reported an empty volume")
 
 
-STEPS = [Story.incomplete_start, Story.bootstrap, Story.secrets, Story.restarts, Story.lost_volume, Story.scale_up,
-         Story.rolling_update, Story.stop_and_start, Story.scale_down, Story.scale_up_again, Story.drill,
-         Story.lost_majority]
-
-
-def main():
-    checks, binaries = begin("kubernetes", KUBERNETES / "kube-apiserver", Path(s3.program() or "/minio"))
-    with processes.scratch() as folder:
-        story = Story(binaries, Path(folder))
-        for number, step in enumerate(STEPS, 1):
-            with checks.check(step.__doc__):
-                step(story)
-            if checks.failed:
-                print(story.kubelet.logs())
-                checks.skip("the later steps", "they build on the failed one", len(STEPS) - number)
-                break
-        story.kubelet.stop()
-    checks.finish()
+STEPS = [Life.incomplete_start, Life.bootstrap, Life.secrets, Life.restarts, Life.lost_volume, Life.scale_up,
+         Life.rolling_update, Life.stop_and_start, Life.scale_down, Life.scale_up_again, Life.drill,
+         Life.lost_majority]
 
 
 if __name__ == "__main__":
-    main()
+    play("kubernetes", Life, STEPS, Path(s3.program() or "/minio"))

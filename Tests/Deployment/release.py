@@ -13,7 +13,8 @@ from tools import attempt, run, wait
 
 NAMESPACE = "records"
 CORE = f"/api/v1/namespaces/{NAMESPACE}"
-STATEFULSET = f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets/spine"
+APPS = f"/apis/apps/v1/namespaces/{NAMESPACE}"
+STATEFULSET = f"{APPS}/statefulsets/spine"
 USAGES = {"server auth": "serverAuth", "client auth": "clientAuth"}
 
 
@@ -33,8 +34,8 @@ class Release:
             "root-password": self.password, "operator-password": f"\ufeff{secrets.token_hex(12)}\r\n"})
         api.put_secret(NAMESPACE, "spine-key", {"key": secrets.token_hex(32)})
         tls = {**values["tls"], "certManager": {"enabled": True}}
-        self.certificates = {item["spec"]["secretName"]: item["spec"] for item in
-                             render("spine", {"replicas": 5, "tls": tls}) if item["kind"] == "Certificate"}
+        largest = render("spine", {"replicas": 5, "tls": tls, "storageMembers": {"enabled": True}})
+        self.certificates = {item["spec"]["secretName"]: item["spec"] for item in largest if item["kind"] == "Certificate"}
         for name in self.certificates:
             self.issue(name)
 
@@ -55,9 +56,9 @@ class Release:
         self.api.put_secret(NAMESPACE, name, {key: path.read_text() for key, path in files.items()})
         return files["tls.crt"].read_text()
 
-    def upgrade(self, **changes):
+    def upgrade(self, *options, source=None, **changes):
         self.values |= changes
-        self.api.helm_upgrade("spine", NAMESPACE, self.values)
+        self.api.helm_upgrade("spine", NAMESPACE, self.values, *options, source=source)
 
     def tls(self, ca, certificate):
         context = ssl.create_default_context(cafile=self.folder / f"{ca}.crt")
@@ -73,6 +74,17 @@ class Release:
             "--key", self.folder / "spine-admin.key")
         return json.loads(done.stdout) if done.returncode == 0 else None
 
+    def is_rolled_out(self):
+        """Whether the controller of the latest settings is ready. The chart of 0.2.0 has none."""
+        item = self.api.call("GET", f"{APPS}/deployments/spine-controller")
+        return item is None or (item["status"].get("observedGeneration") == item["metadata"]["generation"] and
+                                {item["status"].get(key) for key in ("replicas", "updatedReplicas", "readyReplicas")} == {1})
+
+    def controller_log(self):
+        logs = [pod.containers["controller"].log for pod in list(self.kubelet.pods.values())
+                if "controller" in pod.containers and not pod.deleted.is_set()]
+        return logs[-1].read_text() if logs and logs[-1].exists() else ""
+
     def settled(self, count):
         """Waits for that many current, ready pods that all vote, and returns their member IDs by name."""
         def members():
@@ -82,9 +94,10 @@ class Release:
             pods = self.api.call("GET", f"{CORE}/pods?labelSelector=app.kubernetes.io/component=member")["items"]
             if (status.get("observedGeneration") != item["metadata"]["generation"] or len(pods) != count
                     or any("deletionTimestamp" in pod["metadata"] for pod in pods)
-                    or {status.get(key) for key in ("replicas", "readyReplicas", "updatedReplicas")} != {count}):
+                    or {status.get(key) for key in ("replicas", "readyReplicas")} != {count}
+                    or not self.is_rolled_out()):
                 return None
-            rows = self.ctl("member", "list") or []
+            rows = [row for row in self.ctl("member", "list") or [] if not row.get("storage")]
             if len(rows) != count or any(set(row["groups"].values()) != {"voter"} or not row["name"] for row in rows):
                 return None
             return self.ctl("status", ordinals=range(count)) and {row["name"]: row["id"] for row in rows}

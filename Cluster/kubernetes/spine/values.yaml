@@ -20,13 +20,29 @@ zones:
   # node: the pod reads its Node object, which needs a ClusterRole.
   # auto: chosen by the Kubernetes version.
   source: auto
-  # Pods stay pending rather than share fewer zones than this.
+  # Voters stay pending, or do not join, rather than share fewer zones than this.
   minimum: 3
 
 storage:
+  # Raising it grows the volumes, if their class has allowVolumeExpansion.
   size: 100Gi
+  # The size at the first install. Needed only to change `size` when rendering with `helm template`, as Argo CD does.
+  initialSize: ""
   # Use a class with volumeBindingMode: WaitForFirstConsumer. Empty selects the default class.
   className: ""
+
+# Members that hold created keyspaces and do not vote in the built-in ones.
+storageMembers:
+  # To turn it off again, first set replicas to 0 and wait until the pods have gone.
+  enabled: false
+  # 0 to 55. A multiple of the number of zones fills them equally.
+  replicas: 3
+  # Keys of `storage` that differ from the voters'. initialSize is not inherited.
+  storage: {}
+  # Empty takes the voters'.
+  resources: {}
+  # How long a surplus pod may keep running while its replicas move away.
+  terminationGracePeriodSeconds: 86400
 
 tls:
   # Part of the peer URLs: it cannot change after the first start.
@@ -90,6 +106,9 @@ resources:
 startupSeconds: 1800
 # Also bounds how long a pod waits for its removal when scaling down.
 terminationGracePeriodSeconds: 180
+# How long a stopping member keeps serving while load balancers move its clients.
+shutdownDelaySeconds: 15
+# How long a replaced pod must be ready before the next one is replaced.
 minReadySeconds: 10
 
 # text or json.

@@ -5,6 +5,7 @@
 # The first three pods found the cluster, and scaling never removes them.
 FOUNDERS=3
 PODS_MAX=9
+STORAGE_PODS_MAX=55
 ACCOUNT=/var/run/secrets/kubernetes.io/serviceaccount
 
 log() { echo "${0##*/}: $*" >&2; }
@@ -16,8 +17,12 @@ pause() {
     wait $!
 }
 
-peer_url() { echo "$SCHEME://$1.$PEER_DOMAIN:2380"; }
-pod_exists() { getent hosts "$CLUSTER-$1.$PEER_DOMAIN" >/dev/null; }
+# These take a pod's name.
+is_storage() { [ "${1%-*}" = "$CLUSTER-storage" ]; }
+is_founder() { ! is_storage "$1" && ((${1##*-} < FOUNDERS)); }
+host() { if is_storage "$1"; then echo "$1.$CLUSTER-storage.${PEER_DOMAIN#*.}"; else echo "$1.$PEER_DOMAIN"; fi; }
+peer_url() { echo "$SCHEME://$(host "$1"):2380"; }
+pod_exists() { getent hosts "$(host "$1")" >/dev/null; }
 
 # field NAME JSON: prints the first string or number with that key, or the first string of an array.
 field() {
@@ -42,8 +47,19 @@ desired_replicas() {
     if [[ ${scale//[[:space:]]/} =~ $pattern ]]; then echo "${BASH_REMATCH[1]}"; else echo 0; fi
 }
 
-# is_surplus ORDINAL REPLICAS: whether scaling removes that member. Fewer than three replicas only stops pods.
-is_surplus() { (($2 >= FOUNDERS && $1 >= $2)); }
+# members_kept STATEFULSET: prints the lowest ordinal whose member is surplus, and is to be removed.
+members_kept() {
+    local count
+    if is_storage "$1-0"; then
+        count=$(kubernetes "/api/v1/namespaces/$NAMESPACE/configmaps/$1") && count=$(field members "$count") || return 1
+        [ "$count" != unmanaged ] || count=$STORAGE_PODS_MAX
+    else
+        count=$(desired_replicas) || return 1
+        # Fewer than three replicas only stops pods.
+        ((count >= FOUNDERS)) || count=$PODS_MAX
+    fi
+    echo "$count"
+}
 
 # Prints the password of `root` or `operator`, without the byte order mark and spaces that an editor may add.
 password() {
@@ -60,7 +76,7 @@ ctl_as() {
     shift
     for ((i = 0; i < PODS_MAX; i++)); do
         ordinal=$(((first + i) % PODS_MAX))
-        if ((ordinal < FOUNDERS)) || pod_exists "$ordinal"; then
+        if ((ordinal < FOUNDERS)) || pod_exists "$CLUSTER-$ordinal"; then
             endpoints+=",$SCHEME://$CLUSTER-$ordinal.$PEER_DOMAIN:2379"
         fi
     done

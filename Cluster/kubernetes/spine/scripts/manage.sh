@@ -6,7 +6,7 @@ set -uo pipefail
 
 ORDINAL=${POD_NAME##*-}
 installed=""
-settled=""
+declare -A settled
 
 # Pods share one template, so the volume has every member's key. Only this container, which opens no port, mounts it.
 # The files are swapped together, through a symbolic link.
@@ -32,34 +32,40 @@ install_peer_certificate() {
     log "installed the peer certificate"
 }
 
-# Removes at most one member: the highest surplus ordinal. The cluster refuses a removal that would cost its quorum.
+# remove_surplus STATEFULSET PODS-MAX: removes at most one member, the highest surplus ordinal. The cluster refuses a
+# removal that would cost its quorum, and moves a storage member's replicas away first.
 remove_surplus() {
-    local replicas list id status url ordinal
-    replicas=$(desired_replicas) || return 1
-    [ "$replicas" != "$settled" ] || return 0
-    settled=""
-    list=$(members) || return 1
-    # Read again after the list, so that a member which a later scale-up added is not taken for surplus.
-    replicas=$(desired_replicas) || return 1
-    for ((ordinal = PODS_MAX - 1; ordinal >= FOUNDERS; ordinal--)); do
-        is_surplus "$ordinal" "$replicas" || break
+    local name=$1 limit=$2 kept list id status url ordinal wanted
+    kept=$(members_kept "$name") || return 1
+    [ "$kept" != "${settled[$name]:-}" ] || return 0
+    settled[$name]=""
+    if ((kept < limit)); then
+        list=$(members) || return 1
+        # Read again after the list, so that a member which a later scale-up added is not taken for surplus.
+        kept=$(members_kept "$name") || return 1
+    fi
+    for ((ordinal = limit - 1; ordinal >= kept; ordinal--)); do
+        wanted=$(peer_url "$name-$ordinal")
         while read -r id status url; do
-            [ "$url" = "$(peer_url "$CLUSTER-$ordinal")" ] || continue
+            [ "$url" = "$wanted" ] || continue
             [ "$status" != leaving ] || return 0
-            log "removing member $id ($CLUSTER-$ordinal): the StatefulSet has $replicas replicas"
+            log "removing member $id ($name-$ordinal): $name is to have $kept members"
             ctl_as operator member remove "$id" >&2
             return
         done <<<"$list"
     done
     # A pod that was joining during the change may still add itself, so look again while any surplus pod exists.
-    for ((ordinal = replicas; replicas >= FOUNDERS && ordinal < PODS_MAX; ordinal++)); do
-        ! pod_exists "$ordinal" || return 0
+    for ((ordinal = kept; ordinal < limit; ordinal++)); do
+        ! pod_exists "$name-$ordinal" || return 0
     done
-    settled=$replicas
+    settled[$name]=$kept
 }
 
 while true; do
     [ "$SCHEME" = http ] || install_peer_certificate
-    ((ORDINAL >= FOUNDERS)) || remove_surplus
+    if is_founder "$POD_NAME"; then
+        remove_surplus "$CLUSTER" "$PODS_MAX"
+        remove_surplus "$CLUSTER-storage" "$STORAGE_PODS_MAX"
+    fi
     pause 5
 done

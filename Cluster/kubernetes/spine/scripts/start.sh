@@ -43,7 +43,7 @@ patch_bootstrap() {
 # Succeeds, and sets cluster_flags, if this volume is one of the founders.
 found() {
     local state founders ticket other version tickets="" initial="" i
-    ((ORDINAL < FOUNDERS)) && [ ! -e "$DATA/removed" ] || return 1
+    is_founder "$POD_NAME" && [ ! -e "$DATA/removed" ] || return 1
     state=$(kubernetes "$BOOTSTRAP") || return 1
     if ! founders=$(field founders "$state"); then
         if [ ! -s "$TICKET" ]; then
@@ -76,12 +76,42 @@ found() {
     log "founding the cluster"
 }
 
+# zone_has_space REPLICAS: whether this zone may have another voter. The scheduler only prefers an even spread, because
+# a strict one would also keep pods from their volumes during an outage.
+zone_has_space() {
+    local minimum=${ZONES_MINIMUM:-1} limit json row count=0 i
+    limit=$((($1 + minimum - 1) / minimum))
+    ((limit >= $1 / 2)) || limit=$(($1 / 2))
+    json=$(ctl_as operator zones --output json) || return 1
+    json=${json//[[:space:]]/}
+    # New pods join in order, so that two of them never take a zone's last place.
+    if ((ORDINAL > FOUNDERS)) && [[ $json != *"\"$CLUSTER-$((ORDINAL - 1))\""* ]]; then
+        log "waiting for $CLUSTER-$((ORDINAL - 1)) to join first"
+        return 1
+    fi
+    while read -r row; do
+        [[ $row == *"\"zone\":\"$ZONE\""* ]] || continue
+        for ((i = 0; i < $1; i++)); do
+            [[ $i == "$ORDINAL" || $row != *"\"$CLUSTER-$i\""* ]] || count=$((count + 1))
+        done
+    done <<<"${json//[\{\}]/$'\n'}"
+    ((count >= limit)) || return 0
+    log "not joining: zone $ZONE already has $count of $1 voters;" \
+        "add a node in another zone, then delete the claim data-$POD_NAME and this pod"
+    return 1
+}
+
 # Succeeds, and sets cluster_flags, once the cluster has added this pod. Each change needs a quorum.
 join() {
-    local replicas list state id status url initial="$POD_NAME=$PEER_URL"
-    replicas=$(desired_replicas) || return 1
+    local replicas list state id status url initial="$POD_NAME=$PEER_URL" role=()
+    if is_storage "$POD_NAME"; then
+        role=(--storage)
+        replicas=$(members_kept "$CLUSTER-storage") || return 1
+    else
+        replicas=$(desired_replicas) || return 1
+    fi
     if ((ORDINAL >= replicas)); then
-        log "not joining: the StatefulSet has $replicas replicas"
+        log "not joining: ${POD_NAME%-*} is to have $replicas members"
         return 1
     fi
     list=$(members) || return 1
@@ -93,6 +123,7 @@ join() {
         patch_bootstrap '{"data":{"founders":"unknown"}}' >/dev/null || return 1
     fi
     rm -f "$TICKET"
+    is_storage "$POD_NAME" || zone_has_space "$replicas" || return 1
     while read -r id status url; do
         if [ "$url" != "$PEER_URL" ]; then
             initial+=",$id=$url"
@@ -105,7 +136,7 @@ join() {
             ctl_as operator member remove "$id" >&2 || return 1
         fi
     done <<<"$list"
-    ctl_as operator member add "$POD_NAME" --peer-urls "$PEER_URL" --zone "$ZONE" >/dev/null || return 1
+    ctl_as operator member add "$POD_NAME" --peer-urls "$PEER_URL" --zone "$ZONE" "${role[@]}" >/dev/null || return 1
     # A removed member's data is deleted only now that the cluster has shown that all its voters are up.
     [ ! -e "$DATA/removed" ] || mv --no-target-directory "$DATA" "$DATA.removed" || return 1
     cluster_flags=(--initial-cluster-state existing --initial-cluster "$initial")
@@ -132,5 +163,10 @@ if [ -e "$TICKET" ]; then
     ) &
 fi
 
+# Release 0.2.0 has no shutdown delay, and must still start after a rollback of the image.
+if [[ -n ${SHUTDOWN_DELAY:-} && $(spined --help) == *--shutdown-delay* ]]; then
+    set -- "--shutdown-delay=$SHUTDOWN_DELAY" "$@"
+fi
+
 exec spined --name "$POD_NAME" --zone "$ZONE" --data-dir "$DATA" --initial-advertise-peer-urls "$PEER_URL" \
-    --advertise-client-urls "$SCHEME://$POD_NAME.$PEER_DOMAIN:2379" "${cluster_flags[@]}" "$@"
+    --advertise-client-urls "$SCHEME://$(host "$POD_NAME"):2379" "${cluster_flags[@]}" "$@"

@@ -26,6 +26,28 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/component: member
 {{- end -}}
 
+{{/* A label selector for the voters and the storage members. */}}
+{{- define "spine.allMembers" -}}
+matchLabels: {{- include "spine.releaseLabels" . | nindent 2 }}
+matchExpressions: [{key: app.kubernetes.io/component, operator: In, values: [member, storage]}]
+{{- end -}}
+
+{{/* The value storageMembers as JSON. The defaults are repeated, because --reuse-values ignores those of a new chart. */}}
+{{- define "spine.storageMembers" -}}
+{{- $given := .Values.storageMembers | default dict -}}
+{{- dict "enabled" (dig "enabled" false $given) "replicas" (dig "replicas" 3 $given)
+  "storage" (merge (deepCopy (dig "storage" dict $given)) (omit .Values.storage "initialSize"))
+  "resources" ($given.resources | default .Values.resources)
+  "terminationGracePeriodSeconds" (dig "terminationGracePeriodSeconds" 86400 $given) | toJson -}}
+{{- end -}}
+
+{{/* Tells the controller that Helm has applied this release's StatefulSets. */}}
+{{- define "spine.releaseChecksum" -}}
+{{ list .Chart.Version .Values (include "spine.scripts" .) | toJson | sha256sum }}
+{{- end -}}
+
+{{- define "spine.gibibytes" -}}{{ mul (regexFind "^[0-9]+" . | int) (ternary 1024 1 (hasSuffix "Ti" .)) }}{{- end -}}
+
 {{- define "spine.labels" -}}
 {{ include "spine.releaseLabels" . }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
@@ -35,6 +57,9 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- define "spine.scheme" -}}{{ ternary "https" "http" .Values.tls.enabled }}{{- end -}}
 {{- define "spine.peerDomain" -}}
 {{ include "spine.name" . }}-peers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end -}}
+{{- define "spine.storageDomain" -}}
+{{ include "spine.name" . }}-storage.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end -}}
 {{- define "spine.serverSecret" -}}{{ .Values.tls.serverSecret | default (printf "%s-server" (include "spine.name" .)) }}{{- end -}}
 {{- define "spine.adminSecret" -}}{{ .Values.tls.adminSecret | default (printf "%s-admin" (include "spine.name" .)) }}{{- end -}}

@@ -12,6 +12,7 @@ spec:
 {{- $name := include "spine.name" . -}}
 {{- $settings := .Values.tls.certManager -}}
 {{- $domain := include "spine.peerDomain" . -}}
+{{- $storage := include "spine.storageMembers" . | fromJson -}}
 {{- $issuer := $settings.issuerRef | default (dict "name" (printf "%s-client-ca" $name)) -}}
 apiVersion: cert-manager.io/v1
 kind: Issuer
@@ -47,6 +48,9 @@ spec:
     - {{ $name }}.{{ .Release.Namespace }}.svc
     - {{ $name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
     - "*.{{ $domain }}"
+    {{- if $storage.enabled }}
+    - "*.{{ include "spine.storageDomain" . }}"
+    {{- end }}
     {{- range $settings.extraDNSNames }}
     - {{ quote . }}
     {{- end }}
@@ -63,12 +67,17 @@ spec:
   privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Always}
   issuerRef: {{ toJson $issuer }}
 {{- end }}
-{{- range $ordinal := until (int .Values.replicas) }}
+{{- $peers := dict }}
+{{- range until (int .Values.replicas) }}{{ $_ := set $peers (toString .) $domain }}{{ end }}
+{{- range until (ternary (int $storage.replicas) 0 $storage.enabled) }}
+{{- $_ := set $peers (printf "storage-%d" .) (include "spine.storageDomain" $) }}
+{{- end }}
+{{- range $suffix, $domain := $peers }}
 ---
-{{ include "spine.certificateHead" (list $ (printf "%s-%d" (include "spine.peerSecretPrefix" $) $ordinal)) }}
-  commonName: {{ $name }}-{{ $ordinal }}
-  dnsNames: [{{ $name }}-{{ $ordinal }}.{{ $domain }}]
-  uris: ["spine-peer://{{ $name }}-{{ $ordinal }}.{{ $domain }}:2380"]
+{{ include "spine.certificateHead" (list $ (printf "%s-%s" (include "spine.peerSecretPrefix" $) $suffix)) }}
+  commonName: {{ $name }}-{{ $suffix }}
+  dnsNames: [{{ $name }}-{{ $suffix }}.{{ $domain }}]
+  uris: ["spine-peer://{{ $name }}-{{ $suffix }}.{{ $domain }}:2380"]
   usages: [digital signature, server auth, client auth]
   duration: {{ $settings.duration }}
   privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Always}

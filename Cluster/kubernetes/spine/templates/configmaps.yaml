@@ -11,3 +11,13 @@ kind: ConfigMap
 metadata:
   name: {{ include "spine.name" . }}-bootstrap
   labels: {{- include "spine.labels" . | nindent 4 }}
+---
+# The number of storage members. It is not read from their StatefulSet, so that `kubectl scale` removes none.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ include "spine.name" . }}-storage
+  labels: {{- include "spine.labels" . | nindent 4 }}
+{{- $storage := include "spine.storageMembers" . | fromJson }}
+data:
+  members: {{ ternary (int $storage.replicas) "unmanaged" $storage.enabled | quote }}

@@ -5,5 +5,4 @@ metadata:
   labels: {{- include "spine.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1
-  selector:
-    matchLabels: {{- include "spine.memberLabels" . | nindent 6 }}
+  selector: {{- include "spine.allMembers" . | nindent 4 }}

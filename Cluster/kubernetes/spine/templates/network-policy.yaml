@@ -11,8 +11,7 @@ spec:
   ingress:
     - ports: [{port: 2380}]
       from:
-        - podSelector:
-            matchLabels: {{- include "spine.memberLabels" . | nindent 14 }}
+        - podSelector: {{- include "spine.allMembers" . | nindent 12 }}
     - ports: [{port: 2379}]
       from:
         - podSelector:
@@ -31,8 +30,7 @@ spec:
     - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
     - ports: [{port: 2379}, {port: 2380}]
       to:
-        - podSelector:
-            matchLabels: {{- include "spine.memberLabels" $ | nindent 14 }}
+        - podSelector: {{- include "spine.allMembers" $ | nindent 12 }}
     {{- range . }}
     - {{ toJson . }}
     {{- end }}

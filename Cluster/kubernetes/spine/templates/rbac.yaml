@@ -16,6 +16,7 @@ metadata:
 rules:
   - {apiGroups: [apps], resources: [statefulsets/scale], resourceNames: [{{ $name }}], verbs: [get]}
   - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-bootstrap], verbs: [get, patch]}
+  - {apiGroups: [""], resources: [configmaps], resourceNames: [{{ $name }}-storage], verbs: [get]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -1,24 +1,48 @@
-{{- $name := include "spine.name" . -}}
+{{/* Takes the root context, the component (member or storage), and that component's values. */}}
+{{- define "spine.statefulSet" -}}
+{{- $component := index . 1 -}}
+{{- $own := index . 2 -}}
+{{- $root := index . 0 -}}
+{{- with $root -}}
+{{- $isVoter := eq $component "member" -}}
+{{- $suffix := ternary "" "-storage" $isVoter -}}
+{{- $name := printf "%s%s" (include "spine.name" .) $suffix -}}
+{{- $labels := printf "%s\napp.kubernetes.io/component: %s" (include "spine.releaseLabels" .) $component -}}
+{{- $secretPrefix := printf "%s%s" (include "spine.peerSecretPrefix" .) $suffix -}}
 {{- $scheme := include "spine.scheme" . -}}
 {{- $any := ternary "[::]" "0.0.0.0" .Values.ipv6 -}}
+{{- $delay := ternary .Values.shutdownDelaySeconds 15 (hasKey .Values "shutdownDelaySeconds") | int -}}
+{{- if lt (int $own.terminationGracePeriodSeconds) (add $delay 15) -}}
+{{- fail (printf "%s: terminationGracePeriodSeconds must be at least shutdownDelaySeconds plus 15" $name) -}}
+{{- end -}}
+{{- /* A claim template is immutable, so it keeps its first size, and the controller grows the claims. */ -}}
+{{- $initialSize := $own.storage.initialSize | default $own.storage.size -}}
+{{- range dig "spec" "volumeClaimTemplates" list (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}
+{{- $initialSize = .spec.resources.requests.storage -}}
+{{- end -}}
+{{- if lt (include "spine.gibibytes" $own.storage.size | int) (include "spine.gibibytes" $initialSize | int) -}}
+{{- fail (printf "%s: storage.size %s is below the initial size %s, and volumes cannot shrink" $name $own.storage.size $initialSize) -}}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "spine.labels" . | nindent 4 }}
+  annotations:
+    checksum/release: {{ include "spine.releaseChecksum" . | quote }}
 spec:
-  # Nothing in the template depends on this number, so scaling restarts no pod.
-  replicas: {{ int .Values.replicas }}
-  serviceName: {{ $name }}-peers
-  # No pod is ready without a quorum, so they must start together. Updates still go one pod at a time.
+  replicas: {{ int $own.replicas }}
+  serviceName: {{ $name }}{{ if $isVoter }}-peers{{ end }}
+  # No pod is ready without a quorum, so they must start together.
   podManagementPolicy: Parallel
-  updateStrategy: {type: RollingUpdate}
+  # The controller replaces outdated pods (scripts/control.sh).
+  updateStrategy: {type: OnDelete}
   minReadySeconds: {{ int .Values.minReadySeconds }}
   selector:
-    matchLabels: {{- include "spine.memberLabels" . | nindent 6 }}
+    matchLabels: {{- $labels | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "spine.memberLabels" . | nindent 8 }}
+      labels: {{- $labels | nindent 8 }}
       annotations:
         kubectl.kubernetes.io/default-container: spined
         checksum/scripts: {{ include "spine.scripts" . | sha256sum | quote }}
@@ -27,24 +51,35 @@ spec:
         {{- end }}
     spec:
       {{- include "spine.pod" . | nindent 6 }}
-      serviceAccountName: {{ $name }}
-      terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
+      serviceAccountName: {{ include "spine.name" . }}
+      terminationGracePeriodSeconds: {{ int $own.terminationGracePeriodSeconds }}
+      {{- if $isVoter }}
+      # The skew is the most voters that a zone may have (zone_has_space in scripts/start.sh). A pod can therefore
+      # return to its volume even while another zone has no pod at all.
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
-          maxSkew: 1
+          maxSkew: {{ max (div (add $own.replicas .Values.zones.minimum -1) .Values.zones.minimum) (div $own.replicas 2) }}
           minDomains: {{ int .Values.zones.minimum }}
           whenUnsatisfiable: DoNotSchedule
           labelSelector:
-            matchLabels: {{- include "spine.memberLabels" . | nindent 14 }}
+            matchLabels: {{- $labels | nindent 14 }}
+      {{- end }}
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {{- include "spine.memberLabels" . | nindent 18 }}
+              labelSelector: {{- include "spine.allMembers" . | nindent 16 }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels: {{- $labels | nindent 20 }}
       containers:
         - name: spined
           {{- include "spine.container" . | nindent 10 }}
+            - {name: SHUTDOWN_DELAY, value: {{ $delay }}s}
+            - {name: ZONES_MINIMUM, value: {{ int .Values.zones.minimum | quote }}}
             - {name: ZONE_SOURCE, value: {{ include "spine.zoneSource" . }}}
             {{- if eq (include "spine.zoneSource" .) "podLabel" }}
             - name: ZONE
@@ -118,7 +153,7 @@ spec:
           lifecycle:
             preStop:
               exec: {command: [bash, /etc/spine/scripts/stop.sh]}
-          resources: {{ toJson .Values.resources }}
+          resources: {{ toJson $own.resources }}
           volumeMounts:
             {{- include "spine.scriptMounts" . | nindent 12 }}
             - {name: data, mountPath: /var/lib/spine}
@@ -134,7 +169,7 @@ spec:
             {{- end }}
         - name: manager
           {{- include "spine.container" . | nindent 10 }}
-            - {name: PEER_SECRET_PREFIX, value: {{ include "spine.peerSecretPrefix" . | quote }}}
+            - {name: PEER_SECRET_PREFIX, value: {{ quote $secretPrefix }}}
           command: [bash, /etc/spine/scripts/manage.sh]
           resources: {{- include "spine.scriptResources" . | nindent 12 }}
           volumeMounts:
@@ -154,9 +189,9 @@ spec:
           projected:
             defaultMode: 288
             sources:
-              {{- range $ordinal := until 9 }}
+              {{- range $ordinal := until (ternary 9 55 $isVoter) }}
               - secret:
-                  name: {{ include "spine.peerSecretPrefix" $ }}-{{ $ordinal }}
+                  name: {{ $secretPrefix }}-{{ $ordinal }}
                   optional: true
                   items:
                     {{- range list "tls.crt" "tls.key" "ca.crt" }}
@@ -176,8 +211,23 @@ spec:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with .Values.storage.className }}
+        {{- with $own.storage.className }}
         storageClassName: {{ quote . }}
         {{- end }}
         resources:
-          requests: {storage: {{ quote .Values.storage.size }}}
+          requests: {storage: {{ quote $initialSize }}}
+{{- end -}}
+{{- end -}}
+
+{{- include "spine.statefulSet" (list . "member" .Values) }}
+{{- $name := printf "%s-storage" (include "spine.name" .) }}
+{{- $storage := include "spine.storageMembers" . | fromJson }}
+{{- if $storage.enabled }}
+{{- if gt (len $name) 52 }}
+{{- fail (printf "storageMembers needs a shorter release name: %q has more than 52 characters" $name) }}
+{{- end }}
+---
+{{ include "spine.statefulSet" (list . "storage" $storage) }}
+{{- else if dig "status" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
+{{- fail (printf "%s still has pods: set storageMembers.replicas to 0, and wait until they have gone" $name) }}
+{{- end }}
