@@ -44,8 +44,13 @@ class Container:
                 values[variable["name"]] = variable.get("value", "")
         return values
 
+    def as_user(self, command):
+        security = self.pod.spec["securityContext"]
+        return ["setpriv", f"--reuid={security['runAsUser']}", f"--regid={security['runAsGroup']}",
+                f"--groups={security['fsGroup']}", "--bounding-set=-all", "--no-new-privs", "--pdeathsig", "keep", *command]
+
     def spawn(self, command, output):
-        kubelet, security = self.pod.kubelet, self.pod.spec["securityContext"]
+        kubelet = self.pod.kubelet
         root = kubelet.folder / "root"
         mounts = [(name, name, True) for name in IMAGE_DIRECTORIES] + [("/dev", "/dev", False)]
         image = kubelet.folder / "image" / self.spec["image"].rpartition(":")[2]
@@ -58,9 +63,7 @@ class Container:
         steps += [["mount", "--bind", "-o", "ro" if read_only else "rw", source, f"{root}{to}"]
                   for source, to, read_only in mounts]
         steps += [["mount", "-o", "remount,ro", root],
-                  ["exec", "unshare", "--root", root, "--wd", self.spec.get("workingDir", "/"), "setpriv",
-                   "--reuid", security["runAsUser"], "--regid", security["runAsGroup"], "--groups", security["fsGroup"],
-                   "--bounding-set=-all", "--no-new-privs", "--pdeathsig", "keep", *command]]
+                  ["exec", "unshare", "--root", root, "--wd", self.spec.get("workingDir", "/"), *self.as_user(command)]]
         script = " && ".join(shlex.join(map(str, step)) for step in steps)
         return subprocess.Popen(
             ["nsenter", f"--net=/proc/{self.pod.sandbox.pid}/ns/net", "unshare", "--mount", "--pid", "--kill-child",
@@ -75,16 +78,28 @@ class Container:
     def is_running(self):
         return self.process is not None and self.process.poll() is None
 
-    def send(self, number):
-        """Signals the container's process 1."""
+    def first_process(self):
+        """The ID of the container's process 1, or None."""
         for status in Path("/proc").glob("[0-9]*/status"):
             with suppress(OSError):
                 if f"\nPPid:\t{self.process.pid}\n" in status.read_text():
-                    os.kill(int(status.parent.name), number)
+                    return int(status.parent.name)
+        return None
+
+    def send(self, number):
+        pid = self.first_process()
+        with suppress(OSError):
+            if pid:
+                os.kill(pid, number)
 
     def execute(self, *command):
         """Like `kubectl exec`; returns the exit code and the output."""
-        process = self.spawn(command, subprocess.PIPE)
+        pid = self.first_process()
+        if not pid or not os.path.exists(f"/proc/{pid}/root/image"):
+            return 1, "the container is not running"
+        process = subprocess.Popen(
+            ["nsenter", f"--target={pid}", "--net", "--mount", "--pid", "--root", "--wd", *self.as_user(command)],
+            env=self.environment(), stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
         out, errors = process.communicate()
         return process.returncode, (out + errors).decode()
 

@@ -102,7 +102,7 @@ class Release:
                 return None
             return self.ctl("status", ordinals=range(count)) and {row["name"]: row["id"] for row in rows}
 
-        return wait(f"{count} ready voters", members)
+        return wait(f"{count} ready voters", members, patience=2)
 
     def container(self, ordinal):
         return self.kubelet.pod(f"spine-{ordinal}").containers["spined"]

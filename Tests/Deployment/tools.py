@@ -72,5 +72,5 @@ def refusal(*words, **options):
     return done.stdout + done.stderr
 
 
-def wait(what, condition):
-    return processes.wait_until(what, condition, PATIENCE, 0.3)
+def wait(what, condition, patience=1):
+    return processes.wait_until(what, condition, patience * PATIENCE, 0.3)

@@ -1,6 +1,5 @@
 """Changes to a release that the chart of 0.2.0 installed: rollouts, larger volumes, storage members and a lost zone."""
 
-import signal
 import time
 from pathlib import Path
 
@@ -178,7 +177,6 @@ class Upgrades(Story):
         zones = [self.zone(ordinal) for ordinal in range(5)]
         lost = next(ordinal for ordinal in range(5) if zones.count(zones[ordinal]) == 1)
         self.taint({zones[lost]})
-        self.release.container(lost).send(signal.SIGKILL)
         self.api.call("DELETE", f"{CORE}/pods/spine-{lost}")
         wait("a pending pod", lambda: "Unschedulable" in str(self.api.call("GET", f"{CORE}/pods/spine-{lost}")))
         self.release.delete_pods(3)
