@@ -13,6 +13,8 @@ from story import VALUES, Story, play
 
 # Cluster/kubernetes/spine at commit 960c5a2.
 RELEASED_CHART = Path(__file__).resolve().parent / "chart-0.2.0.tgz"
+# One more than the voters, so that a storage member gets one.
+KEYSPACES = [f"rx-{number}" for number in range(4)]
 STORAGE = [f"spine-storage-{ordinal}" for ordinal in range(3)]
 
 
@@ -62,6 +64,10 @@ class Upgrades(Story):
             return all(row["status"] == "started" for row in found) and found
 
         return {row["name"]: row["id"] for row in wait(f"{count} storage members", rows) if row.get("storage")}
+
+    def storage_in_use(self):
+        listed = str(wait("the placements", lambda: self.release.ctl("keyspace", "list")))
+        return [name for name in STORAGE if name in listed]
 
     def install(self):
         """the chart of 0.2.0 founds a cluster"""
@@ -116,18 +122,22 @@ class Upgrades(Story):
         self.expect_stops([])
 
     def add_storage(self):
-        """three storage members join in three zones and take replicas, and no voter restarts"""
+        """three storage members join in three zones, and no voter restarts"""
         self.release.upgrade(storageMembers={"enabled": True, "storage": {"size": "2Ti"}})
         self.storage = self.storage_members(3)
         assert sorted(self.storage) == STORAGE, self.storage
         assert len({NODES[self.kubelet.pod(name).spec["nodeName"]] for name in STORAGE}) == 3
         assert {self.sizes()[f"data-{name}"] for name in STORAGE} == {"2Ti"}
-        # One replica, so that a member which stops before its replica has moved loses a record.
-        assert self.release.ctl("keyspace", "create", "rx", "--replicas", "1")
-        wait("a write", lambda: self.release.ctl("put", "--keyspace", "rx", "rx/1", "amoxicillin"))
-        wait("a replica on a storage member", lambda: "spine-storage-" in str(self.release.ctl("keyspace", "describe", "rx")))
         self.expect(3)
         self.expect_stops([])
+
+    def fill_storage(self):
+        """storage members take replicas"""
+        # One replica, so that a member which stops before its replica has moved loses a record.
+        for name in KEYSPACES:
+            assert self.release.ctl("keyspace", "create", name, "--replicas", "1")
+            wait("a write", lambda name=name: self.release.ctl("put", "--keyspace", name, "rx/1", "amoxicillin"))
+        wait("a replica on a storage member", self.storage_in_use)
 
     def restart_both(self):
         """a restart of both StatefulSets stops one pod at a time"""
@@ -144,8 +154,7 @@ class Upgrades(Story):
         """kubectl scale removes no storage member, and one that has lost its volume is replaced"""
         self.scale(0, "spine-storage")
         wait("no pods", lambda: self.api.call("GET", f"{APPS}/statefulsets/spine-storage")["status"]["replicas"] == 0)
-        described = str(wait("the placement", lambda: self.release.ctl("keyspace", "describe", "rx")))
-        lost = next(name for name in STORAGE if name not in described)
+        lost = STORAGE[0]
         run("kubectl", "--namespace", NAMESPACE, "delete", f"pvc/data-{lost}")
         self.scale(3, "spine-storage")
         after = self.storage_members(3)
@@ -157,7 +166,8 @@ class Upgrades(Story):
         self.release.upgrade("--force-conflicts", storageMembers=self.release.values["storageMembers"] | {"replicas": 0})
         assert self.storage_members(0) == {}
         self.release.upgrade(storageMembers={"enabled": False})
-        assert "amoxicillin" in str(wait("a read", lambda: self.release.ctl("get", "--keyspace", "rx", "rx/1")))
+        for name in KEYSPACES:
+            assert "amoxicillin" in str(wait("a read", lambda name=name: self.release.ctl("get", "--keyspace", name, "rx/1")))
         self.expect(3)
 
     def crowded_zone(self):
@@ -186,8 +196,8 @@ class Upgrades(Story):
 
 
 STEPS = [Upgrades.install, Upgrades.member_down, Upgrades.member_back, Upgrades.bad_setting, Upgrades.corrected_setting,
-         Upgrades.grow, Upgrades.add_storage, Upgrades.restart_both, Upgrades.storage_volume, Upgrades.remove_storage,
-         Upgrades.crowded_zone, Upgrades.lost_zone]
+         Upgrades.grow, Upgrades.add_storage, Upgrades.restart_both, Upgrades.storage_volume, Upgrades.fill_storage,
+         Upgrades.remove_storage, Upgrades.crowded_zone, Upgrades.lost_zone]
 
 if __name__ == "__main__":
     play("helm-upgrades", Upgrades, STEPS)

@@ -242,7 +242,9 @@ def check_user_data(checks, binaries, folder, first, replacement, storage):
             boot("s1", storage)
             instances["s1"].wait_ready()
             assert "penicillin" in ctl("s1", "get", "allergy")
-            ctl("n1", "keyspace", "create", "rx", "--replicas", "3")
-            wait("a replica", lambda: ADDRESSES["s1"] in ctl("n1", "keyspace", "describe", "rx", "--output", "json"))
+            # n1 and s1 share a zone, so each gets one of the two.
+            for name in ("rx", "letters"):
+                ctl("n1", "keyspace", "create", name, "--replicas", "3")
+            wait("a replica", lambda: ADDRESSES["s1"] in ctl("n1", "keyspace", "list", "--output", "json"))
     for instance in instances.values():
         instance.terminate()
