@@ -87,7 +87,11 @@ final class ChangeCounter {
                 row = try await rows.next()
             }
             // Compaction has removed the version from before the gap, so the gap has replaced or deleted it.
-            var isUndated = expected != nil && expected?.encoded != past.live?.encoded
+            var isUndated =
+                expected.map {
+                    $0.modRevision != past.live?.modRevision
+                        || $0.microseconds != past.live?.microseconds
+                } ?? false
             if isUndated {
                 let replacement = past.live
                 past = Past(live: expected)

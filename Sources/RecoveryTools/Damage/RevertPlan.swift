@@ -90,8 +90,10 @@ package final class RevertPlan {
         }
         for keyspace in selection.keyspaces(of: source) {
             let scan = try RevertScan(source, keyspace, undoing: period, selection)
+            var isChecked = false
             while let step = try await scan.next() {
-                try keyspaces.check(keyspace)
+                if !isChecked { try await keyspaces.check(keyspace) }
+                isChecked = true
                 batch.append(step)
                 if batch.count == Self.concurrency { try await flush() }
             }

@@ -9,18 +9,20 @@ import WireProtocol
 package struct RevertedKeyspaces {
     /// By name, the identities in the backup that is read.
     private var archived: [String: String] = [:]
-    /// By name, the identities of the cluster's keyspaces. nil where they cannot be compared with `archived`.
+    /// By name, the identities of the cluster's keyspaces. nil where a restore has replaced the identity.
     private var live: [String: String?] = [:]
+    private let client: SpineClient
 
     /// Rejects a period that concerns a keyspace which the archive shows to be deleted, unless the revert can leave
     /// that keyspace out.
     ///
-    /// - Parameter isRestored: a restore gives its keyspaces new incarnations.
+    /// - Parameter isRestored: whether the cluster was restored from the backups. Only shard maps keep their incarnations then.
     package init(
         undoing period: ClosedRange<UTCTime>, selection: RecordScope, plan: RestorePlan,
         source: ChainSource, in chain: Chain, identities: [AgeIdentity], client: SpineClient,
         isRestored: Bool, workspace: Workspace
     ) async throws {
+        self.client = client
         for keyspace in try WholeKeyspace.all(in: source) {
             archived[keyspace.id.name] = keyspace.identity(in: source)
         }
@@ -35,7 +37,7 @@ package struct RevertedKeyspaces {
         var newest: [String: String]?
         for state in try await client.keyspaces() ?? [] where !state.deleting && !state.builtIn {
             var identity: String?
-            if !isRestored, state.incarnation != 0 {
+            if state.incarnation != 0, !isRestored || !state.shards.isEmpty {
                 identity = KeyspaceCreation.identity(
                     of: state.name, KeyspaceCreation(replicas: 0, incarnation: state.incarnation))
             } else if !isRestored {
@@ -43,17 +45,23 @@ package struct RevertedKeyspaces {
                 if newest == nil { newest = try await Self.newest(in: chain, identities) }
                 identity = newest?[state.name] ?? ""
             }
+            // A member of release 0.2.0 has nothing by which to tell a restored sharded keyspace.
+            if identity == nil, !state.shards.isEmpty { identity = archived[state.name] ?? "" }
             live.updateValue(identity, forKey: state.name)
         }
     }
 
     /// Rejects a keyspace that the cluster has deleted since.
-    func check(_ keyspace: KeyspaceID) throws(BackupProblem) {
+    func check(_ keyspace: KeyspaceID) async throws {
         guard keyspace.isPlaced else { return }
         guard let identity = live[keyspace.name] else {
             throw Self.refusal(keyspace.name, "has been deleted", andCreated: false)
         }
-        guard identity == nil || identity == archived[keyspace.name] else {
+        let isSame =
+            if let identity { identity == archived[keyspace.name] } else {
+                try await client.restoreState(keyspace: keyspace.name).phase == "active"
+            }
+        guard isSame else {
             throw Self.refusal(keyspace.name, "has been deleted", andCreated: true)
         }
     }
