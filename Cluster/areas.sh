@@ -97,6 +97,8 @@ scaling          full  second  Tests/Keyspaces/scaling_test.py
 capacity         full  second  Tests/Keyspaces/capacity_test.py
 shards           full  first   Tests/Keyspaces/shards_test.py
 outages          full  second  Tests/Keyspaces/outages_test.py
+damage           full  second  Tests/Recovery/damage_test.py
+recovery-runbook full  second  Tests/Recovery/runbook_test.py
 shard-backups    full  second  Tests/Recovery/shards_test.py
 mirror           full  first   Tests/Keyspaces/mirror_test.py
 maintenance      full  second  Tests/Operations/maintenance_test.py
