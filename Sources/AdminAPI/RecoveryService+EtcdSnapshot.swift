@@ -88,11 +88,15 @@ extension RecoveryService {
                 let blob = written[start..<min(start + Self.blobBytes, written.count)]
                 response.blob = Data(blob)
                 response.remainingBytes -= UInt64(blob.count)
-                guard send(response, to: writer) else { throw Ended.clientGone }
+                guard send(response, to: writer, stallSeconds: Self.etcdStallSeconds) else {
+                    throw Ended.clientGone
+                }
                 response.clearHeader()
             }
         }
         response.blob = Data(try digest.finish())
-        guard send(response, to: writer) else { throw Ended.clientGone }
+        guard send(response, to: writer, stallSeconds: Self.etcdStallSeconds) else {
+            throw Ended.clientGone
+        }
     }
 }

@@ -19,8 +19,10 @@ import WireProtocol
 package struct RecoveryService: StoreService {
     /// The built-in keyspaces that a backup has: group 0 describes this cluster, not its records.
     static let keyspaces: [KeyspaceID] = [.default, .fhir]
-    /// A client that does not read for this long has its stream ended.
-    private static let stallTimeout: Duration = .seconds(60)
+    /// A client that does not read for this long has its stream ended. The reader of a recovery point stops while it
+    /// retries an upload, for up to `RetryPolicy.patient`.
+    private static let pointStallSeconds = 330
+    static let etcdStallSeconds = 60
 
     package let store: any Store
     /// The largest database of etcd that is made of a keyspace.
@@ -243,13 +245,18 @@ package struct RecoveryService: StoreService {
     }
 
     /// Waits until the client has room, so that a slow one costs the node one window.
-    func send(_ chunk: some SwiftProtobuf.Message, to writer: RPCStreamWriter) -> Bool {
-        switch writer.waitUntilWritable(timeout: Self.stallTimeout) {
+    func send(
+        _ chunk: some SwiftProtobuf.Message, to writer: RPCStreamWriter,
+        stallSeconds: Int = pointStallSeconds
+    ) -> Bool {
+        switch writer.waitUntilWritable(timeout: .seconds(stallSeconds)) {
         case .writable: break
         case .closed: return false
         case .timedOut:
             writer.finish(
-                RPCStatus(.deadlineExceeded, "spine: the client has not read for 60 seconds"))
+                RPCStatus(
+                    .deadlineExceeded, "spine: the client has not read for \(stallSeconds) seconds")
+            )
             return false
         }
         do {
