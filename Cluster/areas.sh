@@ -100,6 +100,9 @@ outages          full  second  Tests/Keyspaces/outages_test.py
 damage           full  second  Tests/Recovery/damage_test.py
 recovery-runbook full  second  Tests/Recovery/runbook_test.py
 shard-backups    full  second  Tests/Recovery/shards_test.py
+backup-health    full  second  Tests/Recovery/health_test.py
+s3-faults        full  first   Tests/Recovery/s3_faults_test.py
+restore-kills    full  first   Tests/Recovery/interrupted_test.py
 mirror           full  first   Tests/Keyspaces/mirror_test.py
 maintenance      full  second  Tests/Operations/maintenance_test.py
 self-rebuild     full  second  Tests/Operations/rebuild_test.py

@@ -82,7 +82,7 @@ install_packages "${TEST_PACKAGES[@]}" || [ -z "${SPINE_CI:-}" ] || tally 0 1 0
 ! wanted load-balancer || install_haproxy || echo "HAProxy could not be installed; its test is skipped"
 ! wanted charts kubernetes helm-upgrades || install_conda kubernetes "${KUBERNETES_TOOLS[@]}" || true
 ! wanted terraform || { install_packages awscli e2fsprogs && install_conda terraform "${TERRAFORM_TOOLS[@]}"; } || true
-! wanted s3 drill kubernetes || install_minio || echo "No S3 server could be installed; its tests are skipped"
+! wanted s3 s3-faults drill kubernetes || install_minio || echo "No S3 server could be installed; its tests are skipped"
 ! wanted console || install_packages "${CONSOLE_PACKAGES[@]}" || echo "Chromium could not be installed; the console's test fails"
 ! wanted alert-rules monitoring alert-runbook || install_prometheus ||
     echo "Prometheus could not be installed; its tests are skipped"

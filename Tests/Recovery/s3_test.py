@@ -97,7 +97,7 @@ def locks(checks, site, server, source):
         assert pruner.json(*prune)["kept_point"] == 3 and len(versions(server, "short/")) == 2
         assert pruner.json(*prune)["manifests"] == 0
         pruner.ok("snapshot", "verify", url, *site.identity)
-    with checks.check("pruning goes as far as a manifest that has a locked overlay, and names it"):
+    with checks.check("pruning keeps a manifest that has a locked overlay, and names it"):
         url = server.url(BUCKET, "overlaid")
         for _ in range(3):
             admin.ok(*create, url, "--keep", "3s")

@@ -1,0 +1,155 @@
+"""An online restore that is killed at each of its stages, and then repeated, aborted or replaced by another."""
+
+import subprocess
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import grpc
+import support
+
+# isort: split
+from lib import processes, records
+from lib.backups import endpoints, now
+
+KEYS = [b"a/1", b"m/1", b"t/1"]
+PATIENCE = 90
+# The restore is killed when the cluster has executed this call for the nth time. It fills `default`, `fhir`, `later`
+# and the three shards of `people`, in that order.
+STAGES = [("BeginRestore", 1), ("Create", 1), ("Create", 2), ("BeginRestore", 4), ("BeginRestore", 6), ("ApplyRestoreRows", 3),
+          ("FinishRestore", 4), ("FinishRestore", 6), ("ActivateRestore", 1), ("ActivateRestore", 5)]
+
+
+class Relay(grpc.GenericRpcHandler):
+    """Passes unary calls to a member, and withholds the response to one of them."""
+
+    def __init__(self, endpoint, method, count):
+        self.channel = grpc.insecure_channel(endpoint, options=[("grpc.enable_http_proxy", 0)])
+        self.method, self.left = method, count
+        self.reached, self.released = threading.Event(), threading.Event()
+
+    def service(self, details):
+        def relay(request, context):
+            try:
+                metadata = [pair for pair in details.invocation_metadata if pair[0] != "user-agent"]
+                response = self.channel.unary_unary(details.method)(request, timeout=PATIENCE, metadata=metadata)
+            except grpc.RpcError as error:
+                context.abort(error.code(), error.details())
+            if details.method.endswith(f"/{self.method}"):
+                self.left -= 1
+                if self.left == 0:
+                    self.reached.set()
+                    self.released.wait()
+            return response
+
+        return grpc.unary_unary_rpc_method_handler(relay)
+
+
+def kill_at(site, cluster, stage, words):
+    relay = Relay(cluster.nodes[0].endpoint, *stage)
+    server = grpc.server(ThreadPoolExecutor(4), handlers=[relay])
+    port = server.add_insecure_port("127.0.0.1:0")
+    server.start()
+    command = [site.ctl.program, *words, "--endpoints", f"127.0.0.1:{port}", "--timeout", PATIENCE]
+    process = subprocess.Popen(list(map(str, command)), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    try:
+        processes.wait_until("the stage", lambda: relay.reached.is_set() or process.poll() is not None, PATIENCE)
+    finally:
+        process.kill()
+        output = process.communicate()[0]
+        relay.released.set()
+        server.stop(0).wait()
+        relay.channel.close()
+    assert relay.reached.is_set(), output
+
+
+def connect(cluster, keyspace):
+    return closing(records.Client(cluster.nodes[0].endpoint, keyspace))
+
+
+def write(cluster, keyspace, value):
+    with connect(cluster, keyspace) as client:
+        for key in KEYS:
+            client.write([records.put(key, value, [(b"value", value)])], timeout=30)
+
+
+def state(site, cluster):
+    """The records of each keyspace, which must all serve."""
+    found = {}
+    for keyspace in site.ctl.json("keyspace", "list", *endpoints(cluster)):
+        name = keyspace["name"].split(".")[0]
+        if name != "system":
+            with connect(cluster, name) as client:
+                found[name] = client.query([records.clause((b"value", "prefix", b""))])
+    return found
+
+
+def make_backup(site, repository):
+    """Returns an earlier time with its state, and the latest state, which has another keyspace and other shards."""
+    source = site.cluster()
+
+    def ctl(*words):
+        site.ctl.ok(*words, *endpoints(source))
+
+    ctl("keyspace", "create", "people", "--replicas", 1, "--sharded", "--partition-segments", 1)
+    write(source, "people", b"early")
+    write(source, "default", b"early")
+    ctl("shard", "split", "people", "--at", "m/")
+    ctl("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
+    site.ctl.wait_archived(source, PATIENCE)
+    early = now(), state(site, source)
+    time.sleep(0.05)
+    site.ctl.wait_archived(source, PATIENCE)
+    ctl("keyspace", "create", "later", "--replicas", 1)
+    ctl("shard", "split", "people", "--at", "t/")
+    for keyspace in ("default", "later", "people"):
+        write(source, keyspace, b"late")
+    site.ctl.wait_archived(source, PATIENCE)
+    latest = state(site, source)
+    source.kill()
+    return *early, latest
+
+
+def run(checks, site):
+    repository = site.path("repository")
+    moment, early, latest = make_backup(site, repository)
+    restore = ["snapshot", "restore", repository, *site.identity]
+    to_latest, to_early = [*restore, "--latest"], [*restore, "--to-time", moment]
+
+    def repeat(target, _):
+        site.ctl.ok(*to_latest, *endpoints(target))
+        assert state(site, target) == latest
+
+    def abort(target, stage):
+        if stage[0] == "ActivateRestore":
+            assert "already serves" in site.ctl.fails("snapshot", "abort", *endpoints(target))
+        else:
+            assert site.ctl.json("snapshot", "abort", *endpoints(target))
+            assert not any(state(site, target).values())
+        repeat(target, stage)
+
+    def discard(target, stage):
+        assert "--discard-interrupted" in site.ctl.fails(*to_early, *endpoints(target))
+        if stage[0] == "ActivateRestore":
+            assert "already serves" in site.ctl.fails(*to_early, "--discard-interrupted", *endpoints(target))
+            repeat(target, stage)
+            return
+        site.ctl.ok(*to_early, "--discard-interrupted", *endpoints(target))
+        # A keyspace that the restore had only created cannot be told from one that the operator has.
+        assert state(site, target) == early | ({"later": []} if stage == ("Create", 1) else {})
+        site.ctl.ok("snapshot", "create", site.path("point"), *endpoints(target))
+
+    for stage in STAGES:
+        for follow in (repeat, abort, discard):
+            with checks.check(f"killed after {stage[0]} {stage[1]}: {follow.__name__}"):
+                target = site.cluster()
+                try:
+                    kill_at(site, target, stage, to_latest)
+                    follow(target, stage)
+                finally:
+                    target.kill()
+
+
+if __name__ == "__main__":
+    support.main("Interrupted online restores", run)

@@ -1,0 +1,165 @@
+"""S3 that throttles, denies or holds objects, against MinIO behind a proxy."""
+
+import http.client
+import json
+import threading
+import time
+from datetime import UTC, datetime, timedelta
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import support
+from support import client, records
+
+# isort: split
+from lib import processes, s3
+from lib.backups import Spinectl, endpoints
+from lib.cluster import HOST, free_base_port
+
+BUCKET = "locked"
+# Longer than the retries of a segment, and than the time between two refreshes of credentials.
+OUTAGE_SECONDS = 14
+
+
+class Proxy(ThreadingHTTPServer):
+    """Forwards to S3, and serves credentials at /credentials."""
+
+    def __init__(self, server):
+        super().__init__((HOST, 0), Forwarder)
+        self.upstream, self.endpoint = server.port, f"http://{HOST}:{self.server_port}"
+        self.writes, self.credentials, self.refreshes = [], [], 0
+        self.trigger, self.until = None, 0
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def throttle(self, method):
+        """From the next such request for a pack on, every request gets SlowDown for a while."""
+        self.trigger, self.until = method, 0
+
+    def url(self, prefix):
+        return f"s3://{BUCKET}/{prefix}?endpoint={self.endpoint}"
+
+
+class Forwarder(BaseHTTPRequestHandler):
+    def forward(self):
+        proxy, body = self.server, self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        if self.path == "/credentials":
+            proxy.refreshes += 1
+            return self.respond(200, proxy.credentials.pop()) if proxy.credentials else self.respond(500, b"")
+        if self.command == proxy.trigger and "/packs/" in self.path:
+            proxy.trigger, proxy.until = None, time.monotonic() + OUTAGE_SECONDS
+        if self.command in ("PUT", "POST"):
+            proxy.writes.append((self.command, self.path, self.headers["If-None-Match"]))
+        if time.monotonic() < proxy.until:
+            return self.respond(503, b"<Error><Code>SlowDown</Code></Error>")
+        upstream = http.client.HTTPConnection(HOST, proxy.upstream)
+        upstream.request(self.command, self.path, body, dict(self.headers))
+        response = upstream.getresponse()
+        self.respond(response.status, response.read(), response.getheader("Content-Length"))
+        return upstream.close()
+
+    def respond(self, status, body, length=None):
+        self.send_response(status)
+        self.send_header("Content-Length", length or str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = forward
+
+    def log_message(self, *_):
+        pass
+
+
+def keys(server, prefix):
+    return server.client().list_object_versions(Bucket=BUCKET, Prefix=prefix).get("Versions", [])
+
+
+def schedule(checks, site, server, proxy, source):
+    admin, url = Spinectl(site.binaries, server.administrator), proxy.url("live")
+    enable = ["backup", "enable", *endpoints(source), "--recipient", site.recipient, "--archive-interval", "1s", "--repository"]
+
+    def status():
+        return site.ctl.json("backup", "status", *endpoints(source))
+
+    with checks.check("enable fails if the members may list but not write"):
+        assert "AccessDenied" in site.ctl.fails(*enable, proxy.url("another"))
+        assert not status()["enabled"]
+    site.ctl.ok(*enable, url)
+    site.ctl.ok(*enable, url)
+    before = site.ctl.wait_archived(source)
+    with checks.check("a point outlasts SlowDown"):
+        proxy.throttle("PUT")
+        site.ctl.ok("backup", "now", *endpoints(source))
+        processes.wait_until("the point", lambda: status()["last_point"] > before["last_point"], 120, 0.5)
+        assert proxy.until and "the recovery point failed" not in (source.nodes[0].folder / "log").read_text()
+    with checks.check("a pack that is deleted from the bucket starts a new point"):
+        site.ctl.ok(*enable, url, "--object-lock", "none")
+        before = status()
+        site.ctl.ok("backup", "now", *endpoints(source))
+        processes.wait_until("the point", lambda: status()["last_point"] > before["last_point"], 120, 0.5)
+        before, newest = site.ctl.wait_archived(source), max(keys(server, "live/packs/"), key=lambda pack: pack["LastModified"])
+        server.client().delete_object(Bucket=BUCKET, Key=newest["Key"], VersionId=newest["VersionId"])
+        processes.wait_until("a new point", lambda: status()["last_point"] > before["last_point"], 120, 0.5)
+        site.ctl.wait_archived(source)
+    site.ctl.ok("backup", "disable", *endpoints(source))
+    with checks.check("every write is one conditional PUT, as the members' policy demands"):
+        assert {(method, "?" in path, condition) for method, path, condition in proxy.writes} == {("PUT", False, "*")}
+        denied = [statement.get("Condition") for statement in json.loads((s3.ROOT / "Cluster/iam/cluster.json").read_text())["Statement"]
+                  if statement["Effect"] == "Deny" and "s3:PutObject" in statement["Action"]]
+        assert denied == [{"Null": {"s3:if-none-match": "true"}}, {"Bool": {"s3:ObjectCreationOperation": "false"}}]
+    with checks.check("a restore outlasts SlowDown and a failing source of credentials, and says that it waits"):
+        role = server.role("recovery", BUCKET, "live")
+        proxy.credentials = [json.dumps({
+            "AccessKeyId": role["AWS_ACCESS_KEY_ID"], "SecretAccessKey": role["AWS_SECRET_ACCESS_KEY"], "Token": role["AWS_SESSION_TOKEN"],
+            "Expiration": (datetime.now(UTC) + timedelta(seconds=280)).strftime("%Y-%m-%dT%H:%M:%SZ")}).encode()]
+        team = Spinectl(site.binaries, {"AWS_CONTAINER_CREDENTIALS_FULL_URI": f"{proxy.endpoint}/credentials"})
+        proxy.throttle("GET")
+        result = team.ok("snapshot", "restore", url, *site.identity, "--latest", "--data-dir", site.path("data"))
+        assert "SlowDown; retrying" in result.stderr and proxy.refreshes > 1, result
+    with checks.check("an endpoint at which nothing listens is tried only six times"):
+        assert "after 6 attempts" in admin.fails("snapshot", "verify", f"s3://{BUCKET}/x?endpoint=http://{HOST}:{free_base_port(1)}")
+
+
+def holds(checks, site, server, source):
+    admin, url = Spinectl(site.binaries, server.administrator), server.url(BUCKET, "held")
+    create = ["snapshot", "create", url, "--recipient", site.recipient, *endpoints(source)]
+    with checks.check("pruning passes a long-kept point and a pack under a legal hold, and both still restore"):
+        admin.ok(*create, "--keep", "365d")
+        admin.ok(*create, "--keep", "3s")
+        earlier = {pack["Key"] for pack in keys(server, "held/packs/")}
+        admin.ok(*create, "--keep", "3s")
+        (held,) = (pack for pack in keys(server, "held/packs/") if pack["Key"] not in earlier)
+        server.client().put_object_legal_hold(Bucket=BUCKET, Key=held["Key"], VersionId=held["VersionId"], LegalHold={"Status": "ON"})
+        for _ in range(2):
+            admin.ok(*create, "--keep", "3s")
+        time.sleep(5.5)
+        pruner = Spinectl(site.binaries, server.role("prune", BUCKET, "held"))
+        pruned = pruner.json("backup", "prune", "--repository", url)
+        assert [pruned[name] for name in ("kept_point", "verified_point", "manifests", "packs", "locked_packs")] == [1, 5, 2, 2, 1], pruned
+        assert pruner.json("snapshot", "verify", url, *site.identity)["points"] == 3
+        for point in (1, 3):
+            with site.restored(url, "--point", point, ctl=pruner) as target:
+                assert records(target) == records(source)
+    with checks.check("a version from a multipart upload is not trusted with --trusted-before"):
+        place, bucket = {"Bucket": BUCKET, "Key": "held/manifests/000000000006.json"}, server.client()
+        upload = bucket.create_multipart_upload(**place)["UploadId"]
+        part = bucket.upload_part(**place, UploadId=upload, PartNumber=1, Body=b"junk")
+        bucket.complete_multipart_upload(**place, UploadId=upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]})
+        assert "000000000006.json" in admin.fails("snapshot", "verify", url)
+        admin.ok("snapshot", "verify", url, "--trusted-before", "2999-01-01T00:00:00Z")
+
+
+def run(checks, site):
+    if not s3.program():
+        checks.skip("Faults of S3", "minio is not installed")
+        return
+    server = s3.Server(site.path("s3"))
+    server.create_bucket(BUCKET)
+    role = server.role("cluster", BUCKET, "live")
+    source = site.cluster(wrap=lambda _: ["env", *(f"{name}={value}" for name, value in role.items())])
+    client(source).put(b"key", b"value")
+    schedule(checks, site, server, Proxy(server), source)
+    holds(checks, site, server, source)
+    source.kill()
+
+
+if __name__ == "__main__":
+    support.main("Faults of S3", run)
