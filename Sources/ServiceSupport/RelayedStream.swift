@@ -35,7 +35,11 @@ final class RelayedStream: RPCStreamHandler {
         self.relay = relay
         self.writer = writer
         let first = relay.members.first.flatMap(open)
-        let task = Task { [self] in writer.finish(await copyResponses(beginningWith: first)) }
+        let task = Task { [self] in
+            writer.finish(await copyResponses(beginningWith: first))
+            // Requests that were never sent refer to this object.
+            state.withLock { ($0.upstream, $0.kept) = (nil, nil) }
+        }
         state.withLock { $0.task = task }
     }
 

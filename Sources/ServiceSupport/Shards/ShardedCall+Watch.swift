@@ -162,6 +162,7 @@ extension ShardedCall {
                     else {
                         throw error
                     }
+                    if error.status.message == EtcdError.noLeader.message { wasServed = false }
                 } catch is Moved {}
                 guard watcher.progress.withLock({ $0.canResume }) else { throw Moved() }
             }
