@@ -99,6 +99,8 @@ shards           full  first   Tests/Keyspaces/shards_test.py
 outages          full  second  Tests/Keyspaces/outages_test.py
 damage           full  second  Tests/Recovery/damage_test.py
 recovery-runbook full  second  Tests/Recovery/runbook_test.py
+move-zone-loss   full  first   Tests/Keyspaces/zone_loss_test.py
+replica-space    full  second  Tests/Keyspaces/space_test.py
 shard-backups    full  second  Tests/Recovery/shards_test.py
 backup-health    full  second  Tests/Recovery/health_test.py
 s3-faults        full  first   Tests/Recovery/s3_faults_test.py

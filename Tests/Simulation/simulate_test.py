@@ -89,6 +89,9 @@ def check_fails(checks, program):
                        "--sabotage", lie)
         sign = "are not linearizable" if lie in TOLD_TO_CLIENTS else "\tFAILED\t"
         checks.expect(f"{lie} is found", run.returncode == 1 and sign in run.stdout, told(run))
+    run = simulate(program, "--worker", "--seed", "9", "--seeds", "1", "--cycles", "1", "--sabotage", "movesInTwoSteps")
+    checks.expect("a move through four voters is found",
+                  run.returncode == 1 and "a move leaves 2 of 4 voters" in run.stdout, told(run))
     run = simulate(program, "--seed", "15", "--cycles", "1", "--sabotage", "crash")
     checks.expect("a run that crashes fails, with its last words",
                   run.returncode == 1 and re.search(
