@@ -108,7 +108,7 @@ class Kubelet(threading.Thread):
                 self.publish(items)
             except (AssertionError, OSError) as error:
                 self.errors.append(repr(error))
-            time.sleep(0.5)
+            time.sleep(1)
 
     def logs(self):
         """The errors, and the last lines of the live containers."""

@@ -28,7 +28,7 @@ class Container:
     def __init__(self, pod, spec):
         self.pod, self.spec = pod, spec
         self.process = None
-        self.starts = 0
+        self.starts = self.failures = 0
         self.started = self.ready = False
         self.log = pod.folder / f"{spec['name']}.log"
 
@@ -116,6 +116,10 @@ class Container:
         except OSError:
             return False
         return True
+
+    def check_readiness(self):
+        self.failures = 0 if self.started and self.probe("readinessProbe") else self.failures + 1
+        self.ready = not self.failures or (self.ready and self.failures < self.spec["readinessProbe"]["failureThreshold"])
 
     def stop(self, deadline):
         if not self.is_running():
@@ -240,7 +244,7 @@ class Pod(threading.Thread):
             for container in containers:
                 if container.is_running():
                     container.started = container.started or container.probe("startupProbe")
-                    container.ready = container.started and container.probe("readinessProbe")
+                    container.check_readiness()
                 elif container.starts and self.spec["restartPolicy"] == "Never":
                     self.report("Failed" if container.process.returncode else "Succeeded", False)
                     return

@@ -73,4 +73,4 @@ def refusal(*words, **options):
 
 
 def wait(what, condition, patience=1):
-    return processes.wait_until(what, condition, patience * PATIENCE, 0.3)
+    return processes.wait_until(what, condition, patience * PATIENCE, 1)

@@ -46,7 +46,7 @@ is_available() {
 # has_started POD-JSON: whether spined has passed its startup probe. Such a member may vote even if it is not ready.
 has_started() {
     local marker='"name":"spined","state":'
-    [[ $1 == *"$marker"* && $(field started "${1#*"$marker"}") == true ]]
+    [[ $1 == *"$marker"* && $(field started "${1##*"$marker"}") == true ]]
 }
 
 # Reads the StatefulSets into `sets`, and sets `versions`. Fails until they have this release's settings.
