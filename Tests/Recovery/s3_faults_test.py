@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import sys
 import threading
 import time
 from datetime import UTC, datetime, timedelta
@@ -12,7 +13,7 @@ from support import client, records
 
 # isort: split
 from lib import processes, s3
-from lib.backups import Spinectl, endpoints
+from lib.backups import Spinectl, endpoints, now
 from lib.cluster import HOST, free_base_port
 
 BUCKET = "locked"
@@ -33,6 +34,11 @@ class Proxy(ThreadingHTTPServer):
     def throttle(self, method):
         """From the next such request for a pack on, every request gets SlowDown for a while."""
         self.trigger, self.until = method, 0
+
+    def handle_error(self, request, client_address):
+        # A cancelled request closes its connection.
+        if not isinstance(sys.exception(), ConnectionError):
+            super().handle_error(request, client_address)
 
     def url(self, prefix):
         return f"s3://{BUCKET}/{prefix}?endpoint={self.endpoint}"
@@ -79,22 +85,23 @@ def schedule(checks, site, server, proxy, source):
     def status():
         return site.ctl.json("backup", "status", *endpoints(source))
 
+    def take_point():
+        moment = now()
+        site.ctl.ok("backup", "now", *endpoints(source))
+        processes.wait_until("the point", lambda: status().get("last_point_time", "") > moment, 120, 0.5)
+
     with checks.check("enable fails if the members may list but not write"):
         assert "AccessDenied" in site.ctl.fails(*enable, proxy.url("another"))
         assert not status()["enabled"]
     site.ctl.ok(*enable, url)
-    site.ctl.ok(*enable, url)
-    before = site.ctl.wait_archived(source)
+    site.ctl.wait_archived(source)
     with checks.check("a point outlasts SlowDown"):
         proxy.throttle("PUT")
-        site.ctl.ok("backup", "now", *endpoints(source))
-        processes.wait_until("the point", lambda: status()["last_point"] > before["last_point"], 120, 0.5)
+        take_point()
         assert proxy.until and "the recovery point failed" not in (source.nodes[0].folder / "log").read_text()
     with checks.check("a pack that is deleted from the bucket starts a new point"):
         site.ctl.ok(*enable, url, "--object-lock", "none")
-        before = status()
-        site.ctl.ok("backup", "now", *endpoints(source))
-        processes.wait_until("the point", lambda: status()["last_point"] > before["last_point"], 120, 0.5)
+        take_point()
         before, newest = site.ctl.wait_archived(source), max(keys(server, "live/packs/"), key=lambda pack: pack["LastModified"])
         server.client().delete_object(Bucket=BUCKET, Key=newest["Key"], VersionId=newest["VersionId"])
         processes.wait_until("a new point", lambda: status()["last_point"] > before["last_point"], 120, 0.5)

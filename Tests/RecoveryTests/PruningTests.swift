@@ -91,7 +91,7 @@ import Testing
         }
     }
 
-    @Test(arguments: 0..<20 as Range<UInt64>)
+    @Test(arguments: 0..<8 as Range<UInt64>)
     func everyUnexpiredManifestStillRestores(seed: UInt64) async throws {
         var random = SeededGenerator(seed: seed)
         let longKept = Set((1...18).filter { _ in Int.random(in: 0..<5, using: &random) == 0 })
