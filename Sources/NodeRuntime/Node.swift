@@ -94,7 +94,7 @@ package final class Node: Sendable {
             disputes: recovered.disputes, consensus: context.mailboxes.consensus, roster: roster,
             own: context.id, metrics: context.metrics, logger: context.logger,
             untrusted: { later.node?.endWatches(of: $0) }, fatal: context.fatal)
-        let gauge = SpaceGauge(context, storage: storage)
+        let gauge = SpaceGauge(context, storage: storage, roster: roster)
         snapshots = SnapshotManager(context, storage: storage, stateGuard: stateGuard, gauge: gauge)
         integrity = IntegrityChecker(
             context, storage: storage, stateGuard: stateGuard, trimmer: snapshots.trimmer)

@@ -1,4 +1,5 @@
 import MultiRaft
+import Primitives
 import RocksDBEngine
 import Synchronization
 
@@ -10,9 +11,11 @@ final class SpaceGauge: NodeComponent {
 
     let context: NodeContext
     private let storage: NodeStorage
+    private let roster: PeerRoster
     private let ranShortAt = Mutex<ContinuousClock.Instant?>(nil)
 
-    init(_ context: NodeContext, storage: NodeStorage) {
+    init(_ context: NodeContext, storage: NodeStorage, roster: PeerRoster) {
+        self.roster = roster
         self.context = context
         self.storage = storage
     }
@@ -25,6 +28,11 @@ final class SpaceGauge: NodeComponent {
     }
 
     var isBackingOff: Bool { ranShortAt.withLock { $0.map { .now < $0 + Self.backOff } ?? false } }
+
+    /// Only a move can be given up. A replica that serves must be repaired or catch up, however full the member is.
+    func admitsSnapshot(of group: GroupID, bytes: Int) -> Bool {
+        roster.placement(of: group)?.replica(on: id)?.state != .joining || admitsCopy(of: bytes)
+    }
 
     /// Whether a copy may write these bytes. If not, the back-off begins.
     func admitsCopy(of bytes: Int) -> Bool {

@@ -203,10 +203,7 @@ final class SnapshotFetcher {
 
     /// A full disk would stop the node, and with it the groups that are well: this one waits instead.
     private func lackOfSpace(for bytes: Int, of group: GroupID) -> String? {
-        // A first copy adds to the state for good. Other snapshots replace as much as they bring.
-        if group.isPlaced, environment.stores[group]?.appliedIndex == .zero,
-            !environment.gauge.admitsCopy(of: bytes)
-        {
+        if !environment.gauge.admitsSnapshot(of: group, bytes: bytes) {
             return "the disk or the quota has too little free space for another replica"
         }
         let needed = environment.bytesLeftMin + UInt64(bytes)
