@@ -154,11 +154,10 @@ def crash_with_encryption(checks, site):
         site.flags += ["--encryption-key-file", str(key)]
         restart(site)
         fill_to_alarm(site, "sealed")
-        restart(site)
         holders = site.split("sealed")[0]
         delete(site, "sealed")
         site.kill()
-        assert any(state_bytes(node) > QUOTA // 2 for node in holders), "the crash came too late"
+        assert any("keyspace sealed" in (node.data / "erased").read_text() for node in holders), "the crash came too late"
         site.start()
         eventually("writes", lambda: is_writable(site))
         wait_reclaimed(site)
