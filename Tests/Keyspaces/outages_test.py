@@ -15,7 +15,7 @@ from support import Watch, eventually, failure
 from lib import auth, fhir, processes, records
 
 PLAIN, WIDE, BASE, PEOPLE = "rx", "wide", "fhir-eps", "people"
-FIRST, LAST = b"a/1", b"x/1"
+FIRST, HEALTHY = b"a/1", b"x/1"
 # A forwarding connection that has been idle for longer is checked before a call is sent on it.
 IDLE_SECONDS = 1
 
@@ -42,11 +42,10 @@ def set_up(site):
     for zone in ("z1", "z2"):
         site.add_storage(zone)
     site.wait_serving()
-    for key in ("h", "p"):
-        site.ok("shard", "split", PEOPLE, "--at", key)
+    site.ok("shard", "split", PEOPLE, "--at", "m")
     for words in ([PLAIN], [BASE], [WIDE, "--sharded"]):
         site.ok("keyspace", "create", *words)
-    eventually("the old shards' deletion", lambda: len(site.placements()) == 6)
+    eventually("the old shards' deletion", lambda: len(site.placements()) == 5)
     wait_stable(site)
 
 
@@ -179,12 +178,12 @@ def first_shard_down(checks, site):
     site.spinectl = users.ctl("root")
     shards = site.json("keyspace", "describe", PEOPLE)["shards"]
     victim = next(node for node in site.nodes if node.name == shards[0]["replicas"][0]["name"])
-    healthy = next(key for key, shard in zip((b"m/1", LAST), shards[1:]) if shard["replicas"][0]["name"] != victim.name)
+    assert shards[1]["replicas"][0]["name"] != victim.name, shards
     entry = next(node for node in site.voters if node is not victim)
     client = users.client("clerk", site.nodes.index(entry), PEOPLE)
     requests = queue.SimpleQueue()
     stream = client.stream("Watch", iter(requests.get, None), 600)
-    for key in (FIRST, healthy):
+    for key in (FIRST, HEALTHY):
         requests.put({"create_request": {"key": key}})
         assert next(stream)["created"]
     earlier = client.open_session(600)["session"]
@@ -193,22 +192,22 @@ def first_shard_down(checks, site):
 
     with checks.check("with the first shard down, spinectl and etcd calls reach the others"):
         where = ["--keyspace", PEOPLE, *site.options(at=entry)]
-        ctl.ok("put", healthy.decode(), "1", *where)
-        assert ctl.ok("get", healthy.decode(), "--print-value-only", *where).stdout == "1\n"
-        ctl.ok("history", healthy.decode(), *where)
+        ctl.ok("put", HEALTHY.decode(), "1", *where)
+        assert ctl.ok("get", HEALTHY.decode(), "--print-value-only", *where).stdout == "1\n"
+        ctl.ok("history", HEALTHY.decode(), *where)
         ctl.ok("retention", "show", *where)
-        assert client.get(healthy)["count"] == 1
-        assert len(site.json("shard", "list", PEOPLE, at=entry)["shards"]) == 3
+        assert client.get(HEALTHY)["count"] == 1
+        assert len(site.json("shard", "list", PEOPLE, at=entry)["shards"]) == 2
     with checks.check("sessions open, stay and close, and apply a token once"):
         session, spare = (client.open_session(600)["session"] for _ in range(2))
-        write = [records.put(healthy, b"2")]
+        write = [records.put(HEALTHY, b"2")]
         assert client.write(write, records.token(session, 1)) == client.write(write, records.token(session, 1))
         assert [client.records("KeepSession", {"session": one})["seconds"] for one in (earlier, session)] == [600, 600]
         client.records("CloseSession", {"session": spare})
         assert failure(client.records, "KeepSession", {"session": spare})[0] == "NOT_FOUND"
     with checks.check("a pipeline fails only the operations of the lost shard"):
         pipeline = client.pipeline()
-        pipeline.send({1: {"get": {"key": FIRST}}, 2: {"write": {"writes": [records.put(FIRST, b"")]}}, 3: {"get": {"key": healthy}}})
+        pipeline.send({1: {"get": {"key": FIRST}}, 2: {"write": {"writes": [records.put(FIRST, b"")]}}, 3: {"get": {"key": HEALTHY}}})
         results = pipeline.results(3)
         assert [results[n]["error"]["code"] for n in (1, 2)] == [14, 14] and results[3]["get"]["record"]["value"] == b"2", results
         assert pipeline.end() == []
@@ -218,13 +217,13 @@ def first_shard_down(checks, site):
             seen += next(stream)["events"]
         assert [event["kv"]["value"] for event in seen] == [b"1", b"2"]
         revision = seen[0]["kv"]["mod_revision"]
-        assert len(Watch(client, healthy, start_revision=revision).events(2)) == 2
-        assert next(part["changes"] for part in client.feed(key=healthy, from_revision=revision) if part["changes"])[0]["key"] == healthy
+        assert len(Watch(client, HEALTHY, start_revision=revision).events(2)) == 2
+        assert next(part["changes"] for part in client.feed(key=HEALTHY, from_revision=revision) if part["changes"])[0]["key"] == HEALTHY
         assert Watch(client, FIRST).end() == "etcdserver: no leader"
     with checks.check("callers are still checked, and what needs every shard names the lost one"):
         stranger = users.client("stranger", site.nodes.index(entry), PEOPLE)
         for call in (stranger.open_session, lambda: next(stranger.feed()), lambda: stranger.delete(b"a", range_end=b"z"),
-                     lambda: stranger.pipeline().results(1), lambda: Watch(stranger, healthy)):
+                     lambda: stranger.pipeline().results(1), lambda: Watch(stranger, HEALTHY)):
             assert failure(call)[0] == "PERMISSION_DENIED"
         assert failure(client.delete, b"a", range_end=b"z")[0] == "FAILED_PRECONDITION"
         site.refuses("retention", "set", "--all", "--keyspace", PEOPLE, saying=f"shard {shards[0]['name']} has no majority", at=entry)
