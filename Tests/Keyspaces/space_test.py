@@ -92,8 +92,11 @@ def deletion(checks, site):
 
 
 def splits(checks, site):
-    def listed():
-        return site.json("shard", "list", "people")
+    def listed(keyspace="people"):
+        return site.json("shard", "list", keyspace)
+
+    def wait_split(keyspace):
+        eventually("the split", lambda: [shard["state"] for shard in listed(keyspace)["shards"]] == ["serving"] * 2, pause=1)
 
     alarms = raised(site)
     with checks.check("a split that runs short is given up before NOSPACE, and its copies are freed"):
@@ -106,19 +109,25 @@ def splits(checks, site):
         wait_reclaimed(site)
         assert raised(site) == alarms and all(state_bytes(node) < 28 * MIB for node in site.nodes)
     with checks.check("without the space for the copy no split begins, and shard list says why"):
+        site.ok("keyspace", "create", "past", "--sharded", "--split-bytes", 0)
+        fill(site, "past", 2)
+        site.connect(site.voters[0], "past").delete(b"\0", range_end=b"\0")
         restart(site)
         site.refuses("shard", "split", "people", "--shard", 1, saying="of free space")
         site.ok("shard", "set", "people", "--split-bytes", 10 * MIB)
-        eventually("the reason", lambda: "cannot begin: the copy needs" in listed().get("last_failure", ""), pause=1)
+        eventually("the reason", lambda: "the copy needs" in listed().get("last_failure", ""), pause=1)
         assert raised(site) == alarms and len(listed()["shards"]) == 1 and is_writable(site)
-    with checks.check("with the space, a shard that holds only history splits by size, and the old one is freed"):
-        site.connect(site.voters[0], "people").delete(b"\0", range_end=b"\0")
+    with checks.check("with the space, the shard splits by size, and the old one is freed"):
         delete(site, "ballast")
-        eventually("the split", lambda: [shard["state"] for shard in listed()["shards"]] == ["serving"] * 2, pause=1)
+        wait_split("people")
         eventually("the old shard", lambda: all(any(
             "people.1 " in line and GONE in line for line in log(node).splitlines()) for node in site.nodes))
         assert raised(site) == alarms and "last_failure" not in listed()
-        assert all(holds(node, pieces) and state_bytes(node) < 16 * MIB for node in site.nodes)
+        assert all(holds(node, pieces) and state_bytes(node) < 18 * MIB for node in site.nodes)
+    with checks.check("a shard that holds only history splits by size"):
+        site.ok("shard", "set", "past", "--split-bytes", 3 * MIB // 2)
+        wait_split("past")
+    delete(site, "past")
     delete(site, "people")
     wait_reclaimed(site)
 

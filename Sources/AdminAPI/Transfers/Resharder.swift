@@ -205,7 +205,7 @@ package final class Resharder: Sendable {
                 reason = (error as? EtcdError)?.message ?? "\(error)"
             }
         }
-        let refused = map.aborted(because: Self.refusalPrefix + reason)
+        let refused = map.aborted(because: Self.refusalPrefix + reason.trimmingPrefix("spine: "))
         guard refused != map else { return false }
         // If the map has changed, the next inspection finds out again.
         _ = await store.change(.replace(map, with: refused), .system)
