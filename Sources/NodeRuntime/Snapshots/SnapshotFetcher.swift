@@ -37,7 +37,8 @@ final class SnapshotFetcher {
         var bytesLeft: @Sendable () -> UInt64?
         /// Of which so many are not for snapshots.
         var bytesLeftMin: UInt64
-        var gauge: SpaceGauge
+        /// Whether the disk and the quota have the space for a group's snapshot of so many bytes.
+        var admitsSnapshot: @Sendable (GroupID, Int) -> Bool = { _, _ in true }
         /// The node cannot go on.
         var fatal: @Sendable (String) -> Void
     }
@@ -203,7 +204,7 @@ final class SnapshotFetcher {
 
     /// A full disk would stop the node, and with it the groups that are well: this one waits instead.
     private func lackOfSpace(for bytes: Int, of group: GroupID) -> String? {
-        if !environment.gauge.admitsSnapshot(of: group, bytes: bytes) {
+        if !environment.admitsSnapshot(group, bytes) {
             return "the disk or the quota has too little free space for another replica"
         }
         let needed = environment.bytesLeftMin + UInt64(bytes)

@@ -36,7 +36,9 @@ final class SnapshotManager: NodeComponent {
             remover: remover, stateGuard: stateGuard, metrics: metrics, logger: logger,
             send: { transport.send($0, to: $1) },
             bytesLeft: { [directory = storage.directory] in directory.reserve.disk?.left },
-            bytesLeftMin: configuration.spaceWatch.leftMin, gauge: gauge, fatal: context.fatal)
+            bytesLeftMin: configuration.spaceWatch.leftMin,
+            admitsSnapshot: { [gauge] in gauge.admitsSnapshot(of: $0, bytes: $1) },
+            fatal: context.fatal)
         threads.start("spine-snap-out") { source.run() }
         threads.start("spine-snap-in") {
             SnapshotFetcher(environment: fetcher, firstQuestion: firstToken).run()
