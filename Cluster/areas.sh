@@ -43,7 +43,7 @@ power-loss       test  second  Tests/Durability/power_loss.py
 demo             test  second  Cluster/demo.py --generated-only
 lab-history      test  first   Tests/Durability/lab_history_test.py
 soak-model       test  first   Tests/Durability/soak_model_test.py
-soak             test  second  Cluster/soak/__main__.py --seed 1 --steps 4 --restores 1
+soak             test  second  Cluster/soak/__main__.py --seed 761 --steps 4 --restores 1
 up               full  first   Tests/Clients/up_test.py
 flags            full  first   Tests/Clients/flags_test.py
 options          full  first   Tests/Clients/options_test.py

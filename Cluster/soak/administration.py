@@ -104,7 +104,7 @@ def merge(world: World, chance: Random) -> None:
 def drain(world: World, chance: Random) -> None:
     """Drains a member of the zone that has two, until its replicas have moved. They move back during the next step."""
     def holdings() -> dict[str, list[str]]:
-        created = [row for row in world.keyspaces().values() if not row["built_in"]]
+        created = [group for row in world.keyspaces().values() if not row["built_in"] for group in row.get("shards") or [row]]
         replicas = [(replica["name"], row["name"]) for row in created for replica in row["replicas"]]
         return {node.name: [keyspace for member, keyspace in replicas if member == node.name] for node in pair}
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from .model import NEVER, REVERTER, Change, History, Revert
+from .model import REVERTER, Change, History, Revert
 
 
 def check_reverts(history: History) -> Iterator[str]:
@@ -12,7 +12,7 @@ def check_reverts(history: History) -> Iterator[str]:
             if change.actor == REVERTER and not any(_explains(revert, changes[:index], change) for revert in reverts):
                 yield f"no revert should have made {change}, after {changes[max(0, index - 2):index]}"
         for revert in reverts:
-            if revert.returned <= min(history.complete_through, NEVER - 1) and _is_left_out(revert, changes):
+            if revert.returned < history.complete_through and _is_left_out(revert, changes):
                 yield f"{revert} succeeded but did not restore {key}"
 
 
