@@ -55,7 +55,7 @@ def moves(checks, site):
 
             lose_zone(site, ["member", "drain", source.name], has_state, [NAME], keys[-1])
             site.wait_placed("the move", lambda counts, old=source.name: old not in counts and len(counts) == 3)
-            site.ok("member", "undrain", source.name)
+            site.ok("member", "drain", source.name, "--undo")
             site.wait_serving()
             with_replica = site.connect(target, NAME)
             assert [kv["key"] for kv in with_replica.get(b"\0", range_end=b"\0")["kvs"]] == keys
