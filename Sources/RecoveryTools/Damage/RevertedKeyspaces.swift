@@ -26,14 +26,6 @@ package struct RevertedKeyspaces {
         for keyspace in try WholeKeyspace.all(in: source) {
             archived[keyspace.id.name] = keyspace.identity(in: source)
         }
-        for (name, lastSeen) in Self.deleted(during: period, plan, source, selection) {
-            guard selection.keyspace == nil, archived[name] == nil else {
-                throw Self.refusal(
-                    name, "was deleted after \(lastSeen)",
-                    andCreated: archived[name] != nil)
-            }
-            workspace.warn("keyspace \(name) is left out, because a revert cannot bring it back")
-        }
         var newest: [String: String]?
         for state in try await client.keyspaces() ?? [] where !state.deleting && !state.builtIn {
             var identity: String?
@@ -48,6 +40,15 @@ package struct RevertedKeyspaces {
             // A member of release 0.2.0 has nothing by which to tell a restored sharded keyspace.
             if identity == nil, !state.shards.isEmpty { identity = archived[state.name] ?? "" }
             live.updateValue(identity, forKey: state.name)
+        }
+        for (name, lastSeen) in Self.deleted(during: period, plan, source, selection) {
+            let isReused = archived[name] != nil || live[name] != nil
+            guard selection.keyspace == nil, !isReused else {
+                throw Self.refusal(
+                    name, "was deleted after \(lastSeen)",
+                    andCreated: isReused)
+            }
+            workspace.warn("keyspace \(name) is left out, because a revert cannot bring it back")
         }
     }
 
