@@ -186,7 +186,7 @@ def first_shard_down(checks, site):
     for key in (FIRST, HEALTHY):
         requests.put({"create_request": {"key": key}})
         assert next(stream)["created"]
-    earlier = client.open_session(600)["session"]
+    earlier = client.open_session(600, 60)["session"]
     site.kill([victim])
     site.wait_serving([node for node in site.nodes if node is not victim])
 
@@ -196,14 +196,14 @@ def first_shard_down(checks, site):
         assert ctl.ok("get", HEALTHY.decode(), "--print-value-only", *where).stdout == "1\n"
         ctl.ok("history", HEALTHY.decode(), *where)
         ctl.ok("retention", "show", *where)
-        assert client.get(HEALTHY)["count"] == 1
+        assert client.get(HEALTHY, timeout=60)["count"] == 1
         assert len(site.json("shard", "list", PEOPLE, at=entry)["shards"]) == 2
     with checks.check("sessions open, stay and close, and apply a token once"):
-        session, spare = (client.open_session(600)["session"] for _ in range(2))
+        session, spare = (client.open_session(600, 60)["session"] for _ in range(2))
         write = [records.put(HEALTHY, b"2")]
-        assert client.write(write, records.token(session, 1)) == client.write(write, records.token(session, 1))
-        assert [client.records("KeepSession", {"session": one})["seconds"] for one in (earlier, session)] == [600, 600]
-        client.records("CloseSession", {"session": spare})
+        assert client.write(write, records.token(session, 1), 60) == client.write(write, records.token(session, 1), 60)
+        assert [client.records("KeepSession", {"session": one}, 60)["seconds"] for one in (earlier, session)] == [600, 600]
+        client.records("CloseSession", {"session": spare}, 60)
         assert failure(client.records, "KeepSession", {"session": spare})[0] == "NOT_FOUND"
     with checks.check("a pipeline fails only the operations of the lost shard"):
         pipeline = client.pipeline()

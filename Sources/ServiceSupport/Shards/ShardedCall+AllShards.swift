@@ -91,12 +91,15 @@ extension ShardedCall {
     private func atAnyShard<Value: Sendable>(
         of map: ShardMap, _ body: @escaping @Sendable (ShardMap.Shard) async throws -> Value
     ) async throws -> (shard: UInt32, value: Value) {
-        for shard in map.shards {
+        let candidates = map.shards.filter { !lacksMajority($0) }
+        guard let last = candidates.last else { throw Moved() }
+        for shard in candidates.dropLast() {
             if let value = try await ifAvailable(shard, { try await body(shard) }) {
                 return (shard.number, value)
             }
         }
-        throw Moved()
+        // No other is left, so it may take all of the call's time.
+        return (last.number, try await body(last))
     }
 
     /// nil if the shard has no majority, loses it meanwhile, or takes more than half of the call's remaining time.
