@@ -1,5 +1,6 @@
 """Changes to a release that the chart of 0.2.0 installed: rollouts, larger volumes, storage members and a lost zone."""
 
+import base64
 import time
 from pathlib import Path
 
@@ -167,7 +168,8 @@ class Upgrades(Story):
         assert self.storage_members(0) == {}
         self.release.upgrade(storageMembers={"enabled": False})
         for name in KEYSPACES:
-            assert "amoxicillin" in str(wait("a read", lambda name=name: self.release.ctl("get", "--keyspace", name, "rx/1")))
+            found = wait("a read", lambda name=name: self.release.ctl("get", "--keyspace", name, "rx/1"))
+            assert [base64.b64decode(row["value"]) for row in found["kvs"]] == [b"amoxicillin"], found
         self.expect(3)
 
     def crowded_zone(self):
