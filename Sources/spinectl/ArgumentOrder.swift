@@ -22,7 +22,9 @@ enum ArgumentOrder {
                 words.append(rest.removeFirst())
             } else {
                 // So that the error names a misspelt verb, and not an option.
-                if !word.hasPrefix("-") { words.append(rest.removeFirst()) }
+                if !word.hasPrefix("-"), command.configuration.defaultSubcommand == nil {
+                    return words + rest
+                }
                 break
             }
         }

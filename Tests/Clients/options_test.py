@@ -82,7 +82,7 @@ def check_no_server(checks, spinectl, port, folder):
     for words in (["fhir", "export", "out"], ["fhir", "import", "p.json"], ["fhir", "package", "install", "package"], ["pds", "block", "list"]):
         with checks.check(f"{' '.join(words)} says at once that no server listens, and soon gives up"):
             got = spinectl(*words, "--url", url)
-            assert got.returncode == 1 and "retrying for up to 3 s" in got.stderr and f"no server is available; {url}" in got.stderr, got
+            assert got.returncode == 1 and "retrying for up to 3 s" in got.stderr and f"no server is available; http://127.0.0.1:{port}/" in got.stderr, got
     with checks.check("--timeout makes it wait for a server that is starting"):
         assert "retrying for up to 4 s" in spinectl("fhir", "export", "out", "--url", url, "--timeout", 4).stderr
 
