@@ -160,14 +160,12 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
                 )
             }
             guard case .etcdSnapshot = kind else {
-                try connection.rejectKeyspace(
-                    for: "snapshot restore", unless: "the source is an etcd snapshot")
+                warnOfKeyspace(workspace)
                 return (try clearTextSource(), nil)
             }
             return (try point.etcdSource(keyspace: connection.backedUpKeyspace() ?? .default), nil)
         }
-        try connection.rejectKeyspace(
-            for: "snapshot restore", unless: "the source is an etcd snapshot")
+        warnOfKeyspace(workspace)
         let identities = try point.trust.identities()
         let chain = try await point.trust.chain(at: location)
         var chosen = target.target
@@ -187,6 +185,11 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             try await ChainSource(plan, in: chain, identities: identities, workspace: workspace),
             plan.time
         )
+    }
+
+    private func warnOfKeyspace(_ workspace: Workspace) {
+        guard connection.namedKeyspace != nil else { return }
+        workspace.warn("--keyspace applies only to an etcd snapshot; all keyspaces are restored")
     }
 
     /// The whole point is checked before the cluster is told anything.
@@ -214,10 +217,7 @@ struct SnapshotReleaseCommand: AsyncParsableCommand {
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
 
-    func validate() throws {
-        try connection.rejectKeyspace(for: "snapshot release")
-        try connection.requireNamedCluster()
-    }
+    func validate() throws { try connection.requireNamedCluster() }
 
     func run() async throws {
         try await BackupCommand.change(BackupCommand.releasePath, connection, output)

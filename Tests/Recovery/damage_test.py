@@ -137,7 +137,7 @@ def shards(checks, site):
         for words in (["backup", "enable", "--repository", source.repository, *sealing], ["backup", "status"], ["backup", "now"],
                       ["backup", "disable"], ["backup", "list"], ["backup", "audit"], ["backup", "prune"],
                       ["snapshot", "create", site.path("point")], ["snapshot", "abort"], ["snapshot", "release"],
-                      ["snapshot", "restore", source.repository, *site.identity, "--latest"], ["drill", "run", *site.identity]):
+                      ["drill", "run", *site.identity]):
             assert "omit --keyspace" in site.ctl.fails(*words, *source.at, "--keyspace", "default"), words
     source.cluster.kill()
 
