@@ -18,6 +18,33 @@ import Testing
         return archive
     }
 
+    @Test(arguments: [
+        (["notes"], [], true), (["notes"], ["notes"], true), (["people.1"], ["people.1"], true),
+        (["people.1"], ["people.2", "people.3"], false), ([], ["notes"], false),
+    ])
+    func aPointDoesNotStandForTimesBeforeADeletion(
+        first: [String], second: [String], isDeletion: Bool
+    ) async throws {
+        let archive = try Archive()
+        try archive.shard.change([put("k", [1])])
+        for (number, names) in [first, second].enumerated() {
+            var draft = try await archive.cutPoint()
+            draft.covered = draft.covered.adding(seconds: Int64(60 * number))
+            draft.created = draft.covered
+            for name in names {
+                var created = draft.keyspaces[0]
+                (created.name, created.created) = (
+                    name, KeyspaceCreation(replicas: 3, incarnation: UInt64(number + 1))
+                )
+                draft.keyspaces.append(created)
+            }
+            try await archive.append(draft)
+        }
+        let span = try #require(try await archive.chain().spans.last)
+        #expect(span.point.sequence == 2)
+        #expect(span.start == (isDeletion ? span.point.covered : span.point.lastWrite))
+    }
+
     @Test func twoWritersTakeTurns() async throws {
         let archive = try await archive()
         var late = ChainWriter(store: archive.bucket)

@@ -13,8 +13,8 @@ extension Chain {
         /// The last of each keyspace that has existed in the span, by `Part.identity`.
         package var revisions: [String: Int64]
 
-        /// No record changed between this time and the point's cut.
-        package var start: UTCTime { point.lastWrite }
+        /// No record changed, and no keyspace was deleted, between this time and the point's cut.
+        package var start: UTCTime
     }
 
     /// One for each point, oldest first.
@@ -24,7 +24,7 @@ extension Chain {
                 point: point, following: 0..<0, end: max(point.covered, point.lastWrite),
                 revisions: Dictionary(
                     point.parts.map { ($0.identity, $0.revisions.upperBound) },
-                    uniquingKeysWith: max))
+                    uniquingKeysWith: max), start: start(of: point))
             guard let from = point.archiveFrom,
                 let first = entries.firstIndex(where: { $0.sequence >= from })
             else { return span }
@@ -61,6 +61,25 @@ extension Chain {
             }
             return span
         }
+    }
+
+    /// A deletion leaves no write in the point, and may have happened just before its cut.
+    private func start(of point: Entry) -> UTCTime {
+        let before = entries.last { $0.origin.isCurrent && $0.covered < point.covered }
+        guard point.origin.isCurrent, let before else { return point.lastWrite }
+        func lastShard(of keyspace: String, in entry: Entry) -> Int {
+            entry.parts.filter { $0.keyspaceName == keyspace }
+                .compactMap { Int($0.name.dropFirst(keyspace.count + 1)) }.max() ?? 0
+        }
+        let hasDeletion = before.parts.contains { part in
+            // A split or merge replaces shards by others with higher numbers.
+            let name = part.keyspaceName
+            let isReplaced =
+                part.name != name
+                && lastShard(of: name, in: point) > lastShard(of: name, in: before)
+            return point.part(part.identity) == nil && !isReplaced
+        }
+        return hasDeletion ? max(point.lastWrite, point.covered) : point.lastWrite
     }
 
     func segments(of span: Span) -> [Entry] {
