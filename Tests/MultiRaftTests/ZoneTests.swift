@@ -125,10 +125,11 @@ import Testing
         let steps = record.nextSteps(
             seeing: [Self.view("AAB", learners: "B", Self.two)], zones: Self.told("AABB"))
         let fourth = Member(ReplicaID(4), zone: ZoneID(2))
+        let change = GroupOrder.Change.exchange(
+            promoting: [fourth], demoting: [Member(ReplicaID(3), zone: ZoneID(2))])
         #expect(
-            steps.first
-                == .order(
-                    GroupOrder(group: GroupID(1), basis: LogIndex(5), change: .promote(fourth))))
+            steps.first == .order(GroupOrder(group: GroupID(1), basis: LogIndex(5), change: change))
+        )
         #expect(!steps.contains(Self.arrange([], .none)))
     }
 
