@@ -84,7 +84,7 @@ def plain(checks, site):
         site.ok("member", "drain", "n1")
         site.wait_placed("the move", lambda counts: counts[storage.name] == 1 and not counts["n1"])
         assert [record["mod_revision"] for record in stored(site.client(storage, "notes"))] == third
-        site.ok("member", "undrain", "n1")
+        site.ok("member", "drain", "n1", "--undo")
 
 
 def sharded(checks, site):
