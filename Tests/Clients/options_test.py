@@ -14,13 +14,16 @@ from lib import processes
 from lib.checks import Checks
 
 # The verbs, or families of verbs, that act on the keyspace which --keyspace names.
-USE_KEYSPACE = ("put", "get", "delete", "txn", "query", "history", "status", "retention", "hold", "mirror", "context set",
-                "role get", "role grant-permission", "role revoke-permission", "audit configure", "audit search")
+USE_KEYSPACE = ("put", "get", "del", "txn", "query", "history", "status", "retention", "hold", "mirror", "context set",
+                "role get", "role grant-permission", "role revoke-permission", "audit set", "audit search")
 # Tests/Recovery checks these against repositories.
 RECOVERY = ("backup", "snapshot", "drill")
+# These need a key or a signed approval first. They then refuse --keyspace as `approval remove` does.
+NEED_KEYS = ("approval enrol", "approval submit")
 # Arguments that a verb needs in order to get as far as connecting, where "1" for each required one does not do.
 ARGUMENTS = {"keyspace delete": ["k", "--confirm", "k"], "member add": ["n", "--peer-urls", "http://127.0.0.1:1"],
-             "member update": ["1", "--peer-urls", "http://127.0.0.1:1"], "shard split": ["k", "--shard", "1"]}
+             "member update": ["1", "--peer-urls", "http://127.0.0.1:1"], "shard split": ["k", "--shard", "1"],
+             "zones prefer": ["z"], "user add": ["u", "--password-file", "password"], "user passwd": ["u", "--password-file", "password"]}
 
 
 def leaves(command, path=()):
@@ -69,7 +72,7 @@ def check_tree(checks, spinectl, port):
         assert "lisst" in spinectl("--timeout=0", "shard", "lisst").stderr
     with checks.check("a verb that has no use for --keyspace says so"):
         wrong = failures(ignored, [verb for verb in verbs if "keyspace" in verb[1]
-                                   and not {verb[0][0], " ".join(verb[0])} & {*USE_KEYSPACE, *RECOVERY}])
+                                   and not {verb[0][0], " ".join(verb[0])} & {*USE_KEYSPACE, *RECOVERY, *NEED_KEYS}])
         assert not wrong, wrong
 
 
@@ -102,6 +105,8 @@ def main():
             return subprocess.run([program, *map(str, words)], cwd=folder, env=environment, stdin=subprocess.DEVNULL,
                                   capture_output=True, text=True, timeout=180, check=False)
 
+        (Path(folder) / "password").write_text("a long enough password")
+        (Path(folder) / "password").chmod(0o600)
         check_tree(checks, spinectl, closed.getsockname()[1])
         check_no_server(checks, spinectl, closed.getsockname()[1], Path(folder))
     checks.finish()
