@@ -152,7 +152,9 @@ extension RecoveryService {
             changes.hasAllLeases, changes.export.nextTimestamp?.microseconds ?? 0
         )
         var start = start(of: reader)
-        (start.revision, start.skippedRevisions) = (UInt64(changes.export.through.rawValue), [])
+        start.revision = UInt64(changes.export.through.rawValue)
+        start.skippedRevisions =
+            reader.skippedRevisions.crossed(by: after...changes.export.through).wire
         start.metadata = Data(changes.metadata.encoded)
         var end = Spine_V1_SnapshotChunk.KeyspaceEnd()
         (end.rowCount, end.digest) = (changes.export.count, Data(changes.export.digest.bytes))

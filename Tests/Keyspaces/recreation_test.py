@@ -35,7 +35,9 @@ def fill(client, count, prefix=b"k"):
 
 def assert_rejected(client, revision, prefix=b""):
     watch = Watch(client, prefix, timeout=20, start_revision=revision)
-    assert "compacted" in watch.end()
+    ended = next(watch.call)
+    watch.call.cancel()
+    assert ended["canceled"] and ended["compact_revision"] > revision and not ended["events"], ended
     feed = client.feed(20, key=prefix or b"\0", range_end=etcd.prefix_end(prefix), from_revision=revision)
     code, message = failure(list, feed)
     assert code == "OUT_OF_RANGE", (code, message)

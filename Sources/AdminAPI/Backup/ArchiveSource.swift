@@ -186,7 +186,7 @@ struct ArchiveSource: Sendable {
             }
             var point = reader.restorePoint
             point.revision = changes.export.through
-            point.skippedRevisions = .none
+            point.skippedRevisions = point.skippedRevisions.crossed(by: after...point.revision)
             builder.begin(
                 reader.keyspace.name, point, after: after,
                 newest: UTCTime(microseconds: reader.newestTimestamp.microseconds),
@@ -277,5 +277,13 @@ extension ManifestBuilder {
                 voters: Int(last.voters))
         case .end, nil: throw invalid
         }
+    }
+}
+
+extension SkippedRevisions {
+    /// A segment states only the gaps among its own revisions, such as the one before a re-created keyspace's first write.
+    func crossed(by revisions: ClosedRange<Revision>) -> SkippedRevisions {
+        SkippedRevisions(
+            gaps.filter { revisions.contains($0.point) && revisions.contains($0.resumed) }) ?? .none
     }
 }

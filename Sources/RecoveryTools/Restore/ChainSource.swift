@@ -191,13 +191,13 @@ package final class ChainSource: RestoreSource {
                 .digestMismatch, object: segment.key,
                 "the rows of keyspace \(stated.name) do not have its state digest")
         }
-        let reached = state.keyspace.point.revision
-        if let gaps = stated.point?.skippedRevisions.gaps.filter({ $0.resumed <= reached }),
-            let skipped = SkippedRevisions(gaps),
-            skipped.end > state.keyspace.point.skippedRevisions.end
-        {
-            state.keyspace.point.skippedRevisions = skipped
+        let (reached, known) = (
+            state.keyspace.point.revision, state.keyspace.point.skippedRevisions
+        )
+        let crossed = (stated.point?.skippedRevisions.gaps ?? []).filter {
+            known.end <= $0.point && $0.resumed <= reached
         }
+        state.keyspace.point.skippedRevisions = SkippedRevisions(known.gaps + crossed) ?? known
         // The segment's metadata was read when it was made, which must be after the point and not after the target.
         guard stated.revision == state.keyspace.point.revision.rawValue,
             segment.manifest.covered > plan.point.covered,
