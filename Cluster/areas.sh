@@ -3,7 +3,8 @@
 #
 # Columns: name; `test` if every run includes it, `full` if only --full does; stage; the script, if it is one.
 # Stages `first` and `second` run side by side, because scripts mostly wait for their servers. Scripts that depend
-# on election and lease timeouts are all in `second`. Stage `alone` needs every core, and runs last.
+# on election and lease timeouts are all in `second`. Stage `last` follows them, because a busy machine starves its
+# backups. Stage `alone` needs every core, and ends the run.
 AREAS="
 lint             test  lint
 unit             test  unit
@@ -43,7 +44,7 @@ power-loss       test  second  Tests/Durability/power_loss.py
 demo             test  second  Cluster/demo.py --generated-only
 lab-history      test  first   Tests/Durability/lab_history_test.py
 soak-model       test  first   Tests/Durability/soak_model_test.py
-soak             test  second  Cluster/soak/__main__.py --seed 761 --steps 4 --restores 1
+soak             test  last    Cluster/soak/__main__.py --seed 761 --steps 4 --restores 1
 up               full  first   Tests/Clients/up_test.py
 flags            full  first   Tests/Clients/flags_test.py
 options          full  first   Tests/Clients/options_test.py
@@ -119,7 +120,7 @@ space            full  second  Tests/Durability/space_test.py
 group-snapshots  full  second  Tests/Durability/snapshot_test.py
 lossyfs          full  second  Tests/Durability/lossyfs_test.py
 torture          full  second  Tests/Durability/torture_test.py
-soak-long        full  second  Cluster/soak/__main__.py --seeds 2 --seconds 180
+soak-long        full  last    Cluster/soak/__main__.py --seeds 2 --seconds 180
 lab              full  second  Tests/Durability/lab_test.py
 charts           full  first   Tests/Deployment/charts_test.py
 terraform        full  first   Tests/Deployment/terraform_test.py

@@ -89,7 +89,7 @@ install_packages "${TEST_PACKAGES[@]}" || [ -z "${SPINE_CI:-}" ] || tally 0 1 0
 
 ! wanted lint || single "lint" 600 bash Cluster/lint.sh
 joined dependencies
-if wanted unit first second idle-groups planted-bugs; then
+if wanted unit first second last idle-groups planted-bugs; then
     mkdir -p .build
     touch ".build/built-$CONFIGURATION.begun"
     single "build ($CONFIGURATION, warnings are errors)" "$BUILD_LIMIT" \
@@ -112,6 +112,7 @@ fi
 if "${apart[@]}" true 2>/dev/null; then beside second_lane; else apart=(); fi
 lane first
 if [ -n "${lanes[second_lane]:-}" ]; then joined second_lane; else second_lane; fi
+lane last
 
 shipped="$COMPUTING_PLACE/release/simulate"
 if [ -n "${lanes[computing_build]:-}" ] && joined computing_build; then

@@ -95,7 +95,7 @@ class Container:
     def execute(self, *command):
         """Like `kubectl exec`; returns the exit code and the output."""
         pid = self.first_process()
-        if not pid or not os.path.exists(f"/proc/{pid}/root/image"):
+        if not pid or not os.path.exists(os.path.join(f"/proc/{pid}/root", "image")):
             return 1, "the container is not running"
         process = subprocess.Popen(
             ["nsenter", f"--target={pid}", "--net", "--mount", "--pid", "--root", "--wd", *self.as_user(command)],
