@@ -176,7 +176,8 @@ def check_identities(checks, tool, server):
         assert owners("earlier") == ["Fern", "Gorse"]
     with checks.check("if that cannot be checked, the import stops; a token that may not read gets a warning"):
         text, status = ndjson([bundle("transaction", post(person("Fern"), urn + "3"))]), 500
-        mock = Mock(lambda method, _: (status, {}, b"") if method == "GET" else (200, {}, b'{"resourceType":"Bundle"}'))
+        stored = json.dumps(bundle("transaction-response", {"response": {"status": "201"}})).encode()
+        mock = Mock(lambda method, _: (status, {}, b"") if method == "GET" else (200, {}, stored))
         assert "HTTP 500" in tool("import", "-", "--url", mock.url, stdin=text, code=1)["stderr"]
         assert not [method for method, _ in mock.requests if method == "POST"]
         status = 403
