@@ -144,7 +144,7 @@ extension EntryPoint {
         ),
         (MethodPath.Capacity.get, EntryPoint(.duty(.monitor)).withoutQuorum),
         // The keys at which shards begin may name patients.
-        (MethodPath.Keyspaces.shards, EntryPoint(operate)),
+        (MethodPath.Keyspaces.shards, EntryPoint(.duty(.listShards))),
         (MethodPath.Keyspaces.reshard, EntryPoint(operate, Spine_V1_ReshardRequest.self)),
         (MethodPath.Members.get, EntryPoint(.user).withoutQuorum),
         (

@@ -4,6 +4,8 @@ package enum Duty: Hashable, Sendable, CaseIterable {
     case monitor
     /// Change members, zones, leaders, alarms and the cluster level.
     case operate
+    /// See the keys at which shards begin. A restore compares them with the backup's.
+    case listShards
     /// Start a recovery point, which the server seals to the configured recipients.
     case takeBackup
     /// Change the backup settings, copy out records, and restore.
@@ -28,9 +30,9 @@ package enum BuiltInRole: String, Sendable, CaseIterable {
     package var duties: Set<Duty> {
         switch self {
         case .root: Set(Duty.allCases)
-        case .operator: [.monitor, .operate]
+        case .operator: [.monitor, .operate, .listShards]
         case .backup: [.monitor, .takeBackup]
-        case .recovery: [.monitor, .takeBackup, .recover]
+        case .recovery: [.monitor, .takeBackup, .recover, .listShards]
         case .auditor: [.monitor, .audit]
         case .expunge: [.expunge]
         }

@@ -29,7 +29,8 @@ GROUPS = [
     ({"reader"}, "Records/Query Records/Hold Records/ReleaseHold Transfer/Read"),
     ({"operator"}, ("Cluster/MemberAdd Cluster/MemberRemove Cluster/MemberUpdate Cluster/MemberPromote Maintenance/Defragment "
                    "Maintenance/Hash Maintenance/HashKV Maintenance/MoveLeader Zones/Require Zones/Prefer Zones/Override "
-                   "Upgrade/Hold Upgrade/Finalize Members/Change Keyspaces/Shards Keyspaces/Reshard Keyspaces/Create")),
+                   "Upgrade/Hold Upgrade/Finalize Members/Change Keyspaces/Reshard Keyspaces/Create")),
+    ({"operator", "recovery"}, "Keyspaces/Shards"),
     (MONITORS, "Backup/Status Recovery/Status Capacity/Get"),
     ({"backup", "recovery"}, "Backup/TakePoint"),
     ({"recovery"}, ("Backup/Enable Backup/Disable Backup/Sign Backup/Release Backup/Reinstate Maintenance/Snapshot "
