@@ -1,3 +1,4 @@
+import BackupRepository
 import Primitives
 import RecordModel
 import RecordStore
@@ -47,6 +48,22 @@ import Testing
         if compacting { try shard.run(.compact(through: archive.position)) }
         try await archive.point()
         try shard.change([put("other", [2])])
+    }
+
+    @Test func aLostPackIsAGapAndEarlierDamageIsStillFound() async throws {
+        let clean = beforeNextEntry
+        try shard.change([delete("script/")])
+        try await archive.segment()
+        try shard.change([put("later", [1])])
+        let lost = try await archive.segment()
+        try shard.change([put("last", [1])])
+        try await archive.segment()
+        archive.bucket.destroy(try #require(lost.packs.first).key)
+        let timeline = try await archive.timeline()
+        #expect(Set(timeline.outliers.map(\.kind)) == [.massDeletion])
+        #expect(timeline.lastClean == clean)
+        #expect(timeline.gaps.map(\.unexamined) == [["default"]])
+        #expect(timeline.notes.contains { $0.contains("the pack is missing") })
     }
 
     @Test(arguments: [1, 86_400] as [Int64])

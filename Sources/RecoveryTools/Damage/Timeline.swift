@@ -8,6 +8,8 @@ import SnapshotArchive
 /// (docs/operations/recovery.md, "Find the damage").
 package struct Timeline: Sendable {
     package static let intervalsMax = 2_000
+    /// Each makes the timeline start again. With more, it fails and names the next.
+    private static let lostPacksMax = 20
 
     /// The changes of one kind that can destroy a record.
     struct Harm: Sendable {
@@ -136,7 +138,7 @@ package struct Timeline: Sendable {
     /// Oldest first.
     package let gaps: [Gap]
     /// What has erased records or history without being an outlier. They name no key.
-    package let notes: [String]
+    package private(set) var notes: [String]
     /// The last moment that can be restored, and before which the period has neither an outlier nor an unexamined
     /// gap. nil if there is none.
     package private(set) var lastClean: UTCTime?
@@ -156,6 +158,30 @@ package struct Timeline: Sendable {
         of chain: Chain, from: UTCTime? = nil, to: UTCTime? = nil, intervalSeconds: Int64? = nil,
         selection: RecordScope = RecordScope(keyspace: nil, prefix: []), identities: [AgeIdentity],
         workspace: Workspace
+    ) async throws {
+        // A pack that cannot be read makes a gap, so that the rest of the archive is still examined.
+        var (chain, lost) = (chain, [String]())
+        while true {
+            do {
+                self = try await Timeline(
+                    reading: chain, from: from, to: to, intervalSeconds: intervalSeconds,
+                    selection: selection, identities: identities, workspace: workspace)
+                notes += lost
+                return
+            } catch let problem as BackupProblem where [.missing, .altered].contains(problem.kind) {
+                guard lost.count < Self.lostPacksMax, !problem.object.isEmpty,
+                    let rest = try await chain.omitting(pack: problem.object),
+                    rest.entries.contains(where: { $0.kind == .point })
+                else { throw problem }
+                chain = rest
+                lost.append("\(problem); the changes in its manifest were not read from it")
+            }
+        }
+    }
+
+    private init(
+        reading chain: Chain, from: UTCTime?, to: UTCTime?, intervalSeconds: Int64?,
+        selection: RecordScope, identities: [AgeIdentity], workspace: Workspace
     ) async throws {
         let route = try chain.route(from: from, to: to)
         let first = route[0]

@@ -191,6 +191,19 @@ package struct Chain: Sendable {
         bypassed = nil
     }
 
+    /// The chain as if the manifests that name a pack were missing; nil if none names it.
+    func omitting(pack key: String) async throws -> Chain? {
+        var rest = self
+        for (index, entry) in entries.enumerated().reversed() where entry.rowCount > 0 {
+            guard try await manifest(of: entry).packs.contains(where: { $0.key == key }) else {
+                continue
+            }
+            rest.entries.remove(at: index)
+            if index < rest.entries.count { rest.entries[index].followsBreak = true }
+        }
+        return rest.entries.count < entries.count ? rest : nil
+    }
+
     /// A point that is not trusted, such as one with a one-time key, is never used. But a trusted successor that names
     /// its hash vouches for its link too, so it does not break the chain.
     private mutating func bypass(_ stored: StoredManifest) {
