@@ -217,7 +217,10 @@ struct SnapshotReleaseCommand: AsyncParsableCommand {
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
 
-    func validate() throws { try connection.requireNamedCluster() }
+    func validate() throws {
+        try connection.rejectKeyspace(for: "snapshot release")
+        try connection.requireNamedCluster()
+    }
 
     func run() async throws {
         try await BackupCommand.change(BackupCommand.releasePath, connection, output)
