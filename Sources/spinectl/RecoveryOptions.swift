@@ -272,11 +272,9 @@ struct SelectionOptions: ParsableArguments {
 
 extension ConnectionOptions {
     /// For the verbs that cannot be limited to one keyspace. A context's keyspace is only a default, and is not rejected.
-    func rejectKeyspace(for verb: String, unless exception: String? = nil) throws {
+    func rejectKeyspace(for verb: String) throws {
         guard namedKeyspace != nil else { return }
-        throw ValidationError(
-            "`\(verb)` applies to all keyspaces; omit --keyspace\(exception.map { " unless \($0)" } ?? "")"
-        )
+        throw ValidationError("`\(verb)` applies to all keyspaces; omit --keyspace")
     }
 
     /// nil without `--keyspace`.
