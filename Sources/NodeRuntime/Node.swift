@@ -98,7 +98,8 @@ package final class Node: Sendable {
         snapshots = SnapshotManager(context, storage: storage, stateGuard: stateGuard, gauge: gauge)
         integrity = IntegrityChecker(
             context, storage: storage, stateGuard: stateGuard, trimmer: snapshots.trimmer)
-        rotation = KeyRotation(context, storage: storage, trimmer: snapshots.trimmer)
+        rotation = KeyRotation(
+            context, storage: storage, trimmer: snapshots.trimmer, stateGuard: stateGuard)
         watching = WatchService(
             stores: storage.stores,
             environment: WatchService.Environment(
@@ -146,8 +147,9 @@ package final class Node: Sendable {
             roster: roster, levels: level.levels, directory: directory, directories: directories,
             eventLoops: eventLoops,
             removed: removed)
-        reclaimer = try SpaceReclaimer(context, storage: storage, trimmer: snapshots.trimmer) {
-            [membership] in
+        reclaimer = try SpaceReclaimer(
+            context, storage: storage, trimmer: snapshots.trimmer, stateGuard: stateGuard
+        ) { [membership] in
             membership.reachable.isSuperset(of: roster.current.membership.staying.map(\.node))
         }
         let host = ReplicaHost(
@@ -202,8 +204,8 @@ package final class Node: Sendable {
         let firstToken: UInt64 = generator.next() >> 1
         watching.start()
         integrity.start(
-            transport: transport, roster: membership.roster, firstToken: firstToken,
-            in: threads.repair)
+            transport: transport, roster: membership.roster, levels: level.levels,
+            firstToken: firstToken, in: threads.repair)
         replicator.startApply(
             completions: proposer.completions, watchFeed: watching.feed, in: threads.apply)
         leases.start(clocks: clocks, firstToken: firstToken, in: threads.consensus)

@@ -339,6 +339,8 @@ import Testing
             .marks([Self.told(marks, .impaired)], asks: true), .marks([], asks: false),
             .question(id: 4, GroupID(2), piece), .answer(id: 4, nil),
             .answer(id: 5, LogicalDigest(high: 1, low: 2)), .difference(GroupID(0), piece),
+            .voters(
+                PlacedVoters(revision: 9, byGroup: [GroupID(70): [], GroupID(71): Self.nodes])),
         ] {
             #expect(try IntegrityMessage(decoding: message.encoded()) == message)
             #expect(throws: DecodingFailure.self) {

@@ -77,6 +77,7 @@ final class LogTrimmer: Sendable {
             do throws(RecordStoreError) {
                 try trim(&lastFlush)
             } catch {
+                if stateGuard.takesOver(error, "the log cannot be kept short") { continue }
                 fatal("the log cannot be kept short: \(error)")
                 return
             }

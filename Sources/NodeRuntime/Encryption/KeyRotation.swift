@@ -29,11 +29,13 @@ final class KeyRotation: NodeComponent {
     private let settings: EncryptionSettings
     private let storage: NodeStorage
     private let trimmer: LogTrimmer
+    private let stateGuard: StateGuard
     /// A rotation wakes the thread.
     private let mailbox = Mailbox<Bool>(capacity: 1)
 
     /// nil if the directory is not encrypted.
-    init?(_ context: NodeContext, storage: NodeStorage, trimmer: LogTrimmer) {
+    init?(_ context: NodeContext, storage: NodeStorage, trimmer: LogTrimmer, stateGuard: StateGuard)
+    {
         guard let keys = storage.directory.keys, let settings = context.configuration.encryption
         else { return nil }
         self.context = context
@@ -41,6 +43,7 @@ final class KeyRotation: NodeComponent {
         self.settings = settings
         self.storage = storage
         self.trimmer = trimmer
+        self.stateGuard = stateGuard
     }
 
     func start(in threads: ThreadGroup) {
@@ -89,8 +92,10 @@ final class KeyRotation: NodeComponent {
             } catch let error as LogError {
                 return context.fatal("the log cannot be written: \(error)")
             } catch {
-                logger.warning(
-                    "re-encryption failed and will be retried", metadata: ["error": "\(error)"])
+                if !stateGuard.takesOver(error, "re-encryption failed") {
+                    logger.warning(
+                        "re-encryption failed and will be retried", metadata: ["error": "\(error)"])
+                }
                 next = monotonicNanoseconds() + Self.pauseAfterFailure
             }
         } while mailbox.take(into: &wakeups, until: next)

@@ -29,6 +29,7 @@ final class DigestExchange {
         var stores: KeyspaceRegistry
         var mailbox: Mailbox<Event>
         var roster: PeerRoster
+        var levels: LevelTracker
         var stateGuard: StateGuard
         var metrics: NodeMetrics
         /// Whether there is a connection to a member.
@@ -53,6 +54,7 @@ final class DigestExchange {
     /// Members to which there is a connection.
     private(set) var reached: [NodeID] = []
     private var digests: [GroupID: ReplicaDigests] = [:]
+    private var policy: RebuildPolicy
     /// Where all members that are reached have agreed.
     private var settled: [GroupID: DigestMark] = [:]
     /// Groups of which something has been heard since they were judged, and for how many intervals members
@@ -68,6 +70,7 @@ final class DigestExchange {
     /// - Parameter firstQuestion: differs between starts, so that a late answer fits no other question.
     init(environment: Environment, firstQuestion: UInt64) {
         self.environment = environment
+        policy = RebuildPolicy(own: environment.own)
         nextComparison = firstQuestion
         disputes = environment.stateGuard.disputes
         for group in disputes.keys { toJudge[group] = 0 }
@@ -91,6 +94,7 @@ final class DigestExchange {
                     (digests[group], settled[group], toJudge[group], disputes[group]) = (
                         nil, nil, nil, nil
                     )
+                    policy.forget(group)
                     comparisons = comparisons.filter { $0.value.group != group }
                 }
             }
@@ -128,7 +132,9 @@ final class DigestExchange {
             if asks {
                 let own = groups.compactMap { marks(of: $0.group, answering: $0.marks) }
                 send(.marks(own, asks: false), node)
+                tellVoters(of: groups.filter { $0.standing == .impaired }.map(\.group), to: node)
             }
+        case .voters(let placed): policy.learn(placed)
         case .question(let id, let group, let piece):
             send(.answer(id: id, digest(of: piece, group)), node)
         case .changesQuestion(let id, let group, let after, let through):
@@ -141,6 +147,12 @@ final class DigestExchange {
             polled(id, digest, by: node)
         case .difference(let group, let piece): differs(piece, group)
         }
+    }
+
+    private func tellVoters(of groups: [GroupID], to node: NodeID) {
+        guard !groups.isEmpty, environment.levels.durable >= .three else { return }
+        let placed = environment.roster.placedVoters(of: groups)
+        if !placed.byGroup.isEmpty { send(.voters(placed), node) }
     }
 
     // MARK: Effect digests
@@ -205,7 +217,11 @@ final class DigestExchange {
             }
         }
         for node in reached {
-            let shared = told.filter { environment.roster.holds(node, $0.group) }
+            // This member's placements may be out of date if its state is damaged.
+            let shared = told.filter {
+                environment.roster.holds(node, $0.group)
+                    || ($0.group.isPlaced && $0.standing == .impaired)
+            }
             if !shared.isEmpty { send(.marks(shared, asks: true), node) }
         }
     }
@@ -297,20 +313,11 @@ final class DigestExchange {
         toJudge[group] = 0
     }
 
-    /// Whether this member's state of the group can go: another has said since that its own is sound, and no
-    /// other is without one. Of several that are impaired the lowest goes first.
     private func mayGiveUp(_ group: GroupID, since: UInt64) -> Bool {
-        guard let digests = digests[group] else { return false }
-        let others = reached.filter(otherVoters(of: group).contains).map {
-            ($0, digests.standing(of: $0, since: since))
-        }
-        return others.contains { $0.1 == .sound }
-            && others.allSatisfy { node, standing in
-                switch standing {
-                case .sound: true
-                case .impaired: environment.own < node
-                case .givenUp, nil: false
-                }
-            }
+        policy.learn(environment.roster.placedVoters(of: [group]))
+        let standings = reached.map { ($0, digests[group]?.standing(of: $0, since: since)) }
+        return policy.mayGiveUp(
+            group, members: environment.roster.current.membership.voters.map(\.node),
+            standings: Dictionary(uniqueKeysWithValues: standings))
     }
 }

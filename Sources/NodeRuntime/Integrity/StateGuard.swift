@@ -2,6 +2,7 @@ import Consensus
 import Logging
 import MultiRaft
 import Primitives
+import RecordModel
 import RecordStore
 import StorageEngine
 import Synchronization
@@ -20,6 +21,8 @@ import Threading
 final class StateGuard: Sendable {
     /// From when damage is found until the state is given up for it, so that the others can answer.
     private static let damagePause: UInt64 = 3_000_000_000
+    /// Between two warnings that a damaged engine cannot be given up.
+    private static let warningInterval: UInt64 = 10_000_000_000
 
     private struct Damage: Sendable {
         var generation: UInt64 = 0
@@ -34,6 +37,7 @@ final class StateGuard: Sendable {
         var damage: [GroupID: Damage] = [:]
         /// Of the engine's files.
         var engineDamage: Damage?
+        var warnedAt: UInt64 = 0
         /// Groups that a member contradicts, while it is not decided who is wrong.
         var doubted: Set<GroupID> = []
         var quarantined: Set<GroupID> = []
@@ -154,6 +158,18 @@ final class StateGuard: Sendable {
         if isNews { tellOfDamage(what) }
     }
 
+    /// For threads that work on the whole engine. A plain exit would start again on the same damaged files.
+    ///
+    /// - Returns: false if the error is not damage to the engine's files, and so is the caller's to handle.
+    func takesOver(_ error: any Error, _ what: String) -> Bool {
+        switch error {
+        case StorageError.corruption, RecordStoreError.storage(.corruption):
+            foundInEngine("\(what): \(error)")
+            return true
+        default: return false
+        }
+    }
+
     private func tellOfDamage(_ what: String) {
         metrics.damageFound.add(1)
         logger.critical(
@@ -188,10 +204,10 @@ final class StateGuard: Sendable {
     func reconsider(mayGiveUp: (GroupID, _ since: UInt64) -> Bool) {
         let now = monotonicNanoseconds()
         let (damage, engineDamage) = state.withLock { ($0.damage, $0.engineDamage) }
-        if let engineDamage, engineDamage.foundAt + Self.damagePause <= now,
-            stores.keys.allSatisfy({ mayGiveUp($0, engineDamage.foundAt) })
-        {
-            return giveUpEngine(engineDamage.what)
+        if let engineDamage, engineDamage.foundAt + Self.damagePause <= now {
+            let needed = stores.values.filter { !mayGiveUp($0.group, engineDamage.foundAt) }
+            if needed.isEmpty { return giveUpEngine(engineDamage.what) }
+            warn(ofWaitingFor: needed.map(\.keyspace), since: engineDamage.foundAt, now: now)
         }
         for (group, found) in damage
         where found.foundAt + Self.damagePause <= now && stores[group]?.trust == .trusted
@@ -203,6 +219,18 @@ final class StateGuard: Sendable {
         for (group, store) in stores where store.trust == .distrusted {
             tellConsensus(group, store)
         }
+    }
+
+    private func warn(ofWaitingFor keyspaces: [KeyspaceID], since: UInt64, now: UInt64) {
+        let isDue = state.withLock { state in
+            guard max(state.warnedAt, since) + Self.warningInterval <= now else { return false }
+            state.warnedAt = now
+            return true
+        }
+        guard isDue else { return }
+        logger.warning(
+            "cannot rebuild the damaged state yet: no other member offers a sound copy, or another rebuilds first",
+            metadata: ["keyspaces": "\(keyspaces.map(\.name).sorted().joined(separator: ","))"])
     }
 
     private func giveUpEngine(_ what: String) {
@@ -289,11 +317,7 @@ final class StateGuard: Sendable {
             state.unneeded.removeAll { $0 == group }
         }
         forgetDispute(group)
-        mark.withLock { mark in
-            guard mark.groups.remove(group) != nil else { return }
-            // At worst the next start takes a later replica's state once more.
-            try? mark.write(in: directory.path)
-        }
+        _ = unmark(group) { true }
     }
 
     /// The log is longer than it is to be, and these groups have entries in its oldest segments. Those of the
@@ -317,10 +341,16 @@ final class StateGuard: Sendable {
     func replaced(_ group: GroupID) {
         state.withLock { $0.damage[group] = nil }
         forgetDispute(group)
+        guard unmark(group, if: { stores[group]?.trust != .distrusted }) else { return }
+        logger.notice("the state is sound again", metadata: ["group": "\(group)"])
+    }
+
+    /// Ends the group's rebuild. The last one also deletes the state that was set aside.
+    ///
+    /// - Returns: whether the group was marked.
+    private func unmark(_ group: GroupID, if condition: () -> Bool) -> Bool {
         let (wasMarked, isDone) = mark.withLock { mark in
-            guard stores[group]?.trust != .distrusted, mark.groups.remove(group) != nil else {
-                return (false, false)
-            }
+            guard condition(), mark.groups.remove(group) != nil else { return (false, false) }
             // Before the mark goes: another damage would take it for its own.
             if mark.isEmpty { directory.discardDamagedState() }
             do throws(ConfigurationError) { try mark.write(in: directory.path) } catch {
@@ -329,9 +359,8 @@ final class StateGuard: Sendable {
             }
             return (true, mark.isEmpty)
         }
-        guard wasMarked else { return }
-        logger.notice("the state is sound again", metadata: ["group": "\(group)"])
         if isDone { directory.removeDiscardedState() }
+        return wasMarked
     }
 
     // MARK: What nobody can decide

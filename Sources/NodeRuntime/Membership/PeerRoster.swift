@@ -2,6 +2,7 @@ import Consensus
 import MultiRaft
 import Primitives
 import RecordModel
+import RecordStore
 import Synchronization
 import WireProtocol
 
@@ -76,6 +77,15 @@ final class PeerRoster: Sendable {
     func voters(of group: GroupID) -> [NodeID] {
         group.isPlaced
             ? placement(of: group)?.nodes(.serving) ?? [] : current.membership.voters.map(\.node)
+    }
+
+    /// Omits groups that have no placement.
+    func placedVoters(of groups: [GroupID]) -> PlacedVoters {
+        placements.withLock { known in
+            var placed = PlacedVoters(revision: known.revision, byGroup: [:])
+            for group in groups { placed.byGroup[group] = known.byGroup[group]?.nodes(.serving) }
+            return placed
+        }
     }
 
     /// Whether a member has a replica of the group that is to stay.

@@ -87,7 +87,8 @@ final class ReplicaHost: NodeComponent {
         } catch is Stopping {
             // The next start erases what is half done.
         } catch {
-            context.fatal("a replica cannot be opened or erased: \(error)")
+            let what = "a replica cannot be opened or erased"
+            if !stateGuard.takesOver(error, what) { context.fatal("\(what): \(error)") }
         }
     }
 

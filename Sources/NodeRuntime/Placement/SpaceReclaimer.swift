@@ -31,6 +31,7 @@ final class SpaceReclaimer: NodeComponent {
     let context: NodeContext
     private let storage: NodeStorage
     private let trimmer: LogTrimmer
+    private let stateGuard: StateGuard
     private let hasAllMembers: @Sendable () -> Bool
     /// Only the thread removes elements, so its offsets stay valid. Held while the file is written.
     private let erasures: Mutex<[Erasure]>
@@ -41,12 +42,13 @@ final class SpaceReclaimer: NodeComponent {
 
     /// - Parameter hasAllMembers: whether every member is reachable.
     init(
-        _ context: NodeContext, storage: NodeStorage, trimmer: LogTrimmer,
+        _ context: NodeContext, storage: NodeStorage, trimmer: LogTrimmer, stateGuard: StateGuard,
         hasAllMembers: @escaping @Sendable () -> Bool
     ) throws(ConfigurationError) {
         self.context = context
         self.storage = storage
         self.trimmer = trimmer
+        self.stateGuard = stateGuard
         self.hasAllMembers = hasAllMembers
         // A damaged name at worst compacts a range in vain, which is no reason not to start.
         let text = try DataDirectory.readFile("\(storage.directory.path)/\(Self.fileName)") ?? ""
@@ -94,10 +96,10 @@ final class SpaceReclaimer: NodeComponent {
                 return context.fatal("the log cannot be written: \(error)")
             } catch {
                 guard !mailbox.hasClosed else { return }
-                logger.warning(
-                    "failed to free the disk space of an erased replica; retrying",
-                    metadata: ["error": "\(error)"])
                 pause = Self.pauseAfterFailure
+                let what = "failed to free the disk space of an erased replica"
+                if stateGuard.takesOver(error, what) { continue }
+                logger.warning("\(what); retrying", metadata: ["error": "\(error)"])
             }
         }
     }

@@ -105,7 +105,9 @@ final class Remover: Sendable {
                 try step(&work)
                 try flush(&work)
             } catch {
-                fatal("what compaction hides cannot be removed: \(error)")
+                let what = "what compaction hides cannot be removed"
+                if case .storage(.corruption) = error, failed(error, .system, what) { break }
+                fatal("\(what): \(error)")
                 break
             }
         }

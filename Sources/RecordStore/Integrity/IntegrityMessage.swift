@@ -14,6 +14,8 @@ package enum IntegrityMessage: Hashable, Sendable {
     case difference(GroupID, KeyPiece)
     /// Requests the digest of the changes in a range of revisions. Only at cluster level 2.
     case changesQuestion(id: UInt64, GroupID, after: Revision, through: Revision)
+    /// Follows the response to `marks` whose sender has an impaired replica of a created keyspace. From cluster level 3.
+    case voters(PlacedVoters)
 
     /// What a member thinks of its own state.
     package enum Standing: UInt8, Hashable, Sendable {
@@ -71,6 +73,15 @@ package enum IntegrityMessage: Hashable, Sendable {
             writer.write(group.rawValue)
             writer.write(after.rawValue)
             writer.write(through.rawValue)
+        case .voters(let placed):
+            writer.write(UInt8(6))
+            writer.write(placed.revision)
+            writer.writeVarint(UInt64(placed.byGroup.count))
+            for (group, voters) in placed.byGroup.sorted(by: { $0.key < $1.key }) {
+                writer.write(group.rawValue)
+                writer.writeVarint(UInt64(voters.count))
+                for voter in voters { writer.write(voter.rawValue) }
+            }
         }
         return writer.bytes
     }
@@ -118,6 +129,17 @@ package enum IntegrityMessage: Hashable, Sendable {
                 id: try reader.read("id"), GroupID(try reader.read("group")),
                 after: Revision(try reader.read("after")),
                 through: Revision(try reader.read("through")))
+        case 6:
+            var placed = PlacedVoters(revision: try reader.read("revision"), byGroup: [:])
+            for _ in 0..<(try reader.readCount("groups")) {
+                let group = GroupID(try reader.read("group"))
+                var voters: [NodeID] = []
+                for _ in 0..<(try reader.readCount("voters")) {
+                    voters.append(NodeID(try reader.read("voter")))
+                }
+                placed.byGroup[group] = voters
+            }
+            self = .voters(placed)
         default: throw .invalid(field: "kind", offset: 0)
         }
         try reader.expectEnd()
