@@ -98,6 +98,7 @@ scaling          full  second  Tests/Keyspaces/scaling_test.py
 capacity         full  second  Tests/Keyspaces/capacity_test.py
 shards           full  first   Tests/Keyspaces/shards_test.py
 outages          full  second  Tests/Keyspaces/outages_test.py
+replica-restarts full  second  Tests/Keyspaces/restarts_test.py
 damage           full  second  Tests/Recovery/damage_test.py
 recovery-runbook full  second  Tests/Recovery/runbook_test.py
 move-zone-loss   full  first   Tests/Keyspaces/zone_loss_test.py

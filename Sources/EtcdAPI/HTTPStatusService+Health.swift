@@ -18,6 +18,8 @@ struct Probe: Hashable, Sendable {
         case drain
         /// The same. The name is kube-apiserver's.
         case shutdown
+        /// The same. The replicas of created keyspaces have caught up since the start.
+        case replicas
     }
 
     var checks: [Check]
@@ -51,10 +53,12 @@ extension HTTPStatusService {
             var report = ""
             var hasFailed = false
             for check in probe.checks where !excluded.contains(check.rawValue[...]) {
+                // It would only repeat why the member cannot read.
+                if check == .replicas, hasFailed { continue }
                 if let why = await failure(of: check, isForLife: probe.isForLife, context) {
                     report += "[-]\(check.rawValue) failed: \(why)\n"
                     hasFailed = true
-                } else if check != .drain, check != .shutdown {
+                } else if ![.drain, .shutdown, .replicas].contains(check) {
                     report += "[+]\(check.rawValue) ok\n"
                 }
             }
@@ -70,6 +74,7 @@ extension HTTPStatusService {
         -> String?
     {
         if check == .shutdown { return isShuttingDown() ? Self.shuttingDown : nil }
+        if check == .replicas { return await catchUp.failure(store, context) }
         if check == .drain {
             return store.health(context).isDrained ? "the member is drained for maintenance" : nil
         }

@@ -14,6 +14,7 @@ package struct HTTPStatusService: Sendable {
     let gateway: JSONGateway?
     let servesClients: @Sendable () -> Bool
     let isShuttingDown: @Sendable () -> Bool
+    let catchUp = ReplicaCatchUp()
 
     /// - Parameter servesClients: whether the clients' ports are open: a member is not ready before.
     /// - Parameter isShuttingDown: whether they are about to close.
