@@ -20,12 +20,15 @@ extension FHIRService {
         var query = RecordQuery(
             used.isEmpty ? [.all(of: type)] : try clauses(type, used), limit: 1)
         let fingerprint = PageToken.fingerprint(of: query)
+        var since: Revision?
         if let token = paging.token {
             let page = try PageToken(token, fingerprint: fingerprint)
-            guard case .search(let position) = page.position else {
+            guard case .search(let position, let first) = page.position else {
                 throw FHIRFailure(400, .value, "_page is not from a next link of this request")
             }
-            query.after = position
+            // Fails with 410 if the base has been restored or created again since the first page.
+            if let first { _ = try await record(position.key, at: first) }
+            (query.after, since) = (position, first)
         }
 
         var found: [StoredResource] = []
@@ -47,8 +50,9 @@ extension FHIRService {
         } while query.after != nil && found.count < paging.count && bytes < limits.pageBytesMax
             && ContinuousClock.now < end && !Task.isCancelled
 
+        if since == nil, records.status.clusterLevel >= .three { since = query.revision }
         let next = query.after.map {
-            PageToken(fingerprint: fingerprint, position: .search($0)).text
+            PageToken(fingerprint: fingerprint, position: .search($0, since: since)).text
         }
         var answer = FHIRAnswer(status: 200)
         answer.bytesRead = bytes

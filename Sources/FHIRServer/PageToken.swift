@@ -11,7 +11,8 @@ import RecordModel
 /// search itself would not show.
 struct PageToken: Hashable, Sendable {
     enum Position: Hashable, Sendable {
-        case search(QueryPosition)
+        /// `since` is the revision of the first page. Release 0.2.0 neither writes nor reads it.
+        case search(QueryPosition, since: Revision?)
         case history(before: Revision)
         case snapshot(SnapshotPosition)
     }
@@ -35,20 +36,22 @@ struct PageToken: Hashable, Sendable {
     private static let historyVersion: UInt8 = 2
     private static let afterVersion: UInt8 = 3
     private static let offsetVersion: UInt8 = 4
+    private static let searchSinceVersion: UInt8 = 5
 
     static func isOfTermSearch(_ text: String) -> Bool {
-        Base64URL.decode(text)?.first == searchVersion
+        [searchVersion, searchSinceVersion].contains(Base64URL.decode(text)?.first)
     }
 
     var text: String {
         var writer = ByteWriter()
         switch position {
-        case .search(let position):
-            writer.write(Self.searchVersion)
+        case .search(let position, let since):
+            writer.write(since == nil ? Self.searchVersion : Self.searchSinceVersion)
             writer.write(fingerprint)
             writer.write(position.alternative)
             writer.writeLengthPrefixed(position.value)
             writer.writeLengthPrefixed(position.key)
+            if let since { writer.write(since.rawValue) }
         case .history(let before):
             writer.write(Self.historyVersion)
             writer.write(fingerprint)
@@ -86,12 +89,16 @@ struct PageToken: Hashable, Sendable {
             let version = try reader.read(UInt8.self, "version")
             self.fingerprint = try reader.read(UInt32.self, "fingerprint")
             switch version {
-            case Self.searchVersion:
-                position = .search(
-                    QueryPosition(
-                        alternative: try reader.read(UInt32.self, "alternative"),
-                        value: Bytes(try reader.readLengthPrefixed("value")),
-                        key: Bytes(try reader.readLengthPrefixed("key"))))
+            case Self.searchVersion, Self.searchSinceVersion:
+                let after = QueryPosition(
+                    alternative: try reader.read(UInt32.self, "alternative"),
+                    value: Bytes(try reader.readLengthPrefixed("value")),
+                    key: Bytes(try reader.readLengthPrefixed("key")))
+                let since =
+                    version == Self.searchVersion
+                    ? nil : Revision(try reader.read(Int64.self, "since"))
+                if let since, since <= .none { throw Self.failure }
+                position = .search(after, since: since)
             case Self.historyVersion:
                 position = .history(before: Revision(try reader.read(Int64.self, "before")))
             case Self.afterVersion, Self.offsetVersion:

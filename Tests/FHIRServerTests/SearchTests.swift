@@ -203,6 +203,22 @@ import Testing
         }
     }
 
+    /// Release 0.2.0 reads only links without a revision.
+    @Test(arguments: [ClusterLevel.two, .three])
+    func pageLinkWithoutTheIndexFailsInAnotherBase(level: ClusterLevel) async throws {
+        try await withFHIR { fhir in
+            fhir.service.setClusterLevel(level)
+            try await load(fhir)
+            let link = try #require(try await fhir.get("Patient?_count=1").link("next"))
+            let second = try #require(try await fhir.get(link).link("next"))
+            #expect(try await fhir.get(second).found == ["Patient/c"])
+            try await withFHIR { other in
+                let status = try await other.get(second).status
+                #expect(status == (level == .three ? 410 : 200))
+            }
+        }
+    }
+
     /// A page reads the index rows and records that it shows, and one beyond. `keysRead` counts
     /// both, so two for each.
     @Test func keysReadAreBoundedByTheMatchesNotByTheStore() async throws {

@@ -104,6 +104,16 @@ def sharded(checks, site):
         site.ok("shard", "merge", "people", "--shard", lower)
         assert_rejected(client, 22, b"x")
         assert fill(client, 1, b"a") == [written[-1] + 1]
+    with checks.check("a query's continuation at a shard boundary does not go on in the next keyspace"):
+        site.ok("shard", "split", "people", "--at", "m")
+        for key in (b"a", b"x"):
+            client.write([records.put(key, b"v", terms=[(b"kind", b"t")])], timeout=30)
+        query = {"clauses": [records.clause((b"kind", "exact", b"t"))], "limit": 1}
+        query["continuation"] = client.records("Query", query, 30)["continuation"]
+        assert [record["key"] for record in client.records("Query", query, 30)["records"]] == [b"x"]
+        recreate(site, "people", "--sharded")
+        code, message = failure(client.records, "Query", query, 30)
+        assert code == "INVALID_ARGUMENT" and "its keyspace was deleted" in message, (code, message)
     with checks.check("and a plain one skips those of a sharded one"):
         recreate(site, "people")
         assert fill(client, 1)[0] > written[-1] + 1
@@ -122,7 +132,7 @@ def base(checks, site):
             write(server, f"p{number}", "New")
         assert server.put("Patient/p0", patient("p0", "Stale"), **{"If-Match": f'W/"{old[0]}"'}).status == 412
         assert server.get(f"Patient/p0/_history/{old[0]}").status == 404
-        assert server.get(page).status == 410
+        expect(410, server.get(page))
         assert sorted(search(server, "Patient?family=new")) == ["p0", "p1", "p2"]
     with checks.check("it is not taken for a restored base, whose notifications wait for a release"):
         assert subscribe(server, "hook", RECEIVER, "abara").status == 201
@@ -182,8 +192,11 @@ def restores(checks, site):
                 assert stored(restored) == stored(client)
                 assert_rejected(restored, old[0])
         with checks.check("a restored cluster skips the revisions of names that only its source knew"):
-            create(target, "moved")
-            assert fill(target.client(target.nodes[0], "moved"), 1)[0] > old[0]
+            storage = target.add_storage("z1")
+            target.wait_serving([storage])
+            for name, node in (("moved", target.nodes[0]), ("forgotten", storage)):
+                target.ok("keyspace", "create", name, at=node)
+                assert fill(target.client(node, name), 1)[0] > old[0], name
 
 
 def run(checks, site):

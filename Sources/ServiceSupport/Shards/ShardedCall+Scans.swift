@@ -66,12 +66,19 @@ extension ShardedCall {
         let clauses =
             try Spine_V1_QueryRequest.with { $0.clauses = request.clauses }.serializedBytes()
             as Bytes
-        let scope = Bytes("\(store.cluster)/\(keyspace)/".utf8) + clauses
+        // Members of release 0.2.0 accept only tokens without the incarnation.
+        let earlier = Bytes("\(store.cluster)/\(keyspace)/".utf8) + clauses
+        let current = Bytes("\(store.cluster)/\(keyspace)@\(incarnation)/".utf8) + clauses
+        let scope = store.clusterLevel >= .three ? current : earlier
         var cursor = ShardCursor(.init(.everything))
         if !request.continuation.isEmpty {
-            guard let given = ShardCursor(token: Bytes(request.continuation), scope: scope) else {
+            let token = Bytes(request.continuation)
+            guard
+                let given = ShardCursor(token: token, scope: current)
+                    ?? ShardCursor(token: token, scope: earlier)
+            else {
                 throw EtcdError.malformed(
-                    "the continuation is not of this query: send what the page before gave, unchanged, or begin without one"
+                    "the continuation is not of this query, or its keyspace was deleted: send what the page before gave, unchanged, or begin without one"
                 )
             }
             cursor = given

@@ -19,7 +19,7 @@ struct ShardedCall: Sendable {
     let call: RPCCallContext
     let keyspace: KeyspaceID
     let store: any Store
-    private let incarnation: UInt64
+    let incarnation: UInt64
     private let connections: KeyspaceRouter.Connections
 
     init(
