@@ -49,6 +49,7 @@ struct BackupListCommand: AsyncParsableCommand {
         try await reportingFailures {
             let chain = try await trust.chain(
                 at: try await repository.location(), warnsOfProblems: false)
+            let missing = try await MissingPacks(in: chain)
             let listed = chain.entries.filter { all || $0.kind == .point }.map {
                 Manifest(
                     sequence: $0.sequence, kind: $0.kind, origin: $0.origin, covered: $0.covered,
@@ -62,8 +63,11 @@ struct BackupListCommand: AsyncParsableCommand {
                 points: listed.filter { $0.kind == .point },
                 segments: all ? listed.filter { $0.kind == .segment } : nil,
                 segmentCount: chain.entries.count { $0.kind == .segment },
-                restorable: chain.restorable.map { Period(from: $0.lowerBound, to: $0.upperBound) },
-                problems: chain.problems.prefix(1_000).map(\.problem.description))
+                restorable: chain.omitting(manifests: missing.manifests).restorable.map {
+                    Period(from: $0.lowerBound, to: $0.upperBound)
+                },
+                problems: (chain.problems.map(\.problem) + missing.problems).prefix(1_000).map(
+                    \.description))
             let rows = listed.map { manifest in
                 [
                     "\(manifest.sequence)", manifest.kind.rawValue, manifest.origin.rawValue,

@@ -48,7 +48,7 @@ extension SnapshotVerifyCommand {
             answer.signers = chain.signers.map(\.description)
             answer.points = chain.entries.count { $0.kind == .point }
             answer.segments = chain.entries.count - answer.points
-            periods = chain.restorable
+            periods = verifier.restorable
             if let newest = chain.entries.last(where: { $0.kind == .point }) {
                 answer.keyspaces = try await chain.manifest(of: newest).keyspaces.map {
                     SealedKeyspace(

@@ -1,5 +1,6 @@
 """The continuous archive: restores to a moment, a fail-over, an outage of the repository, and undoing damage."""
 
+import itertools
 import json
 import os
 import re
@@ -7,6 +8,7 @@ import shutil
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 
 import support
 from support import client, content, manifests, records, values
@@ -98,6 +100,18 @@ def targets(checks, site, source, repository):
                      site.ctl.fails(*restore, copy, "--to-time", middle)):
             assert "gap in the archive" in text and lost.name in text, text
         site.ctl.ok(*restore, copy, "--to-time", re.search(r"nearest reachable: (\S+)", text)[1])
+    for name, damage in (("missing", Path.unlink), ("truncated", lambda pack: os.truncate(pack, 10))):
+        with checks.check(f"a {name} pack ends the period that list and verify call restorable"):
+            copy = site.copy(repository)
+            before, lost = next((content(first), content(second)) for first, second in itertools.pairwise(manifests(copy))
+                                if content(second)["covered"] > middle and any(part["packs"] for part in content(second)["keyspaces"]))
+            pack = next(part["packs"][0]["sha256"] for part in lost["keyspaces"] if part["packs"])
+            damage(copy / "packs" / f"{pack}.age")
+            listing = site.ctl.json("backup", "list", "--repository", copy)
+            [period] = listing["restorable"]
+            assert period["to"] == before["covered"] and [pack in problem for problem in listing["problems"]] == [True], listing
+            assert re.findall(r"restorable from (\S+) to (\S+)", site.ctl.fails("snapshot", "verify", copy)) == [(period["from"], period["to"])]
+            site.ctl.ok("snapshot", "restore", *site.identity, "--data-dir", site.path("data"), copy, "--to-time", period["to"])
 
 
 def outages(checks, site, source, repository):

@@ -46,6 +46,8 @@ package struct Chain: Sendable {
         package var lastWrite: UTCTime
         package var parts: [Part]
         package var rowCount: UInt64
+        /// As `MissingPacks.fingerprint` gives them.
+        var packs: [Int]
         package var bytes: Int
         package var uncompressedBytes: Int
         package var isAgreed: Bool
@@ -181,6 +183,7 @@ package struct Chain: Sendable {
                     revisions: $0.afterRevision...$0.revision, firstWrite: $0.firstWrite)
             },
             rowCount: manifest.keyspaces.reduce(0) { $0 + $1.rowCount },
+            packs: packs.map { MissingPacks.fingerprint(key: $0.key, bytes: $0.bytes) },
             bytes: packs.reduce(0) { $0 + $1.bytes },
             uncompressedBytes: packs.reduce(0) { $0 + $1.uncompressedBytes },
             isAgreed: manifest.keyspaces.allSatisfy {
@@ -193,15 +196,27 @@ package struct Chain: Sendable {
 
     /// The chain as if the manifests that name a pack were missing; nil if none names it.
     func omitting(pack key: String) async throws -> Chain? {
-        var rest = self
-        for (index, entry) in entries.enumerated().reversed() where entry.rowCount > 0 {
-            guard try await manifest(of: entry).packs.contains(where: { $0.key == key }) else {
-                continue
+        var naming: Set<UInt64> = []
+        for entry in entries where entry.rowCount > 0 {
+            if try await manifest(of: entry).packs.contains(where: { $0.key == key }) {
+                naming.insert(entry.sequence)
             }
-            rest.entries.remove(at: index)
-            if index < rest.entries.count { rest.entries[index].followsBreak = true }
         }
-        return rest.entries.count < entries.count ? rest : nil
+        return naming.isEmpty ? nil : omitting(manifests: naming)
+    }
+
+    /// The chain without manifests whose packs cannot be read. The archive continues past such a point, but not past
+    /// such a segment.
+    package func omitting(manifests damaged: Set<UInt64>) -> Chain {
+        var (rest, isBroken) = (self, false)
+        rest.entries = entries.compactMap { entry in
+            var entry = entry
+            entry.followsBreak = entry.followsBreak || isBroken
+            let isOmitted = damaged.contains(entry.sequence)
+            isBroken = isOmitted && (entry.kind == .segment || entry.followsBreak)
+            return isOmitted ? nil : entry
+        }
+        return rest
     }
 
     /// A point that is not trusted, such as one with a one-time key, is never used. But a trusted successor that names

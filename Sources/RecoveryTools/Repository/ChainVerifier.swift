@@ -52,6 +52,8 @@ package struct ChainVerifier {
     package private(set) var problemsOmitted = 0
     /// Of the last point that was checked, by keyspace.
     package private(set) var contents: [String: Contents] = [:]
+    /// The manifests with a pack that is missing or wrong.
+    private var damaged: Set<UInt64> = []
     /// Hashes of the keys of the packs that manifests name; exact enough for a count.
     private var packs: Set<Int> = []
 
@@ -61,13 +63,16 @@ package struct ChainVerifier {
         self.workspace = workspace
     }
 
+    /// The periods that need none of the damaged packs that have been found.
+    package var restorable: [ClosedRange<UTCTime>] { chain.omitting(manifests: damaged).restorable }
+
     /// The chain, and everything that it names.
     ///
     /// - Returns: warnings.
     package mutating func verifyAll() async throws -> [String] {
         add(chain.problems.map(\.problem))
         try await verify(chain.entries)
-        let periods = chain.restorable
+        let periods = restorable
         if periods.isEmpty, problems.isEmpty {
             add([BackupProblem(.missing, "the repository has no complete recovery point")])
         }
@@ -113,6 +118,9 @@ package struct ChainVerifier {
             workspace.progress("verifying manifests", index, of: entries.count)
             guard let outcome = try await outcomes.next() else { break }
             add(outcome.problems)
+            if outcome.problems.contains(where: { $0.kind != .wrongKey }) {
+                damaged.insert(entry.sequence)
+            }
             packs.formUnion(outcome.packs.map(\.hashValue))
             if entry.kind == .point { contents = outcome.contents }
         }
@@ -157,7 +165,7 @@ package struct ChainVerifier {
                             try rows(try pack.open(file, with: keys), pack, keyspace, manifest.kind)
                         })
                 } catch var problem as BackupProblem {
-                    problem.reason += " (named by manifest \(entry.sequence))"
+                    problem.reason += entry.attribution
                     return .failure(problem)
                 }
             }

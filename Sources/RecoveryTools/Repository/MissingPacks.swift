@@ -1,0 +1,45 @@
+import BackupRepository
+import ObjectStorage
+
+/// The packs that a chain names and its repository lacks, or has with another size. Finding them takes one listing.
+package struct MissingPacks: Sendable {
+    /// The manifests that name one.
+    package private(set) var manifests: Set<UInt64> = []
+    /// One for each of those manifests.
+    package private(set) var problems: [BackupProblem] = []
+
+    package init(in chain: Chain) async throws {
+        var stored: Set<Int> = []
+        try await chain.store.list(prefix: Pack.prefix, after: nil) { versions in
+            for version in versions where !version.isDeleteMarker {
+                stored.insert(Self.fingerprint(key: version.key, bytes: version.bytes))
+            }
+        }
+        for entry in chain.entries where !entry.packs.allSatisfy(stored.contains) {
+            let lost = try await chain.manifest(of: entry).packs.filter {
+                !stored.contains(Self.fingerprint(key: $0.key, bytes: $0.bytes))
+            }
+            manifests.insert(entry.sequence)
+            problems.append(
+                BackupProblem(
+                    .missing, object: lost.first?.key ?? entry.key,
+                    "the pack is missing or has the wrong size" + entry.attribution))
+        }
+    }
+
+    /// Smaller than the key, and only valid within this process.
+    static func fingerprint(key: String, bytes: Int) -> Int {
+        var hasher = Hasher()
+        hasher.combine(key)
+        hasher.combine(bytes)
+        return hasher.finalize()
+    }
+}
+
+extension Chain.Entry {
+    /// Ends the description of a problem with one of the manifest's packs.
+    var attribution: String {
+        " (named by manifest \(sequence)"
+            + (kind == .point ? "; with --point, a restore starts from another point)" : ")")
+    }
+}
