@@ -62,28 +62,32 @@ package struct KeyspacesService: StoreService {
                         "created keyspaces need cluster level 2; see spinectl upgrade status")
                         as EtcdError)
             }
+            var unarchived: String?
             if case .delete = request, keyspace.isPlaced,
                 store.location(of: keyspace) != .unknown || store.shards(of: keyspace) != nil
             {
-                await backups.awaitArchive()
+                unarchived = await backups.awaitArchive()
             }
             switch await store.change(request, context) {
             case .failure(let error): call.fail(error)
             case .success:
                 if case .create = request { await backups.holdHistory(of: keyspace) }
-
-                await respond(to: call, only: keyspace.name, linearizable: false, mustExist: false)
+                await respond(
+                    to: call, only: keyspace.name, linearizable: false, mustExist: false,
+                    warning: unarchived.map { "keyspace \(keyspace) is deleted, and \($0)" })
             }
         }
     }
 
     private func respond(
-        to call: ServiceCall, only name: String, linearizable: Bool, mustExist: Bool
+        to call: ServiceCall, only name: String, linearizable: Bool, mustExist: Bool,
+        warning: String? = nil
     ) async {
         switch await store.keyspaces(linearizable: linearizable, call.context(.system)) {
         case .failure(let error): call.fail(error)
         case .success(let report):
             var response = Spine_V1_KeyspacesResponse()
+            response.warning = warning ?? ""
             let shards = Dictionary(
                 grouping: report.placements.filter(\.keyspace.isShard), by: \.keyspace.whole.name)
             let created =

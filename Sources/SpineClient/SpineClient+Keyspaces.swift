@@ -37,16 +37,15 @@ extension SpineClient {
         .keyspaces
     }
 
-    /// - Returns: the keyspace, if some member has not erased it yet.
-    package func deleteKeyspace(_ name: String) async throws(SpineError) -> Spine_V1_KeyspaceState?
+    /// - Returns: a response with the keyspace, if some member has not erased it yet.
+    package func deleteKeyspace(_ name: String) async throws(SpineError)
+        -> Spine_V1_KeyspacesResponse
     {
         var request = Spine_V1_DeleteKeyspaceRequest()
         request.name = name
         return try await call(
             MethodPath.Keyspaces.delete, request, Spine_V1_KeyspacesResponse.self,
-            repetition: .harmful
-        )
-        .keyspaces.first
+            repetition: .harmful)
     }
 
     package func shards(of name: String, withSizes: Bool = false) async throws(SpineError)

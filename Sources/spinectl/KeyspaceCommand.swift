@@ -50,8 +50,9 @@ struct KeyspaceCommand: AsyncParsableCommand {
                         let members = serving.map {
                             printable($0.name.isEmpty ? $0.member : $0.name)
                         }
+                        let running = serving.count { $0.reachable && $0.quarantined != true }
                         return [
-                            row.name, row.status, "\(serving.count)/\(row.replicasWanted)",
+                            row.name, row.status, "\(running)/\(row.replicasWanted)",
                             members.joined(separator: ","),
                         ]
                     }, json: rows, inSnakeCase: true)
@@ -91,6 +92,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
             var name: String
             /// The members that have not erased their replicas yet.
             var waitingFor: [String]
+            var warning: String?
         }
 
         func run() async throws {
@@ -109,17 +111,20 @@ struct KeyspaceCommand: AsyncParsableCommand {
                 throw ExitCode(1)
             }
             try await connection.runOnCluster { client in
-                let left =
-                    try await client.deleteKeyspace(name).map {
-                        $0.replicas + $0.shards.flatMap(\.replicas)
-                    } ?? []
+                let response = try await client.deleteKeyspace(name)
+                let warning = response.warning.isEmpty ? nil : printable(response.warning)
+                if let warning { complain("warning: \(warning)") }
+                let left = response.keyspaces.flatMap {
+                    $0.replicas + $0.shards.flatMap(\.replicas)
+                }
                 let waiting = Set(left.map { hexadecimal($0.memberID) }).sorted()
                 let note =
                     "members that will erase it when they return: \(waiting.joined(separator: ", "))"
                 try output.print(
                     columns: [],
                     rows: [["OK", "keyspace \(name) deleted"]] + (waiting.isEmpty ? [] : [[note]]),
-                    json: Outcome(name: name, waitingFor: waiting), inSnakeCase: true)
+                    json: Outcome(name: name, waitingFor: waiting, warning: warning),
+                    inSnakeCase: true)
             }
         }
     }

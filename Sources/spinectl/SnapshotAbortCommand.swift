@@ -33,6 +33,12 @@ struct SnapshotAbortCommand: AsyncParsableCommand {
             let aborted = interrupted.unfinished.map {
                 Aborted(name: $0.name, manifest: $0.state.restoreID)
             }
+            if !aborted.isEmpty, !interrupted.createdKeyspaces.isEmpty {
+                complain(
+                    "these keyspaces remain: \(interrupted.createdKeyspaces.map(printable).joined(separator: ", ")). "
+                        + "Before you restore another target, remove those that it lacks with `spinectl keyspace delete`"
+                )
+            }
             try output.print(
                 columns: aborted.isEmpty ? [] : ["KEYSPACE", "ABORTED RESTORE"],
                 rows: aborted.isEmpty

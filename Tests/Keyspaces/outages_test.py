@@ -2,6 +2,7 @@
 
 import json
 import queue
+import re
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -160,6 +161,7 @@ def lost_majority(checks, site):
             eventually("the metric", lambda node=node: sample(site, node, "spine_keyspace_has_majority", group) == 0)
             shown = json.loads(site.get(f"{node.client}/console/api/cluster", 30))["placements"]
             assert [(one["hasMajority"], len(one["missing"])) for one in shown if one["name"] == group] == [(False, 2)], shown
+        assert re.search(rf"^{group}\s+unavailable\s+1/3\s", site.ok("keyspace", "list"), re.MULTILINE)
         missing = ", ".join(sorted([storage.name, second.name]))
         assert ("critical", f"keyspace {group} has no majority (1 of 3 replicas run; missing: {missing})") in keyspace_findings(site, others[0])
     site.start([storage, second])

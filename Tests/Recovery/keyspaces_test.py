@@ -199,8 +199,9 @@ def points(checks, site, source, storage):
         with checks.check("abort after an interrupted restore leaves a cluster that serves and has no records"):
             interrupt(site, *restore)
             assert not target.serves(target.nodes[0])
-            assert "default" in site.ctl.ok("snapshot", "abort", *endpoints(target)).stdout
+            aborted = site.ctl.ok("snapshot", "abort", *endpoints(target))
             target.wait_serving()
+            assert "default" in aborted.stdout and all(name in aborted.stderr for name in created(site, target)), aborted
             assert all(records(target, name) == {} for name in ["default", *created(site, target)])
         with checks.check("an online restore into one node is degraded, and its revisions jump forward"):
             site.ctl.ok(*restore)
@@ -526,7 +527,7 @@ def incomplete_backups(checks, site):
             processes.wait_until("one keyspace on each member", lambda: sorted(
                 sorted(holders(site, source, name)) for name in ("first", "second")) == [["n1"], ["s1"]], PATIENCE)
             near, far = sorted(("first", "second"), key=lambda name: holders(site, source, name) == {"s1"})
-            with checks.check("a restore warns of writes that were deleted before they were archived"):
+            with checks.check("a deletion and a restore warn of writes that were deleted before they were archived"):
                 repository = site.path("repository")
                 site.ctl.ok("backup", "enable", *endpoints(source), "--repository", repository, "--recipient", site.recipient,
                             "--archive-interval", "15s")
@@ -535,7 +536,8 @@ def incomplete_backups(checks, site):
                 site.ctl.wait_archived(source, PATIENCE)
                 put(source, "brief", b"last", b"write")
                 written = moment()
-                site.ctl.ok("keyspace", "delete", "brief", "--confirm", "brief", "--timeout", 30, *endpoints(source))
+                deletion = site.ctl.ok("keyspace", "delete", "brief", "--confirm", "brief", "--timeout", 30, *endpoints(source))
+                assert re.search(r"writes to it after (\S+) may be in no backup", deletion.stderr)[1] < written, deletion.stderr
                 site.ctl.wait_archived(source, PATIENCE)
                 warnings = site.ctl.ok(*restore(repository, "--to-time", written)).stderr
                 assert re.findall(r"keyspace (\S+) was deleted before it was archived again", warnings) == ["brief"], warnings

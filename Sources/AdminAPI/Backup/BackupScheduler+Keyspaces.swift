@@ -25,15 +25,26 @@ extension BackupScheduler {
     }
 
     /// Waits for a while until the archive has the writes that have been acknowledged so far.
-    func awaitArchive() async {
+    ///
+    /// - Returns: what the archive may lack; nil if it has everything, or backups are off.
+    func awaitArchive() async -> String? {
         // Other members than the archiver know its progress only to within a second.
         let needed = store.now.adding(seconds: 1).microseconds
         let deadline = ContinuousClock.now + Self.archiveWaitMax
-        while ContinuousClock.now < deadline,
-            let (_, status) = try? await status(.serializable, .system),
-            status.hasSettings, !status.paused, status.archivedThroughUs < needed
-        {
-            try? await Task.sleep(for: .milliseconds(50))
+        do {
+            while true {
+                let (_, status) = try await status(.serializable, .system)
+                guard status.hasSettings, status.archivedThroughUs < needed else { return nil }
+                guard ContinuousClock.now < deadline, !status.paused else {
+                    return status.archivedThroughUs == 0
+                        ? "the archive had not begun, so its writes may be in no backup"
+                        : "any writes to it after \(UTCTime(microseconds: status.archivedThroughUs)) may be in no backup"
+                }
+                try await Task.sleep(for: .milliseconds(50))
+            }
+        } catch {
+            return
+                "the archive's progress could not be read, so its last writes may be in no backup: \(error)"
         }
     }
 }

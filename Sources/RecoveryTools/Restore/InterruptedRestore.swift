@@ -39,6 +39,11 @@ package struct InterruptedRestore {
 
     package var unfinished: [Part] { parts.filter(\.state.isUnfinished) }
 
+    /// The cluster does not record whether the restore or an operator has created these.
+    package var createdKeyspaces: [String] {
+        Set(parts.filter { !$0.isBuiltIn }.map(\.keyspace)).sorted()
+    }
+
     /// Once one keyspace serves a restore's data, that restore can only be finished.
     func requireNoneServes(of abandoned: [Part]) throws(SpineError) {
         let ids = Set(abandoned.map(\.state.restoreID))

@@ -41,7 +41,7 @@ extension RestorePlan {
         var lastSeen: [String: (name: String, time: UTCTime)] = [:]
         for entry in entries {
             for part in entry.parts where entry.covered <= time || lastSeen[part.identity] != nil {
-                lastSeen[part.identity] = (part.name, entry.covered)
+                lastSeen[part.identity] = (part.keyspaceName, entry.covered)
             }
         }
         let deleted = lastSeen.compactMap { identity, seen -> String? in
@@ -53,7 +53,8 @@ extension RestorePlan {
             return
                 "keyspace \(seen.name) was deleted before it was archived again: its writes after \(seen.time) are missing"
         }
-        return deleted.sorted()
+        // The shards of a keyspace share a warning.
+        return Set(deleted).sorted()
             + unreached(in: chain).map {
                 "point \(point.sequence) is partial: it lacks keyspace \($0)"
             }

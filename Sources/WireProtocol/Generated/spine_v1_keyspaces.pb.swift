@@ -371,6 +371,9 @@ package nonisolated struct Spine_V1_KeyspacesResponse: Sendable {
 
   package var keyspaces: [Spine_V1_KeyspaceState] = []
 
+  /// From Delete, if backups are enabled and may lack the keyspace's last writes.
+  package var warning: String = String()
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -911,7 +914,7 @@ nonisolated extension Spine_V1_KeyspaceState: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Spine_V1_KeyspacesResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".KeyspacesResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspaces\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspaces\0\u{1}warning\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -920,6 +923,7 @@ nonisolated extension Spine_V1_KeyspacesResponse: SwiftProtobuf.Message, SwiftPr
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeRepeatedMessageField(value: &self.keyspaces) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.warning) }()
       default: break
       }
     }
@@ -929,11 +933,15 @@ nonisolated extension Spine_V1_KeyspacesResponse: SwiftProtobuf.Message, SwiftPr
     if !self.keyspaces.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.keyspaces, fieldNumber: 1)
     }
+    if !self.warning.isEmpty {
+      try visitor.visitSingularStringField(value: self.warning, fieldNumber: 2)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_KeyspacesResponse, rhs: Spine_V1_KeyspacesResponse) -> Bool {
     if lhs.keyspaces != rhs.keyspaces {return false}
+    if lhs.warning != rhs.warning {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
