@@ -179,10 +179,15 @@ package struct ChainWriter: Sendable {
             point.keyspaces.map { ($0.identity, $0.revision) }, uniquingKeysWith: max)
         let earliest = point.covered.adding(seconds: -Self.clockMarginSeconds)
         for _ in 0..<Self.searchMax {
-            guard let manifest = current, manifest.created > earliest else { break }
+            guard let manifest = current, manifest.created > earliest,
+                manifest.clusterId == point.clusterId
+            else { break }
             if manifest.kind == .segment {
                 let isLater = manifest.keyspaces.contains {
-                    $0.revision > revisions[$0.identity] ?? Revision.initial.rawValue
+                    // A shard that the point lacks has been replaced, or needs a later point.
+                    let isShard = $0.name.utf8.contains(UInt8(ascii: "."))
+                    return $0.revision > revisions[$0.identity]
+                        ?? (isShard ? .max : Revision.initial.rawValue)
                 }
                 let hasLaterPolicy = manifest.policy?.revision ?? 0 > point.policy?.revision ?? 0
                 if isLater || hasLaterPolicy { start = manifest.sequence }

@@ -45,6 +45,28 @@ import Testing
         #expect(span.start == (isDeletion ? span.point.covered : span.point.lastWrite))
     }
 
+    @Test(arguments: [("notes", 2), ("people.1", 4)] as [(String, UInt64)])
+    func aHoleInAKeyspaceThatIsGoneDoesNotEndALaterPoint(name: String, archiveFrom: UInt64)
+        async throws
+    {
+        let archive = try Archive()
+        try await archive.point()
+        for (after, revision) in [(1, 5), (9, 10)] as [(Int64, Int64)] {
+            try archive.shard.change([put("k", [1])])
+            try await archive.segment { draft in
+                var gone = draft.keyspaces[0]
+                (gone.name, gone.afterRevision, gone.revision) = (name, after, revision)
+                gone.created = KeyspaceCreation(replicas: 3, incarnation: 1)
+                draft.keyspaces.append(gone)
+            }
+        }
+        #expect(try await archive.append(try await archive.cutPoint()).archiveFrom == archiveFrom)
+        try archive.shard.change([put("later", [1])])
+        let last = try await archive.segment()
+        let plan = try await RestorePlan(.latest, in: try await archive.chain(), identities: [])
+        #expect(plan.time == last.covered && plan.keyspaces.map(\.name) == ["default"])
+    }
+
     @Test func twoWritersTakeTurns() async throws {
         let archive = try await archive()
         var late = ChainWriter(store: archive.bucket)

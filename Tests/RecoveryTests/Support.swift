@@ -203,7 +203,7 @@ final class Archive {
     func point() async throws { try await append(try await cutPoint()) }
 
     @discardableResult
-    func segment() async throws -> ChainManifest {
+    func segment(_ edit: (inout ChainManifest) -> Void = { _ in }) async throws -> ChainManifest {
         let reader = try shard.store.makeReader()
         let export = try reader.exportChanges(after: position)
         var builder = builder(.segment)
@@ -213,8 +213,9 @@ final class Archive {
         for rows in export.chunks { try await builder.append(rows) }
         try await builder.end(rowCount: export.count, digest: export.digest, agreeing: 1, voters: 1)
         position = export.through
-        return try await append(
-            try builder.finish(cluster: ClusterID(1), covered: shard.now, now: shard.now))
+        var draft = try builder.finish(cluster: ClusterID(1), covered: shard.now, now: shard.now)
+        edit(&draft)
+        return try await append(draft)
     }
 
     /// Adds points, each followed by two segments.

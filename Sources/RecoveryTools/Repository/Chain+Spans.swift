@@ -41,6 +41,13 @@ extension Chain {
                 {
                     break
                 }
+                // A hole before the cut, in a keyspace that the point lacks, is in one that has been deleted.
+                for part in entry.parts
+                where entry.covered <= point.covered && point.part(part.identity) == nil
+                    && part.revisions.lowerBound > span.revisions[part.identity] ?? .max
+                {
+                    span.revisions[part.identity] = nil
+                }
                 // A keyspace that is created after the point starts empty. One that was deleted before the point is
                 // still in the segments from that time.
                 let parts = entry.parts.filter {
