@@ -187,7 +187,8 @@ let package = Package(
         .target(
             name: "BearerTokens",
             dependencies: [
-                "AccessModel", "JSON", "TransportSecurity", httpClient, jwtKit, log, nioCore,
+                "AccessModel", "JSON", "Primitives", "TransportSecurity", httpClient, jwtKit, log,
+                nioCore,
                 nioHTTP1,
             ],
             swiftSettings: strict),
@@ -204,7 +205,8 @@ let package = Package(
         .target(
             name: "RPC",
             dependencies: [
-                "TransportSecurity", "ResourceLimits", nioCore, nioPosix, nioHTTP1, nioHTTP2,
+                "Primitives", "TransportSecurity", "ResourceLimits", nioCore, nioPosix, nioHTTP1,
+                nioHTTP2,
                 nioHPACK, log,
             ],
             swiftSettings: strict),

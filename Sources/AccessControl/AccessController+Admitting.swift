@@ -129,7 +129,7 @@ extension AccessController {
                     let name = policy.twoPerson.use(
                         requestDigest: digest, by: record.actor, at: now)
                 else {
-                    throw AccessDenial.approvalRequired(Base64URL.encode(request.encoded))
+                    throw AccessDenial.approvalRequired(Base64.url.encode(request.encoded))
                 }
                 approver = name
             }

@@ -1,6 +1,7 @@
 import Foundation
 import JSON
 import Logging
+import Primitives
 import Synchronization
 import TransportSecurity
 
@@ -88,7 +89,7 @@ package final class BearerVerifier: Sendable {
             separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
         guard parts.count == 3, let header = Self.object(parts[0]),
             let claims = Self.object(parts[1]),
-            Base64URL.decode(parts[2]) != nil
+            Base64.url.decode(parts[2]) != nil
         else { throw BearerError("The token is not a signed JWT") }
         guard let algorithm = header["alg"]?.string.flatMap(KeySet.Algorithm.init) else {
             throw BearerError("The token's algorithm must be one of \(KeySet.Algorithm.names)")
@@ -115,7 +116,7 @@ package final class BearerVerifier: Sendable {
     }
 
     private static func object(_ encoded: ArraySlice<UInt8>) -> JSONValue? {
-        guard let bytes = Base64URL.decode(encoded), let json = try? JSONParser.parse(bytes),
+        guard let bytes = Base64.url.decode(encoded), let json = try? JSONParser.parse(bytes),
             json.object != nil
         else { return nil }
         return json

@@ -1,5 +1,6 @@
 import JSON
 import JWTKit
+import Primitives
 
 /// Signs ES256 tokens for a local cluster, in place of an identity provider.
 package struct LocalIssuer: Sendable {
@@ -68,7 +69,10 @@ package struct LocalIssuer: Sendable {
 
     private var coordinates: (x: String, y: String) {
         let point = key.parameters ?? ("", "")
-        return (Base64URL.fromStandard(point.x), Base64URL.fromStandard(point.y))
+        func url(_ text: String) -> String {
+            Base64.url.encode(Base64.standard.decode(leniently: text) ?? [])
+        }
+        return (url(point.x), url(point.y))
     }
 
     /// Derived from the public key, so that the PEM file is all that `token` needs.

@@ -37,10 +37,12 @@ package enum Age {
             var body: Bytes = []
             try wrapping(try ephemeral.sharedSecret(with: recipient.bytes), share, recipient)
                 .seal(fileKey[...], nonce: ChaChaPoly.nonce(counter: 0), into: &body)
-            header += "-> X25519 \(base64(share))\n\(base64(body))\n"
+            header +=
+                "-> X25519 \(Base64.standard.encode(share))\n\(Base64.standard.encode(body))\n"
         }
         header += "---"
-        var file = Bytes("\(header) \(base64(try mac(Bytes(header.utf8), fileKey)))\n".utf8)
+        var file = Bytes(
+            "\(header) \(Base64.standard.encode(try mac(Bytes(header.utf8), fileKey)))\n".utf8)
         let nonce = try Crypto.randomBytes(16)
         let chunks = max(1, (text.count + chunkBytes - 1) / chunkBytes)
         file.reserveCapacity(file.count + 16 + text.count + chunks * ChaChaPoly.tagBytes)
@@ -128,16 +130,6 @@ package enum Age {
         try Crypto.hmacSHA256(key: try Crypto.hkdf(key: fileKey, salt: [], info: "header"), header)
     }
 
-    private static func base64(_ bytes: Bytes) -> String {
-        String(Data(bytes).base64EncodedString().prefix { $0 != "=" })
-    }
-
-    /// Only the canonical encoding, without padding.
-    private static func unbase64(_ text: some StringProtocol) -> Bytes? {
-        let padded = String(text) + String(repeating: "=", count: -text.utf8.count & 3)
-        return Data(base64Encoded: padded).map(Bytes.init).flatMap { base64($0) == text ? $0 : nil }
-    }
-
     private struct Header {
         struct Stanza {
             var share: Bytes
@@ -169,12 +161,15 @@ package enum Age {
                     next = try line()
                     body += next
                 } while next.count == 64
-                guard next.count < 64, !words.contains(""), let decoded = unbase64(body) else {
+                guard next.count < 64, !words.contains(""),
+                    let decoded = Base64.standard.decode(body.utf8)
+                else {
                     throw .malformed("a recipient stanza is invalid")
                 }
                 next = try line()
                 guard words[0] == "X25519" else { continue }
-                guard words.count == 2, let share = unbase64(words[1]), share.count == 32,
+                guard words.count == 2, let share = Base64.standard.decode(words[1].utf8),
+                    share.count == 32,
                     decoded.count == 32
                 else { throw .malformed("an X25519 stanza is invalid") }
                 stanzas.append(Stanza(share: share, body: decoded))
@@ -182,7 +177,8 @@ package enum Age {
                     throw .malformed("it has more than \(recipientsMax) recipients")
                 }
             }
-            guard next.hasPrefix("--- "), let mac = unbase64(next.dropFirst(4)), mac.count == 32
+            guard next.hasPrefix("--- "), let mac = Base64.standard.decode(next.dropFirst(4).utf8),
+                mac.count == 32
             else { throw .malformed("the header has no MAC") }
             self.mac = mac
             end = rest.startIndex

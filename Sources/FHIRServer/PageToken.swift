@@ -1,5 +1,4 @@
 import FHIRSearch
-import struct Foundation.Data
 import FHIRCore
 import Primitives
 import RecordModel
@@ -39,7 +38,7 @@ struct PageToken: Hashable, Sendable {
     private static let searchSinceVersion: UInt8 = 5
 
     static func isOfTermSearch(_ text: String) -> Bool {
-        [searchVersion, searchSinceVersion].contains(Base64URL.decode(text)?.first)
+        [searchVersion, searchSinceVersion].contains(Base64.url.decode(text.utf8)?.first)
     }
 
     var text: String {
@@ -75,12 +74,12 @@ struct PageToken: Hashable, Sendable {
             }
         }
         writer.write(CRC32C.checksum(writer.bytes))
-        return Base64URL.encode(writer.bytes)
+        return Base64.url.encode(writer.bytes)
     }
 
     /// - Parameter fingerprint: of the request that the token came with.
     init(_ text: String, fingerprint: UInt32) throws(FHIRFailure) {
-        guard let bytes = Base64URL.decode(text), bytes.count > 4 else { throw Self.failure }
+        guard let bytes = Base64.url.decode(text.utf8), bytes.count > 4 else { throw Self.failure }
         do {
             var checksum = ByteReader(bytes.suffix(4))
             guard try checksum.read(UInt32.self, "checksum") == CRC32C.checksum(bytes.dropLast(4))
@@ -159,22 +158,5 @@ struct PageToken: Hashable, Sendable {
             }
         }
         return CRC32C.checksum(writer.bytes)
-    }
-}
-
-/// RFC 4648 section 5, without padding.
-enum Base64URL {
-    static func encode(_ bytes: Bytes) -> String {
-        Data(bytes).base64EncodedString().replacing("+", with: "-").replacing("/", with: "_")
-            .replacing("=", with: "")
-    }
-
-    /// nil for other characters, and for bits left over that are not zero.
-    static func decode(_ text: String) -> Bytes? {
-        var standard = text.replacing("-", with: "+").replacing("_", with: "/")
-        while standard.utf8.count % 4 != 0 { standard += "=" }
-        guard let bytes = Data(base64Encoded: standard).map(Bytes.init), encode(bytes) == text
-        else { return nil }
-        return bytes
     }
 }

@@ -1,5 +1,6 @@
 import NIOCore
 import NIOHPACK
+import Primitives
 
 /// Headers of a request as the caller of a method gave them, in order. Names compare without
 /// regard to case. A name that ends in `-bin` holds bytes, as base64 on the wire.
@@ -43,7 +44,7 @@ package struct RPCMetadata: Sendable, ExpressibleByDictionaryLiteral {
     package mutating func addBinary(_ name: String, _ bytes: [UInt8]) {
         precondition(name.hasSuffix("-bin"), "metadata \(name) holds text: use add")
         precondition(Self.isSendable(name), "metadata name \(name) cannot be sent")
-        headers.add(name: name, value: Base64.encode(bytes))
+        headers.add(name: name, value: Base64.standard.encode(bytes))
     }
 
     /// The first value of a name, or nil.
@@ -53,7 +54,7 @@ package struct RPCMetadata: Sendable, ExpressibleByDictionaryLiteral {
 
     /// The first value of a name that ends in `-bin`, decoded; nil when absent or not base64.
     package func binaryValue(for name: String) -> [UInt8]? {
-        headers.first(name: name).flatMap(Base64.decode)
+        headers.first(name: name).flatMap(Base64.standard.decode(leniently:))
     }
 
     private static func isPrintable(_ value: String) -> Bool {

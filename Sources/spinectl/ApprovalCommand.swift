@@ -125,7 +125,7 @@ struct ApprovalCommand: AsyncParsableCommand {
         @Argument(help: "The text from the error of the refused command.") var request: String
 
         func decoded() throws -> ApprovalRequest {
-            guard let bytes = Base64URL.decode(request),
+            guard let bytes = Base64.url.decode(leniently: request),
                 let decoded = try? ApprovalRequest(decoding: bytes)
             else {
                 throw ValidationError(
@@ -189,7 +189,7 @@ struct ApprovalCommand: AsyncParsableCommand {
                     expiry: now.adding(seconds: validFor?.seconds ?? 900),
                     nonce: try Crypto.randomBytes(Approval.nonceBytes), signer: "\(key.signer)")
                 approval.signature = try key.signature(of: approval.signedBytes)
-                print(Base64URL.encode(approval.encoded))
+                print(Base64.url.encode(approval.encoded))
             }
         }
     }
@@ -201,13 +201,14 @@ struct ApprovalCommand: AsyncParsableCommand {
         @Argument(help: "The text that `approval sign` printed.") var approval: String
 
         func run() async throws {
-            if let bytes = Base64URL.decode(approval),
+            if let bytes = Base64.url.decode(leniently: approval),
                 (try? ApprovalRequest(decoding: bytes)) != nil
             {
                 throw ValidationError(
                     "this is a request; an approver must first sign it (spinectl approval sign)")
             }
-            guard let bytes = Base64URL.decode(approval), (try? Approval(decoding: bytes)) != nil
+            guard let bytes = Base64.url.decode(leniently: approval),
+                (try? Approval(decoding: bytes)) != nil
             else {
                 throw ValidationError(
                     "the approval is incomplete or damaged; copy all that `approval sign` printed")

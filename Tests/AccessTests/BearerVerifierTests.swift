@@ -2,6 +2,7 @@ import AccessModel
 import Foundation
 import JSON
 import Logging
+import Primitives
 import Synchronization
 import Testing
 
@@ -82,7 +83,7 @@ import Testing
         let parts = good.split(separator: ".")
         let other = try await token(key, issuer: "j")
         func encoded(_ text: String) -> String {
-            Base64URL.fromStandard(Data(text.utf8).base64EncodedString())
+            Base64.url.encode(Array(text.utf8))
         }
         let cases = [
             (other, "(iss)"), (try await token(key, audience: "b"), "(aud)"),

@@ -191,8 +191,6 @@ extension Policy {
                 in: 1...255, using: &random)
             #expect((try? Policy(decoding: damaged)) != policy)
             #expect((try? Approval(decoding: damaged)) == nil)
-            #expect(Base64URL.decode(Base64URL.encode(damaged)) == damaged)
         }
-        #expect(Base64URL.encode([0xFB, 0xFF, 0x66]) == "-_9m")
     }
 }

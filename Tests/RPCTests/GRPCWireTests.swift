@@ -54,22 +54,6 @@ import Testing
         #expect(GRPCWire.isGRPCContentType(value) == isGRPC)
     }
 
-    /// RFC 4648 §10.
-    @Test(arguments: [
-        ("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foob", "Zm9vYg=="),
-        ("fooba", "Zm9vYmE="), ("foobar", "Zm9vYmFy"),
-    ])
-    func base64(plain: String, padded: String) {
-        let unpadded = String(padded.prefix { $0 != "=" })
-        #expect(Base64.encode(Array(plain.utf8)) == unpadded)
-        #expect(Base64.decode(padded) == Array(plain.utf8))
-        #expect(Base64.decode(unpadded) == Array(plain.utf8))
-    }
-
-    @Test(arguments: ["Z", "Zm9vY", "Zm 9v", "Zm-v"]) func notBase64(text: String) {
-        #expect(Base64.decode(text) == nil)
-    }
-
     @Test func metadataNamesHaveNoCase() {
         var metadata = RPCMetadata()
         metadata.add("keyspace", "fhir")

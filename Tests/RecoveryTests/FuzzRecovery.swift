@@ -64,7 +64,7 @@ func fuzzRecovery(_ input: [UInt8]) -> Bool {
         var reader = ByteReader(bytes)
         _ = (
             try? AuditEntry(decoding: &reader), try? Approval(decoding: bytes),
-            try? ApprovalRequest(decoding: bytes), Base64URL.decode(text)
+            try? ApprovalRequest(decoding: bytes), Base64.url.decode(leniently: text)
         )
         if let policy = try? Policy(decoding: bytes) {
             _ = Privileges(roles: Set(policy.roles.keys), in: policy)
