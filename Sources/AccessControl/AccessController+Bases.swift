@@ -1,5 +1,6 @@
 import AccessModel
 import MultiRaft
+import Primitives
 import RecordModel
 import StoreAPI
 import WireProtocol
@@ -30,12 +31,14 @@ extension AccessController {
     package func baseMetrics(created: [KeyspaceID]) -> String {
         let (policy, bases) = (self.policy, [KeyspaceID.fhir] + created.filter(\.isFHIR))
         let audited = policy.isEnabled ? bases.count(where: policy.audits) : 0
-        return """
-            # HELP spine_audit_fhir_bases FHIR bases, by whether any of their requests are audited.
-            # TYPE spine_audit_fhir_bases gauge
-            spine_audit_fhir_bases{audited="true"} \(audited)
-            spine_audit_fhir_bases{audited="false"} \(bases.count - audited)
-
-            """
+        return MetricLine.text([
+            MetricLine(
+                name: "spine_audit_fhir_bases",
+                help: "FHIR bases, by whether any of their requests are audited.", type: "gauge",
+                samples: [
+                    (#"audited="true""#, "\(audited)"),
+                    (#"audited="false""#, "\(bases.count - audited)"),
+                ])
+        ])
     }
 }

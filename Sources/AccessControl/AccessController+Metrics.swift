@@ -1,4 +1,5 @@
 import AccessModel
+import Primitives
 import Synchronization
 
 extension AccessController {
@@ -20,31 +21,30 @@ extension AccessController {
 
     /// In Prometheus's text format.
     package func metrics() -> String {
-        var text = ""
-        func add(_ name: String, _ type: String, _ help: String, _ samples: [String]) {
-            text += "# HELP \(name) \(help)\n# TYPE \(name) \(type)\n"
-            for sample in samples { text += "\(name)\(sample)\n" }
-        }
         let counts = denials.withLock(\.self).merging(
             Self.denialReasons.map { ($0, 0) }, uniquingKeysWith: +)
-        add("spine_auth_enabled", "gauge", "1 if authentication is on.", [isEnabled ? " 1" : " 0"])
-        add(
-            "spine_auth_denials_total", "counter", "Denied requests and failed logins.",
-            counts.sorted { $0.key < $1.key }.map { "{reason=\"\($0.key)\"} \($0.value)" })
-        add(
-            "spine_auth_logins_total", "counter", "Successful logins with a password.",
-            [" \(logins.load(ordering: .relaxed))"])
-        add(
-            "spine_audit_queued_bytes", "gauge", "Audit entries that are not yet in the log.",
-            [" \(audit.queuedBytes)"])
-        add(
-            "spine_audit_queue_limit_bytes", "gauge",
-            "Queued bytes at which requests that must be audited are refused.",
-            [" \(AuditQueue.bytesMax)"])
-        add(
-            "spine_audit_write_failures_total", "counter",
-            "Attempts to append to the audit log that failed and were repeated.",
-            [" \(audit.writeFailures.load(ordering: .relaxed))"])
-        return text
+        return MetricLine.text([
+            .gauge("spine_auth_enabled", "1 if authentication is on.", isEnabled),
+            MetricLine(
+                name: "spine_auth_denials_total", help: "Denied requests and failed logins.",
+                type: "counter",
+                samples: counts.sorted { $0.key < $1.key }.map {
+                    ("reason=\"\($0.key)\"", "\($0.value)")
+                }),
+            .counter(
+                "spine_auth_logins_total", "Successful logins with a password.",
+                logins.load(ordering: .relaxed)),
+            .gauge(
+                "spine_audit_queued_bytes", "Audit entries that are not yet in the log.",
+                audit.queuedBytes),
+            .gauge(
+                "spine_audit_queue_limit_bytes",
+                "Queued bytes at which requests that must be audited are refused.",
+                AuditQueue.bytesMax),
+            .counter(
+                "spine_audit_write_failures_total",
+                "Attempts to append to the audit log that failed and were repeated.",
+                audit.writeFailures.load(ordering: .relaxed)),
+        ])
     }
 }

@@ -1,3 +1,4 @@
+import Primitives
 import Synchronization
 
 /// The FHIR server's metrics (docs/operations/monitoring.md). Any thread may record.
@@ -63,76 +64,72 @@ package final class FHIRMetrics: Sendable {
         row.microseconds.add(microseconds)
     }
 
-    /// The samples of the request counter and of the histogram. An interaction has none before its first request.
-    private var requestSamples: (counts: [String], durations: [String]) {
+    /// The request counter and the histogram. An interaction has no samples before its first request.
+    private var requestLines: [MetricLine] {
         let rows =
             requests.map { ($0.key.rawValue, $0.value) } + [("other", otherRequests)]
             + facadeRequests.withLock { $0.map { ($0.key, $0.value) } }
-        var (counts, durations) = ([String](), [String]())
+        var counts = MetricLine(
+            name: "spine_fhir_requests_total",
+            help: "FHIR requests by interaction and HTTP status.", type: "counter", samples: [])
+        var durations: [MetricLine.Distribution] = []
         for (name, row) in rows.sorted(by: { $0.0 < $1.0 }) {
             let buckets = row.buckets.map(\.value)
             guard buckets.contains(where: { $0 > 0 }) else { continue }
             let label = "interaction=\"\(name)\""
             for (index, status) in Requests.statuses.enumerated() {
                 let count = row.byStatus[index].load(ordering: .relaxed)
-                if count > 0 { counts.append("{\(label),code=\"\(status)\"} \(count)") }
+                if count > 0 { counts.samples.append(("\(label),code=\"\(status)\"", "\(count)")) }
             }
-            let bounds = Requests.bounds.map { "\(Double($0) / 1e6)" } + ["+Inf"]
-            var total = 0
-            for (bound, count) in zip(bounds, buckets) {
-                total += count
-                durations.append("_bucket{\(label),le=\"\(bound)\"} \(total)")
-            }
-            durations.append("_sum{\(label)} \(Double(row.microseconds.value) / 1e6)")
-            durations.append("_count{\(label)} \(total)")
+            durations.append(
+                .init(labels: label, counts: buckets, sum: Double(row.microseconds.value) / 1e6))
         }
-        return (counts, durations)
+        return [
+            counts,
+            .histogram(
+                "spine_fhir_request_duration_seconds",
+                "Time from a request's headers until its response is ready to send.",
+                bounds: Requests.bounds.map { Double($0) / 1e6 }, durations),
+        ]
     }
 
     /// In Prometheus's text format.
     ///
     /// - Parameter caches: of each base that the member has a replica of.
     package func text(indexes caches: [FHIRCaches]) -> String {
-        var text = ""
-        func add(_ name: String, _ type: String, _ help: String, _ samples: [String]) {
-            let name = "spine_fhir_\(name)"
-            text += "# HELP \(name) \(help)\n# TYPE \(name) \(type)\n"
-            for sample in samples { text += "\(name)\(sample)\n" }
-        }
-        let (counts, durations) = requestSamples
-        add("requests_total", "counter", "FHIR requests by interaction and HTTP status.", counts)
-        add(
-            "request_duration_seconds", "histogram",
-            "Time from a request's headers until its response is ready to send.", durations)
-        add(
-            "requests_in_flight", "gauge", "FHIR requests that have no response yet.",
-            [" \(inFlight.value)"])
-        add(
-            "validation_failures_total", "counter", "Resources in writes that failed validation.",
-            [
-                "{action=\"rejected\"} \(invalidRejected.value)",
-                "{action=\"accepted\"} \(invalidAccepted.value)",
-            ])
-        add(
-            "index_ready", "gauge", "1 if searches can use the index.",
-            [caches.allSatisfy(\.isIndexReady) ? " 1" : " 0"])
-        add(
-            "index_rebuilding", "gauge", "1 during an indexing pass over all records.",
-            [caches.contains(where: \.isIndexRebuilding) ? " 1" : " 0"])
-        add(
-            "notifications_total", "counter", "Attempts to deliver a Subscription's notification.",
-            [
-                "{result=\"delivered\"} \(notificationsDelivered.value)",
-                "{result=\"failed\"} \(notificationsFailed.value)",
-            ])
-        add(
-            "subscriptions_failing", "gauge",
-            "Subscriptions whose last attempt failed; 0 unless this member leads the keyspace.",
-            [" \(subscriptionsFailing.value)"])
-        add(
-            "export_failures_total", "counter",
-            "Export downloads that the server aborted after it had sent status 200.",
-            [" \(exportFailures.value)"])
-        return text
+        let others: [MetricLine] = [
+            .gauge(
+                "spine_fhir_requests_in_flight", "FHIR requests that have no response yet.",
+                inFlight.value),
+            MetricLine(
+                name: "spine_fhir_validation_failures_total",
+                help: "Resources in writes that failed validation.", type: "counter",
+                samples: [
+                    (#"action="rejected""#, "\(invalidRejected.value)"),
+                    (#"action="accepted""#, "\(invalidAccepted.value)"),
+                ]),
+            .gauge(
+                "spine_fhir_index_ready", "1 if searches can use the index.",
+                caches.allSatisfy(\.isIndexReady)),
+            .gauge(
+                "spine_fhir_index_rebuilding", "1 during an indexing pass over all records.",
+                caches.contains(where: \.isIndexRebuilding)),
+            MetricLine(
+                name: "spine_fhir_notifications_total",
+                help: "Attempts to deliver a Subscription's notification.", type: "counter",
+                samples: [
+                    (#"result="delivered""#, "\(notificationsDelivered.value)"),
+                    (#"result="failed""#, "\(notificationsFailed.value)"),
+                ]),
+            .gauge(
+                "spine_fhir_subscriptions_failing",
+                "Subscriptions whose last attempt failed; 0 unless this member leads the keyspace.",
+                subscriptionsFailing.value),
+            .counter(
+                "spine_fhir_export_failures_total",
+                "Export downloads that the server aborted after it had sent status 200.",
+                exportFailures.value),
+        ]
+        return MetricLine.text(requestLines + others)
     }
 }

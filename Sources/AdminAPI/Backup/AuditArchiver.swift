@@ -34,13 +34,16 @@ package final class AuditArchiver: Sendable {
     }
 
     package func metrics() -> String {
-        let name = "spine_audit_uncopied_blocks"
-        let failing = "spine_audit_copy_failing"
-        return
-            "# HELP \(name) Audit blocks that the backup repository lacks; 0 unless this member archives.\n"
-            + "# TYPE \(name) gauge\n\(name) \(uncopied.load(ordering: .relaxed))\n"
-            + "# HELP \(failing) 1 while this member fails to copy audit blocks to the backup repository.\n"
-            + "# TYPE \(failing) gauge\n\(failing) \(isCopyFailing.load(ordering: .relaxed) ? 1 : 0)\n"
+        MetricLine.text([
+            .gauge(
+                "spine_audit_uncopied_blocks",
+                "Audit blocks that the backup repository lacks; 0 unless this member archives.",
+                uncopied.load(ordering: .relaxed)),
+            .gauge(
+                "spine_audit_copy_failing",
+                "1 while this member fails to copy audit blocks to the backup repository.",
+                isCopyFailing.load(ordering: .relaxed)),
+        ])
     }
 
     /// Until the task is cancelled.

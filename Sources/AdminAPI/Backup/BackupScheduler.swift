@@ -174,11 +174,14 @@ package final class BackupScheduler: Sendable {
                 age(status.archivedThroughUs)
             ),
         ]
-        return gauges.compactMap { name, help, value in
-            value.map {
-                "# HELP spine_backup_\(name) \(help)\n# TYPE spine_backup_\(name) gauge\nspine_backup_\(name) \($0)\n"
-            }
-        }.joined()
+        return MetricLine.text(
+            gauges.compactMap { name, help, value in
+                value.map {
+                    MetricLine(
+                        name: "spine_backup_\(name)", help: help, type: "gauge", samples: [("", $0)]
+                    )
+                }
+            })
     }
 }
 

@@ -112,22 +112,15 @@ final class SelfHealing: NodeComponent {
     /// In Prometheus's text format.
     var metricsText: String {
         let isEnabled = membership.roster.current.membership.autopilotSeconds != nil
-        return [
-            (
-                "member_drained", "gauge", "1 while this member is drained.",
-                membership.isDrained ? 1 : 0
-            ),
-            ("autopilot_enabled", "gauge", "1 while autopilot is on.", isEnabled ? 1 : 0),
-            (
-                "autopilot_replacements_total", "counter",
-                "Dead voters that this member has replaced with a standby.", replacements.value
-            ),
-            (
-                "replicas_rejoined_total", "counter",
-                "Quarantined members that this member has re-added under a new ID.", rebuilds.value
-            ),
-        ].map { (name: String, type: String, help: String, value: Int) in
-            "# HELP spine_\(name) \(help)\n# TYPE spine_\(name) \(type)\nspine_\(name) \(value)\n"
-        }.joined()
+        return MetricLine.text([
+            .gauge("spine_member_drained", "1 while this member is drained.", membership.isDrained),
+            .gauge("spine_autopilot_enabled", "1 while autopilot is on.", isEnabled),
+            .counter(
+                "spine_autopilot_replacements_total",
+                "Dead voters that this member has replaced with a standby.", replacements.value),
+            .counter(
+                "spine_replicas_rejoined_total",
+                "Quarantined members that this member has re-added under a new ID.", rebuilds.value),
+        ])
     }
 }

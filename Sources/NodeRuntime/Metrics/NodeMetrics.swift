@@ -1,4 +1,5 @@
 import Glibc
+import Primitives
 import Synchronization
 import Threading
 
@@ -24,7 +25,6 @@ final class Histogram: Sendable {
     private struct State {
         var buckets = [Int](repeating: 0, count: Histogram.bounds.count + 1)
         var sum = 0.0
-        var count = 0
     }
     private let state = Mutex(State())
 
@@ -34,7 +34,6 @@ final class Histogram: Sendable {
         state.withLock { state in
             state.buckets[bucket] += 1
             state.sum += seconds
-            state.count += 1
         }
     }
 
@@ -44,14 +43,9 @@ final class Histogram: Sendable {
     /// Prometheus text exposition format 0.0.4.
     func write(name: String, help: String, into text: inout String) {
         let state = state.withLock { $0 }
-        text += "# HELP \(name) \(help)\n# TYPE \(name) histogram\n"
-        var cumulative = 0
-        for (index, bound) in Self.bounds.enumerated() {
-            cumulative += state.buckets[index]
-            text += "\(name)_bucket{le=\"\(bound)\"} \(cumulative)\n"
-        }
-        text += "\(name)_bucket{le=\"+Inf\"} \(state.count)\n"
-        text += "\(name)_sum \(state.sum)\n\(name)_count \(state.count)\n"
+        MetricLine.histogram(
+            name, help, bounds: Self.bounds, [.init(counts: state.buckets, sum: state.sum)]
+        ).write(into: &text)
     }
 }
 
@@ -106,23 +100,6 @@ final class NodeMetrics: Sendable {
     let raftMessages = Gauge()
 
     init() {}
-}
-
-/// Lines of one metric that is read when asked for.
-struct MetricLine {
-    var name: String
-    var help: String
-    var type: String
-    /// Labels as they stand between braces, without them; empty for none.
-    var samples: [(labels: String, value: String)]
-
-    func write(into text: inout String) {
-        text += "# HELP \(name) \(help)\n# TYPE \(name) \(type)\n"
-        for sample in samples {
-            let labels = sample.labels.isEmpty ? "" : "{\(sample.labels)}"
-            text += "\(name)\(labels) \(sample.value)\n"
-        }
-    }
 }
 
 /// What the kernel says of this process: the standard process metrics of Prometheus clients.

@@ -1,4 +1,5 @@
 import MultiRaft
+import Primitives
 
 extension UsageMonitor {
     /// The gauges describe the cluster, and have no samples while this member lacks measurements.
