@@ -522,6 +522,41 @@ let package = Package(
     cxxLanguageStandard: .cxx17
 )
 
+// The folders of Sources (docs/ARCHITECTURE.md).
+let folders: [String: Set<String>] = [
+    "Core": [
+        "AccessModel", "CChecksum", "Consensus", "JSON", "MultiRaft", "Primitives", "RecordModel",
+        "RecordStore", "ReplicatedLog", "Simulation", "StorageEngine", "Transfers",
+    ],
+    "Platform": [
+        "BearerTokens", "CExpat", "CJemalloc", "COpenSSL", "CRocksDB", "CZlib", "CZstd",
+        "Cryptography", "Gzip", "RPC", "ResourceLimits", "RocksDBEngine", "RocksDBShim",
+        "Threading", "TransportSecurity", "WireProtocol", "XMLReading", "YAMLReading",
+    ],
+    "Server": [
+        "AccessControl", "AdminAPI", "AuditTrail", "CConsoleAssets", "EtcdAPI", "NodeRuntime",
+        "PeerProtocol", "RecordsAPI", "ServiceSupport", "StoreAPI", "WebConsole", "spined",
+    ],
+    "FHIR": [
+        "FHIRAPI", "FHIRCore", "FHIRPatch", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
+        "FHIRServer", "FHIRTerminology", "FHIRValidation", "FHIRXML",
+    ],
+    "NHS": ["NHSAPI", "NHSRecords"],
+    "Backup": [
+        "BackupRepository", "BoltFile", "ObjectStorage", "RecoveryTools", "SnapshotArchive",
+    ],
+    "Client": ["SpineClient", "SpineTesting"],
+    "Tools": [
+        "CertificateTools", "Diagnosis", "FHIRTools", "OperatorTools", "simulate", "spinectl",
+    ],
+]
+for target in package.targets where target.path == nil && !target.isTest {
+    guard let folder = folders.first(where: { $0.value.contains(target.name) })?.key else {
+        fatalError("the target \(target.name) is in no folder of Sources")
+    }
+    target.path = "Sources/\(folder)/\(target.name)"
+}
+
 // SPINE_PART=computing leaves what computes for minutes and what that needs: the test run builds it
 // optimised. SPINE_PART=rest leaves everything else (Cluster/test.sh). Without it nothing is left out.
 let computing: Set = [

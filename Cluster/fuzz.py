@@ -18,7 +18,7 @@ import fuzz_recovery
 import fuzz_yaml
 
 ROOT = Path(__file__).resolve().parent.parent
-SOURCE_FOLDERS = ("Sources/RPC", "Tests/RPCTests/Fuzzing", "Tests/Fuzz")
+SOURCE_FOLDERS = ("Sources/Platform/RPC", "Tests/RPCTests/Fuzzing", "Tests/Fuzz")
 
 
 def import_flags(debug: Path) -> list[str]:

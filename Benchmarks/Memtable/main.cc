@@ -1,6 +1,6 @@
 // What a memtable costs the record store: the shim's own, or RocksDB's skip list. CPU of the calling thread.
 //
-//     shim=Sources/RocksDBShim
+//     shim=Sources/Platform/RocksDBShim
 //     g++ -std=c++17 -O2 -I$shim -o memtable Benchmarks/Memtable/main.cc $shim/memtable.cc -lrocksdb
 //     ./memtable (own|skiplist) (put|get|miss|next|previous|seek) [KEYS] [BATCHES]
 //

@@ -92,7 +92,7 @@ import Testing
     /// `spined` also refuses to start with a method that is not declared.
     @Test func everyMethodOfTheProtocolDeclaresAPermission() throws {
         let protos = URL(filePath: #filePath).appending(
-            path: "../../../Sources/WireProtocol/Protos"
+            path: "../../../Sources/Platform/WireProtocol/Protos"
         ).standardized
         var paths: Set<String> = []
         for case let file as URL in try #require(

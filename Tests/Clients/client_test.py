@@ -15,8 +15,8 @@ from lib.checks import Checks  # noqa: E402
 from lib.cluster import LocalCluster  # noqa: E402
 
 GUIDES = [
-    ROOT / "Sources/SpineClient/SpineClient.docc/Guide.md",
-    ROOT / "Sources/SpineTesting/SpineTesting.docc/SpineTesting.md",
+    ROOT / "Sources/Client/SpineClient/SpineClient.docc/Guide.md",
+    ROOT / "Sources/Client/SpineTesting/SpineTesting.docc/SpineTesting.md",
 ]
 CODE = ROOT / "Tests/Clients/Guide/ClientGuide.swift"
 

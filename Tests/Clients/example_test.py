@@ -56,7 +56,7 @@ def main():
     processes.exit_on_signals()
     checks = Checks("example")
     with checks.check("the guide and the example name the same dependency"):
-        guide = (ROOT / "Sources/SpineClient/SpineClient.docc/Guide.md").read_text()
+        guide = (ROOT / "Sources/Client/SpineClient/SpineClient.docc/Guide.md").read_text()
         for text in ('"https://git.example.org/spine-record-store.git"', 'branch: "main")',
                      '.product(name: "SpineClient", package: "spine-record-store")'):
             assert text in guide and text in (EXAMPLE / "Package.swift").read_text(), text

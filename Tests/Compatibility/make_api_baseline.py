@@ -38,7 +38,7 @@ def main() -> None:
                 ["swiftc", "-emit-module", "-module-name", module, "-o", scratch / f"{module}.swiftmodule",
                  "-parse-as-library", "-whole-module-optimization", "-swift-version", "6", "-package-name", "spine",
                  "-Xfrontend", "-experimental-skip-non-inlinable-function-bodies", "-suppress-warnings", *flags,
-                 *sorted((scratch / "Sources" / module).rglob("*.swift"))],
+                 *sorted((scratch / "Sources").rglob(f"{module}/**/*.swift"))],
                 check=True, timeout=swift_api.TOOL_SECONDS)
         facts = swift_api.extract(flags, scratch)
     baseline = swift_api.BASELINES[options.commit]

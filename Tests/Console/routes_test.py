@@ -22,7 +22,7 @@ ALLOWED = {"cluster": USERS, "metrics": USERS, "backups": {"operator", "root"}, 
 
 def assets(checks, port, metrics_port):
     with checks.check("every file of the page is served as it is in the source"):
-        files = sorted((ROOT / "Sources/CConsoleAssets/page").iterdir())
+        files = sorted((ROOT / "Sources/Server/CConsoleAssets/page").iterdir())
         assert len(files) > 10
         types = {".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
         for file in files:
@@ -139,7 +139,7 @@ def access(checks, cluster, binaries):
     root.ok("audit", "set", *endpoints(cluster), "all", "--keyspace", "fhir")
 
     with checks.check("every data route has a row, and the assets stay public"):
-        source = (ROOT / "Sources/WebConsole/ConsoleService.swift").read_text()
+        source = (ROOT / "Sources/Server/WebConsole/ConsoleService.swift").read_text()
         assert set(re.findall(r'case "(\w+)":', source)) == {route for route in ALLOWED if "/" not in route}
         assert request(port, "/console/").status == 200
     forged = tokens["root"][:-1] + "01"[tokens["root"][-1] == "0"]

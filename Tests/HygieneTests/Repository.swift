@@ -32,11 +32,17 @@ struct Repository {
     }
 
     func swiftFiles(ofTarget target: String) throws -> [File] {
-        try files(below: "Sources/\(target)", extensions: ["swift"])
+        try names(in: "Sources").flatMap {
+            try files(below: "Sources/\($0)/\(target)", extensions: ["swift"])
+        }
     }
 
     func targets() throws -> [String] {
-        try FileManager.default.contentsOfDirectory(atPath: root.appending(path: "Sources").path())
+        try names(in: "Sources").flatMap { try names(in: "Sources/\($0)") }
+    }
+
+    private func names(in folder: String) throws -> [String] {
+        try FileManager.default.contentsOfDirectory(atPath: root.appending(path: folder).path())
             .filter { !$0.hasPrefix(".") }.sorted()
     }
 }

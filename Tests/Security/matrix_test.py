@@ -75,7 +75,7 @@ REQUESTS = {
 
 def grpc_paths():
     paths = {}
-    for proto in (ROOT / "Sources/WireProtocol/Protos").rglob("*.proto"):
+    for proto in (ROOT / "Sources/Platform/WireProtocol/Protos").rglob("*.proto"):
         package = service = None
         for word, name in re.findall(r"^\s*(package|service|rpc) ([\w.]+)", proto.read_text(), re.MULTILINE):
             package, service = name if word == "package" else package, name if word == "service" else service
@@ -87,10 +87,10 @@ def grpc_paths():
 
 def gateway_routes():
     """Route -> method."""
-    source = (ROOT / "Sources/WireProtocol/MethodPaths.swift").read_text()
+    source = (ROOT / "Sources/Platform/WireProtocol/MethodPaths.swift").read_text()
     methods = {f"{group}.{name}": path for group, body in re.findall(r"    package enum (\w+) \{(.*?)\}", source, re.DOTALL)
                for name, path in re.findall(r'let (\w+) =\s+"/[\w.]*?(\w+/\w+)"', body)}
-    source = (ROOT / "Sources/EtcdAPI/JSONGateway+Routes.swift").read_text()
+    source = (ROOT / "Sources/Server/EtcdAPI/JSONGateway+Routes.swift").read_text()
     named = dict(re.findall(r"let (\w+) = Route\(\s+MethodPath\.(\w+\.\w+)", source))
     routes = re.findall(r'"(/[\w/-]+)": (?:Route\(\s*MethodPath\.(\w+\.\w+)|(\w+))', source)
     assert len(routes) == len(re.findall(r'"/[\w/-]+":', source)) > 40, routes
@@ -155,7 +155,7 @@ def run(checks, folder, binaries):
             status = http("POST", f"{node.client}/v3/maintenance/alarm", {"action": "DEACTIVATE", "alarm": "NOSPACE"}, tokens[name])[0]
             assert status == (200 if name in ("operator", "root") else 403), (name, status)
     with checks.check("the status routes are public"):
-        source = "".join(path.read_text() for path in (ROOT / "Sources/EtcdAPI").glob("HTTPStatusService*.swift"))
+        source = "".join(path.read_text() for path in (ROOT / "Sources/Server/EtcdAPI").glob("HTTPStatusService*.swift"))
         assert set(re.findall(r'case "(/[\w/-]+)"', source)) == {"/health", "/version", "/metrics", "/measure/idle-group"}
         for route in ("/health", "/version", "/metrics", "/livez", "/readyz"):
             assert http("GET", node.client + route)[0] == 200, route

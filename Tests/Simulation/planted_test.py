@@ -15,7 +15,7 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "Cluster"))
 from lib.checks import Checks  # noqa: E402
 
-LIST = ROOT / "Sources/Primitives/PlantedBug.swift"
+LIST = ROOT / "Sources/Core/Primitives/PlantedBug.swift"
 SHIPPED = ("spined", "spinectl")
 # The compiler keeps strings up to 15 bytes in instructions, where no search finds them.
 INLINE_BYTES = 15

@@ -1,15 +1,15 @@
 #!/bin/sh
-# Writes Sources/WireProtocol/Generated from the files beside this script. The output is committed:
+# Writes Sources/Platform/WireProtocol/Generated from the files beside this script. The output is committed:
 # builds do not need protoc. Needs Debian's protobuf-compiler; the Swift plugin is built from the
 # version of swift-protobuf that the package resolves to, outside the repository.
 #
-#   Sources/WireProtocol/Protos/generate.sh
+#   Sources/Platform/WireProtocol/Protos/generate.sh
 #
 # PROTOC_GEN_SWIFT names a plugin that is built already.
 set -eu
 
 protos=$(cd "$(dirname "$0")" && pwd)
-root=$(cd "$protos/../../.." && pwd)
+root=$(cd "$protos/../../../.." && pwd)
 generated=$protos/../Generated
 
 command -v protoc >/dev/null || {
@@ -40,4 +40,4 @@ protoc --plugin=protoc-gen-swift="$plugin" \
     --swift_opt=Visibility=Package --swift_opt=FileNaming=PathToUnderscores \
     --swift_out="$generated" \
     etcd/*.proto spine/v1/*.proto
-echo "wrote $(ls "$generated" | wc -l) files to Sources/WireProtocol/Generated"
+echo "wrote $(ls "$generated" | wc -l) files to Sources/Platform/WireProtocol/Generated"

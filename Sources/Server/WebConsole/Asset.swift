@@ -2,7 +2,7 @@ import CConsoleAssets
 import NIOCore
 import RPC
 
-/// A file of Sources/CConsoleAssets/page.
+/// A file of Sources/Server/CConsoleAssets/page.
 struct Asset: Sendable {
     private let contentType: String
     private let content: ByteBuffer
