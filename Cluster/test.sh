@@ -136,8 +136,8 @@ if wanted idle-groups; then
     build=()
     [ "$CONFIGURATION" != debug ] || build=(--debug-build)
     single "300 idle groups elect leaders" "$SCRIPT_LIMIT" \
-        "$PYTHON" Cluster/idle-groups.py --bin "$BIN" --groups 300 --seconds 20 "${build[@]}"
+        "$PYTHON" Benchmarks/idle-groups.py --bin "$BIN" --groups 300 --seconds 20 "${build[@]}"
     single "10,000 idle groups sleep and wake" "$SCRIPT_LIMIT" \
-        "$PYTHON" Cluster/idle-groups.py --bin "$BIN" --slow-elections "${build[@]}"
+        "$PYTHON" Benchmarks/idle-groups.py --bin "$BIN" --slow-elections "${build[@]}"
 fi
 finish

@@ -3,7 +3,7 @@ import MultiRaft
 
 // What thousands of sleeping groups cost the consensus core when a node is lost: CPU, events, ticks and
 // messages until all have leaders again, and until all sleep again. Times are CPU of one thread, so that
-// a busy machine shows little; `Cluster/idle-groups.py` measures real processes.
+// a busy machine shows little; `Benchmarks/idle-groups.py` measures real processes.
 //
 //     swift run -c release lostnode [GROUPS]
 

@@ -16,7 +16,7 @@ from lib.checks import Checks
 def check(checks, binaries, folder):
     def bench(*words):
         return subprocess.run(
-            [sys.executable, ROOT / "Cluster" / "bench.py", "scale", "--bin", binaries, "--dir", folder / "data",
+            [sys.executable, ROOT / "Benchmarks" / "bench.py", "scale", "--bin", binaries, "--dir", folder / "data",
              "--results", folder / "lines", "--rest-share", "0.3", *words],
             capture_output=True, text=True, timeout=500, stdin=subprocess.DEVNULL, check=False)
 

@@ -10,12 +10,12 @@ from collections import Counter
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-sys.path.insert(0, str(ROOT / "Cluster"))
-from benchmarks import spine, spine_names, spine_people, spine_sizing
-from benchmarks.http_load import Response
-from benchmarks.spine_requests import Workload, checked
+sys.path[:0] = [str(ROOT / "Cluster"), str(ROOT / "Benchmarks")]
 from lib.checks import Checks
 from lib.cluster import ClusterError
+from suites import spine, spine_names, spine_people, spine_sizing
+from suites.http_load import Response
+from suites.spine_requests import Workload, checked
 
 SIZE = 50_000
 
@@ -89,7 +89,7 @@ def check_responses(checks, people):
 def check_run(checks, binaries, folder):
     def bench(*words):
         return subprocess.run(
-            [sys.executable, ROOT / "Cluster" / "bench.py", "spine", "--bin", binaries, "--dir", folder / "data",
+            [sys.executable, ROOT / "Benchmarks" / "bench.py", "spine", "--bin", binaries, "--dir", folder / "data",
              "--results", folder / "lines", "--rest-share", "0.3", *words],
             capture_output=True, text=True, timeout=500, stdin=subprocess.DEVNULL, check=False)
 

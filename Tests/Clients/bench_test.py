@@ -15,10 +15,10 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-sys.path.insert(0, str(ROOT / "Cluster"))
-from benchmarks import load, records  # noqa: E402
-from benchmarks.head_to_head import told  # noqa: E402
-from benchmarks.histogram import Histogram, cell_of, value_of  # noqa: E402
+sys.path[:0] = [str(ROOT / "Cluster"), str(ROOT / "Benchmarks")]
+from suites import load, records  # noqa: E402
+from suites.head_to_head import told  # noqa: E402
+from suites.histogram import Histogram, cell_of, value_of  # noqa: E402
 from lib import etcd, flames  # noqa: E402
 from lib.checks import Checks  # noqa: E402
 from lib.cluster import LocalCluster  # noqa: E402
@@ -90,7 +90,7 @@ def check_figures(checks):
 def check_options(checks):
     with checks.check("an option that would change nothing is refused"):
         for words in (["records", "--servers", "etcd"], ["fail-over", "--seconds", "5"], ["micro", "--quick"]):
-            answer = subprocess.run([sys.executable, ROOT / "Cluster" / "bench.py", *words, "--bin", ROOT],
+            answer = subprocess.run([sys.executable, ROOT / "Benchmarks" / "bench.py", *words, "--bin", ROOT],
                                     capture_output=True, text=True, timeout=60)
             assert answer.returncode == 2 and words[1] in answer.stderr, answer
 
@@ -126,7 +126,7 @@ def check_flame_graph(checks, folder):
             [("spine-log", ""), ("[libc.so.6]", "libc.so.6")]], found
     with checks.check("a flame graph has each call as wide as its samples, on the one that made it"):
         (folder / "stacks").write_text(STACKS)
-        answer = subprocess.run([sys.executable, ROOT / "Cluster" / "flame-graph.py", "--stacks",
+        answer = subprocess.run([sys.executable, ROOT / "Benchmarks" / "flame-graph.py", "--stacks",
                                  folder / "stacks", "--output", folder / "flames.svg"],
                                 capture_output=True, text=True, timeout=60)
         assert answer.returncode == 0, answer
@@ -144,7 +144,7 @@ def bench(binaries, folder, suite, *words, results=None):
     lines = results or folder / f"{suite}-lines"
     words = [suite, "--quick", "--seconds", "0.3", "--keys", "1000", "--servers", "spined", *words,
              "--rest-share", REST_SHARE, "--dir", folder / "data", "--results", lines, "--bin", binaries]
-    answer = subprocess.run([sys.executable, ROOT / "Cluster" / "bench.py", *map(str, words)],
+    answer = subprocess.run([sys.executable, ROOT / "Benchmarks" / "bench.py", *map(str, words)],
                             capture_output=True, text=True, timeout=300, stdin=subprocess.DEVNULL)
     assert answer.returncode == 0, answer.stdout[-1000:] + answer.stderr[-1000:]
     figures = [json.loads(line) for line in lines.read_text().splitlines()]
@@ -182,7 +182,7 @@ def check_head_to_head(checks, binaries, folder):
         other.write_text("| put |\n")
         for file, words in ((failed, "**Failed**, and left out: etcd, lease"), (other, f"--report {other}: no lines")):
             answer = subprocess.run(
-                [sys.executable, ROOT / "Cluster" / "bench.py", "head-to-head", "--bin", binaries, "--dir", folder,
+                [sys.executable, ROOT / "Benchmarks" / "bench.py", "head-to-head", "--bin", binaries, "--dir", folder,
                  "--results", folder / "none", "--report", file], capture_output=True, text=True, timeout=60)
             assert answer.returncode == 1 and words in answer.stdout + answer.stderr, answer
 

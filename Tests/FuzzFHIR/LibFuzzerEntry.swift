@@ -1,6 +1,6 @@
 /// libFuzzer's entry point. Built only by `Cluster/run fuzz --target fhir`.
 ///
-/// The first byte selects the target, in the order of `SEEDS` in Cluster/fuzz_fhir.py.
+/// The first byte selects the target, in the order of `SEEDS` in Tests/Fuzz/fuzz_fhir.py.
 @_cdecl("LLVMFuzzerTestOneInput")
 public func fuzzOneInput(_ data: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
     let input = UnsafeBufferPointer(start: data, count: count)

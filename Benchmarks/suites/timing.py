@@ -18,7 +18,7 @@ from lib import processes
 
 from .results import ROOT, Results, table
 
-IDLE_GROUPS = "Cluster/idle-groups.py"
+IDLE_GROUPS = "Benchmarks/idle-groups.py"
 # The script of each scenario, and its arguments besides the programs to test.
 SCENARIOS = {
     "leases": ["Tests/Durability/lease_test.py"],

@@ -6,8 +6,8 @@ import sys
 import time
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
-from benchmarks import results, stores  # noqa: E402
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "Cluster"))
+from suites import results, stores  # noqa: E402
 from lib import processes  # noqa: E402
 from lib.cluster import ClusterError  # noqa: E402
 
@@ -37,7 +37,7 @@ def main():
     parser = argparse.ArgumentParser(prog="Cluster/run bench")
     suites = parser.add_subparsers(dest="suite", required=True, metavar="SUITE")
     for name, module in SUITES.items():
-        suite = importlib.import_module(f"benchmarks.{module}")
+        suite = importlib.import_module(f"suites.{module}")
         one = suites.add_parser(name, description=suite.__doc__)
         one.set_defaults(run=suite.run)
         one.add_argument("--bin", type=Path, required=True, help=argparse.SUPPRESS)

@@ -11,7 +11,7 @@ import subprocess
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 INSTRUMENTED = ("JSON", "XMLReading", "FHIRCore", "FHIRPath", "FHIRValidation", "FHIRXML",
                 "FHIRPatch", "AccessModel", "FHIRSearch", "NHSRecords")
 HARNESS = (

@@ -28,7 +28,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "Cluster"))
 from lib import processes  # noqa: E402
 from lib.checks import timing  # noqa: E402
 from lib.cluster import LocalCluster, http_get  # noqa: E402

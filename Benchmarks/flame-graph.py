@@ -6,7 +6,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "Cluster"))
 from lib import flames, processes  # noqa: E402
 
 BUILD = Path(__file__).resolve().parent.parent / ".build"

@@ -17,7 +17,7 @@ import fuzz_fhir
 import fuzz_recovery
 import fuzz_yaml
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 SOURCE_FOLDERS = ("Sources/Platform/RPC", "Tests/RPCTests/Fuzzing", "Tests/Fuzz")
 
 

@@ -20,7 +20,7 @@ import threading
 import time
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "Cluster"))
 from lib import etcd, processes  # noqa: E402
 from lib.cluster import LocalCluster  # noqa: E402
 
