@@ -3,6 +3,7 @@
 import os
 import urllib.error
 
+import grpc
 import support
 from support import eventually, log
 
@@ -14,6 +15,16 @@ def is_ready(site, node):
         return site.get(f"{node.client}/readyz", 30) == b"ok\n"
     except (urllib.error.URLError, ConnectionError):
         return False
+
+
+def is_served(site, node):
+    try:
+        return site.client(node).get(b"k", 30)
+    except grpc.RpcError as error:
+        assert error.code() == grpc.StatusCode.UNAVAILABLE, error.details()
+        if "connect" in error.details():
+            site.clients.pop((node.name, None)).channel.close()
+        return None
 
 
 def restart(site, node):
@@ -71,15 +82,25 @@ def damaged_table(checks, site):
     with checks.check("it rebuilds once that keyspace is deleted, although it cannot apply the deletion"):
         site.ok("keyspace", "delete", "only", "--confirm", "only", at=other)
         eventually("the exit", lambda: not node.running())
-        restart(site, node)
+        site.clients.clear()
+        site.start([node])
+    with checks.check("it does not take a caller for anonymous before it has the policy again"):
+        eventually("a read", lambda: is_served(site, node), pause=0.005)
+    with checks.check("it is ready only once it has rebuilt its replicas"):
+        eventually("readiness", lambda: is_ready(site, node), pause=0.01)
         assert site.client(node, "kept").get(b"k", 30)["kvs"][0]["value"] == b"kept"
     with checks.check("the state that was set aside is deleted afterwards"):
         eventually("the end of the rebuild", lambda: not any((node.data / name).exists() for name in ("rebuild", "state.damaged")))
 
 
 def run(checks, site):
+    members = ",".join(f"{node.name}={node.peer}" for node in [*site.voters, site.node(4, "z1")])
+    site.spinectl.ok("cert", "create", "--dir", site.certificates, "--member", members, "--client", "client", "--client", "root")
     site.start()
     site.wait_serving()
+    site.ok("user", "add", "root", "--no-password")
+    site.ok("user", "grant-role", "root", "root")
+    site.ok("auth", "enable")
     damaged_table(checks, site)
     site.ok("keyspace", "delete", "kept", "--confirm", "kept")
     eventually("the deletion", lambda: not site.placements())
@@ -87,4 +108,4 @@ def run(checks, site):
 
 
 if __name__ == "__main__":
-    support.main("Restarts with created keyspaces", run)
+    support.main("Restarts with created keyspaces", run, secure=True)

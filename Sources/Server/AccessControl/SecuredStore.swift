@@ -74,12 +74,13 @@ package final class SecuredStore: Store {
         return .denied(denial)
     }
 
-    /// For an `unconfirmed` operation: authentication may have been enabled while this member was down.
+    /// For an `unconfirmed` operation: authentication may have been enabled while this member was down. The request's
+    /// credentials were then never examined, so the client is told to try again.
     func whenConfirmedOpen(_ completion: @escaping @Sendable (NodeError?) -> Void) {
         controller.cache.confirm { result in
             switch result {
             case .success(let snapshot):
-                completion(snapshot.isEnabled ? .denied(.noCredentials) : nil)
+                completion(snapshot.isEnabled ? .denied(.policyUnconfirmed) : nil)
             case .failure(let error): completion(error)
             }
         }
