@@ -31,9 +31,13 @@ extension RecoveryService {
                 request, call throws(EtcdError) in
                 let context = try served(call.context(try call.metadata.keyspaceOrShard()))
                 Task {
-                    await ArchiveHold.set(
-                        Revision(request.revision), seconds: request.seconds, store, context)
-                    call.succeed(Spine_V1_ArchiveHoldResponse())
+                    do {
+                        try await ArchiveHold.set(
+                            Revision(request.revision), seconds: request.seconds, store, context)
+                        call.succeed(Spine_V1_ArchiveHoldResponse())
+                    } catch {
+                        call.fail(error as? NodeError ?? .storage("\(error)"))
+                    }
                 }
             },
             MethodPath.Archive.point: streaming(exportPoint),

@@ -214,7 +214,7 @@ struct Archiver {
             }
             positions = reached
             nextSegment = .now + interval
-            await ArchiveHold.move(to: reached, of: cut, covered: cut.covered, source)
+            await ArchiveHold.move(to: reached, of: cut, covered: cut.covered, source, logger)
         }
         let state = Upload()
         let task = Task { [source] in
@@ -284,7 +284,7 @@ struct Archiver {
         (self.positions, archivedPolicy) = (reached, draft.policy?.revision)
         nextSegment = hasMore ? .now : started + interval
         archived(draft.covered)
-        await ArchiveHold.move(to: reached, of: cut, covered: draft.covered, source)
+        await ArchiveHold.move(to: reached, of: cut, covered: draft.covered, source, logger)
         if failures != nil { logger.notice("archiving has resumed") }
         failures = nil
         progress.archivedThrough = draft.covered
@@ -320,7 +320,7 @@ struct Archiver {
             || health.alarms.contains { $0.kind == .noSpace }
             || health.quotaBytes > 0 && health.stateBytes > health.quotaBytes / 2
         if isShortOfSpace, !(error is NodeError) {
-            await ArchiveHold.release(store, source.archive, context)
+            await ArchiveHold.release(store, source.archive, context, logger)
         }
         try? await storeProgress()
     }

@@ -25,7 +25,7 @@ package final class BackupScheduler: Sendable {
     let store: any Store
     let archive: ArchiveClient
     let pointSizes = PointSizes()
-    private let logger: Logger
+    let logger: Logger
     private let state = Mutex(State())
 
     package init(store: any Store, archive: ArchiveClient, logger: Logger) {
@@ -55,7 +55,7 @@ package final class BackupScheduler: Sendable {
                 running = nil
                 state.withLock { ($0.archivedThrough, $0.startFailure) = (nil, nil) }
                 if records.settings == nil || status.paused {
-                    await ArchiveHold.release(store, archive, context)
+                    await ArchiveHold.release(store, archive, context, logger)
                 }
             }
             if isWanted, running == nil {

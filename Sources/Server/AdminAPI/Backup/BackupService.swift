@@ -37,7 +37,7 @@ package struct BackupService: StoreService {
                 try await change(context) { _ in
                     [.deleteRange(DeleteRangeRequest(range: .key(BackupSettings.key)))]
                 }
-                await ArchiveHold.release(store, scheduler.archive, context)
+                await ArchiveHold.release(store, scheduler.archive, context, scheduler.logger)
                 return try await status(context)
             },
             MethodPath.Backup.takePoint: method(

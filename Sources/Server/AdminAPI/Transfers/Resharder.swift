@@ -138,7 +138,14 @@ package final class Resharder: Sendable {
                 "a split or merge was given up",
                 metadata: fields.merging(["reason": "\(reason)"]) { $1 })
             client.isWanted = { [self] in isWanted }
-            try? await offload { [client] in try Resharding(map, in: client)?.abort(because: reason)
+            do {
+                try await offload { [client] in
+                    try Resharding(map, in: client)?.abort(because: reason)
+                }
+            } catch {
+                logger.warning(
+                    "failed to undo a split or merge; retrying",
+                    metadata: fields.merging(["error": "\(error)"]) { $1 })
             }
             return false
         }
@@ -179,7 +186,16 @@ package final class Resharder: Sendable {
         let sizes = await client.sizes(of: map.shards)
         for (number, page) in sizes {
             if page.state.phase == .fenced {
-                try? await offload { try Resharding.releaseIfOrphaned(number, in: client) }
+                do {
+                    try await offload { try Resharding.releaseIfOrphaned(number, in: client) }
+                } catch {
+                    logger.warning(
+                        "failed to release a fenced shard; retrying",
+                        metadata: [
+                            "keyspace": "\(map.keyspace)", "shard": "\(number)",
+                            "error": "\(error)",
+                        ])
+                }
             }
             if map.splitBytes > 0, page.count > map.splitBytes {
                 large.append((number, page.count))
