@@ -143,9 +143,12 @@ def revert(world: World, chance: Random) -> None:
             periods = world.ctl("backup", "list", *world.trust)["restorable"]
             if not world.is_calm.is_set() or any(parse_time(period["from"]) < start and end <= parse_time(period["to"]) for period in periods):
                 raise
+            if next(retries) == 5:
+                raise Failure(f"no recent period is restorable, only {periods}") from None
             world.log("  the period is not restorable; reverting a later one")
             attempt()
 
+    retries = iter(range(6))
     name, prefix = chance.choice(sorted(world.workloads)), chance.choice(("", "", f"{PARTITIONS[0]}/"))
     world.log(f"  reverting {prefix or 'all'} of {name}")
     workload = world.workloads[name]
