@@ -206,7 +206,20 @@ def credentials(checks, folder, cluster, users):
         assert "user passwd" in root.fails("user", "unlock", *endpoints(cluster), "other")
         assert "--credentials" in ctl.fails("put", *endpoints(cluster), "a/k", "v")
         assert "--credentials" in ctl.fails("status", *endpoints(cluster))
+    with checks.check("an operator logs in while the member still names the leader that it has lost"):
+        other = users.client("root")
+        for node in cluster.nodes[1:]:
+            signal_node(node, signal.SIGSTOP)
+        try:
+            # This leaves a confirmation of the policy in flight, and the login's own has to follow it.
+            failure(other.call, "Authenticate", {"name": b"root", "password": users.passwords["root"].encode()}, 0.2)
+            text = users.ctl("root").fails("status", "--endpoints", cluster.nodes[0].endpoint)
+        finally:
+            for node in cluster.nodes[1:]:
+                signal_node(node, signal.SIGCONT)
+        assert "no quorum" in text and "unreachable:" not in text, text
     with checks.check("an operator sees the status without a quorum, and nobody reads"):
+        cluster.wait_serving()
         reader = users.client("root")
         pipeline, watch = reader.pipeline(), Watch(reader)
         pipeline.send({1: {"get": {"key": b"a/k", "serializable": 1}}})
@@ -214,7 +227,8 @@ def credentials(checks, folder, cluster, users):
         cluster.stop(cluster.nodes[1:])
         one = ["--endpoints", cluster.nodes[0].endpoint]
         processes.wait_until("no leader", lambda: not reader.status()["leader"], 60)
-        assert "no leader" in users.ctl("root").fails("status", *one)
+        text = users.ctl("root").fails("status", *one)
+        assert "no leader" in text, text
         assert failure(reader.get, b"a/k", serializable=1, timeout=60) == ("UNAVAILABLE", "etcdserver: no leader")
         pipeline.send({2: {"get": {"key": b"a/k", "serializable": 1}}})
         assert failure(pipeline.results, 1) == failure(next, watch.call) == ("UNAVAILABLE", "etcdserver: no leader")

@@ -144,8 +144,19 @@ package struct AuthService: PolicyService {
 
     /// Without a quorum, this member's copy: an operator must be able to log in and look.
     private func snapshot() async -> PolicySnapshot {
-        guard store.status(of: .system)?.leader != nil else { return controller.cache.snapshot }
-        return (try? await controller.cache.confirm().get()) ?? controller.cache.snapshot
+        let (waiting, wait) = AsyncStream<Never>.makeStream()
+        controller.cache.confirm { _ in wait.finish() }
+        // A member names a leader for a moment after the quorum is lost. A confirmation that begins then fails only
+        // after the client's deadline.
+        let leaderCheck = Task { [store] in
+            while store.status(of: .system)?.leader != nil {
+                try await Task.sleep(for: .milliseconds(100))
+            }
+            wait.finish()
+        }
+        defer { leaderCheck.cancel() }
+        for await _ in waiting {}
+        return controller.cache.snapshot
     }
 
     private func login(_ request: Etcdserverpb_AuthenticateRequest, _ context: RequestContext)
