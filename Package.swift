@@ -45,8 +45,6 @@ let lifecycleTesting: Target.Dependency = .product(
 let unixSignals: Target.Dependency = .product(
     name: "UnixSignals", package: "swift-service-lifecycle")
 let httpClient: Target.Dependency = .product(name: "AsyncHTTPClient", package: "async-http-client")
-let jwtKit: Target.Dependency = .product(name: "JWTKit", package: "jwt-kit")
-let x509: Target.Dependency = .product(name: "X509", package: "swift-certificates")
 let metrics: Target.Dependency = .product(name: "Metrics", package: "swift-metrics")
 let metricsTesting: Target.Dependency = .product(name: "MetricsTestKit", package: "swift-metrics")
 let tracing: Target.Dependency = .product(name: "Tracing", package: "swift-distributed-tracing")
@@ -81,10 +79,6 @@ let package = Package(
             url: "https://github.com/hummingbird-project/hummingbird", from: "2.28.1", traits: []),
         .package(url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.0.0"),
         .package(url: "https://github.com/swift-server/async-http-client", from: "1.37.0"),
-        .package(url: "https://github.com/vapor/jwt-kit", from: "5.7.1"),
-        .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),
-        .package(url: "https://github.com/apple/swift-crypto", from: "4.5.2"),
-        .package(url: "https://github.com/apple/swift-asn1", from: "1.7.4"),
         .package(url: "https://github.com/jpsim/Yams", from: "6.2.2"),
         .package(url: "https://github.com/apple/swift-metrics", from: "2.13.0"),
         .package(url: "https://github.com/apple/swift-distributed-tracing", from: "1.7.3"),
@@ -187,17 +181,13 @@ let package = Package(
         .target(
             name: "BearerTokens",
             dependencies: [
-                "AccessModel", "JSON", "Primitives", "TransportSecurity", httpClient, jwtKit, log,
+                "AccessModel", "Cryptography", "JSON", "Primitives", "TransportSecurity",
+                httpClient, log,
                 nioCore,
                 nioHTTP1,
             ],
             swiftSettings: strict),
-        .target(
-            name: "CertificateTools",
-            dependencies: [
-                x509, .product(name: "Crypto", package: "swift-crypto"),
-                .product(name: "SwiftASN1", package: "swift-asn1"),
-            ], swiftSettings: strict),
+        .target(name: "CertificateTools", dependencies: ["Cryptography"], swiftSettings: strict),
         .target(name: "Threading", swiftSettings: strict),
         .target(
             name: "TransportSecurity", dependencies: [nioCore, nioPosix, nioSSL, log],
@@ -572,6 +562,15 @@ if Context.environment["SPINE_PART"] == "computing" {
 } else if Context.environment["SPINE_PART"] == "rest" {
     package.targets.removeAll { computing.contains($0.name) }
     package.products.removeAll { $0.name == "simulate" }
+}
+
+// SPINE_PART=programs leaves spined and spinectl: `swift build --product` takes only one of them.
+if Context.environment["SPINE_PART"] == "programs" {
+    package.targets.removeAll {
+        $0.path?.hasPrefix("Sources/") != true || computing.contains($0.name)
+            || $0.name == "SpineTesting"
+    }
+    package.products.removeAll { !["spined", "spinectl"].contains($0.name) }
 }
 
 // SPINE_TESTS=RPCTests,PrimitivesTests keeps only these test targets, so that trying one does not compile all.

@@ -33,7 +33,7 @@ import Testing
     private func token(_ key: LocalIssuer, issuer: String = "i", audience: String = "a")
         async throws -> String
     {
-        try await key.token(
+        try key.token(
             .init(
                 issuer: issuer, audience: audience, subject: "s", scope: "patient/*.rs",
                 patient: "ada", expiry: 1_000))
@@ -59,7 +59,7 @@ import Testing
     }
 
     @Test func aCachedTokenIsValidForItsOwnBaseOnly() async throws {
-        let (provider, key) = (Provider(), LocalIssuer())
+        let (provider, key) = try (Provider(), LocalIssuer())
         try provider.publish(key.keySet)
         let (verifier, good) = (
             try provider.verifier(), try await token(key, audience: "a/fhir-eps")
@@ -71,7 +71,7 @@ import Testing
     }
 
     @Test func signatureIssuerAudienceAndExpiryAreChecked() async throws {
-        let (provider, key) = (Provider(), LocalIssuer())
+        let (provider, key) = try (Provider(), LocalIssuer())
         try provider.publish([0xEF, 0xBB, 0xBF] + key.keySet + [0x0D, 0x0A])
         let (verifier, good) = (try provider.verifier(), try await token(key))
         #expect(
@@ -101,6 +101,23 @@ import Testing
         }
     }
 
+    @Test func keysThatAnyoneCouldSignForAreSkipped() throws {
+        func count(_ members: String) throws -> Int {
+            try KeySet(Array(#"{"keys":[{\#(members)}]}"#.utf8)).keys.count
+        }
+        func rsa(bytes: Int, exponent: String) -> String {
+            let modulus = Base64.url.encode([UInt8](repeating: 0xFF, count: bytes))
+            return #""kty":"RSA","n":"\#(modulus)","e":"\#(exponent)""#
+        }
+        #expect(try count(rsa(bytes: 256, exponent: "AQAB")) == 1)
+        #expect(try count(rsa(bytes: 255, exponent: "AQAB")) == 0)
+        for exponent in ["AQ", "Ag", "", "!"] {
+            #expect(try count(rsa(bytes: 256, exponent: exponent)) == 0, "\(exponent)")
+        }
+        let offCurve = Base64.url.encode([UInt8](repeating: 1, count: 32))
+        #expect(try count(#""kty":"EC","crv":"P-256","x":"\#(offCurve)","y":"\#(offCurve)""#) == 0)
+    }
+
     @Test(
         arguments: [
             (#""sub":"s","exp":1,"scp":["user/*.r","openid"]"#, "jwt:s user/*.r"),
@@ -128,7 +145,7 @@ import Testing
     }
 
     @Test func rotationEndsCachedTokensAndABrokenFileDoesNot() async throws {
-        let (provider, old, new) = (Provider(), LocalIssuer(), LocalIssuer())
+        let (provider, old, new) = try (Provider(), LocalIssuer(), LocalIssuer())
         try provider.publish(old.keySet)
         let (verifier, first, second) = (
             try provider.verifier(), try await token(old), try await token(new)

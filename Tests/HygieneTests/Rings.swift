@@ -51,7 +51,6 @@ enum Rings {
         "CJemalloc": "spined",
         "CConsoleAssets": "WebConsole",
         "NIOSSL": "TransportSecurity",
-        "JWTKit": "BearerTokens",
         "CYaml": "YAMLReading",
     ]
 

@@ -151,6 +151,10 @@ def check_tokens(checks, node):
         for key, algorithm in [*(("rsa", f"{a}{n}") for a in ("RS", "PS") for n in (256, 384, 512)),
                                ("p256", "ES256"), ("p384", "ES384")]:
             assert call(node, token(key, algorithm)).status == 200, algorithm
+            header, _, signature = token(key, algorithm).split(".")
+            payload = token(key, algorithm, sub="another").split(".")[1]
+            for forged in (signature, signature[4:], "A" * len(signature)):
+                assert call(node, f"{header}.{payload}.{forged}").status == 401, (algorithm, forged)
         assert call(node, token("p384", "ES384", header={})).status == 200, "the only key, without kid"
     with checks.check("invalid tokens get 401, and no response quotes them"):
         public = KEYS["rsa"].public_key().public_bytes(serialization.Encoding.PEM,

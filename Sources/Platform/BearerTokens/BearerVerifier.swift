@@ -89,7 +89,7 @@ package final class BearerVerifier: Sendable {
             separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
         guard parts.count == 3, let header = Self.object(parts[0]),
             let claims = Self.object(parts[1]),
-            Base64.url.decode(parts[2]) != nil
+            let signature = Base64.url.decode(parts[2])
         else { throw BearerError("The token is not a signed JWT") }
         guard let algorithm = header["alg"]?.string.flatMap(KeySet.Algorithm.init) else {
             throw BearerError("The token's algorithm must be one of \(KeySet.Algorithm.names)")
@@ -103,7 +103,9 @@ package final class BearerVerifier: Sendable {
             keys = await loader.keys(isKeyMissing: true) ?? keys
         }
         let candidates = keys.set.keys(id: id, algorithm: algorithm)
-        for key in candidates where await KeySet.isSigned(token, by: key, with: algorithm) {
+        let message = Bytes(token.utf8.dropLast(parts[2].count + 1))
+        for key in candidates
+        where KeySet.isSigned(message, signature: signature, by: key, with: algorithm) {
             let verified = try VerifiedToken(
                 claims: claims, issuer: settings.issuer, audience: settings.audience, base: base)
             cache.withLock { $0.add(verified, text: entry, generation: keys.generation) }

@@ -1,5 +1,6 @@
+import Cryptography
 import JSON
-import JWTKit
+import Primitives
 
 /// The public keys of a JSON Web Key Set (RFC 7517) that can verify a token.
 struct KeySet: Sendable {
@@ -18,21 +19,10 @@ struct KeySet: Sendable {
     }
 
     struct Key: Sendable {
-        fileprivate enum Material: Sendable {
-            case rsa(Insecure.RSA.PublicKey)
-            case p256(ES256PublicKey)
-            case p384(ES384PublicKey)
-        }
-
         let id: String?
         /// Those that fit its type, or the one that its `alg` names.
         let algorithms: [Algorithm]
-        fileprivate let material: Material
-    }
-
-    /// The claims are checked by `Claims`, whose parser rejects duplicate members.
-    private struct UncheckedPayload: JWTPayload {
-        func verify(using algorithm: some JWTAlgorithm) {}
+        fileprivate let material: PublicKey
     }
 
     private(set) var keys: [Key] = []
@@ -65,19 +55,22 @@ struct KeySet: Sendable {
             jwk["key_ops"]?.array?.contains("verify") != false
         else { throw BearerError("is not for signatures") }
         func member(_ name: String) -> String { jwk[name]?.string ?? "" }
-        let material: Key.Material?
+        func number(_ name: String) -> Bytes {
+            Base64.url.decode(leniently: member(name))
+                ?? Base64.standard.decode(leniently: member(name)) ?? []
+        }
+        let material: PublicKey?
         let fitting: [Algorithm]
         switch (member("kty"), member("crv")) {
         case ("RSA", _):
             fitting = [.rs256, .rs384, .rs512, .ps256, .ps384, .ps512]
-            material = try? .rsa(
-                Insecure.RSA.PublicKey(modulus: member("n"), exponent: member("e")))
+            material = PublicKey(modulus: number("n"), exponent: number("e"))
         case ("EC", "P-256"):
             fitting = [.es256]
-            material = try? .p256(ES256PublicKey(parameters: (member("x"), member("y"))))
+            material = PublicKey(.p256, x: number("x"), y: number("y"))
         case ("EC", "P-384"):
             fitting = [.es384]
-            material = try? .p384(ES384PublicKey(parameters: (member("x"), member("y"))))
+            material = PublicKey(.p384, x: number("x"), y: number("y"))
         default: throw BearerError("is neither RSA nor EC on P-256 or P-384")
         }
         guard let material else {
@@ -98,21 +91,18 @@ struct KeySet: Sendable {
         return id == nil && fitting.count > 1 ? [] : fitting
     }
 
-    /// jwt-kit falls back to a default key for an unknown `kid`, and does not compare `alg` with the key's. So it gets
-    /// a collection of just this key, bound to this algorithm.
-    static func isSigned(_ token: String, by key: Key, with algorithm: Algorithm) async -> Bool {
-        let collection = JWTKeyCollection()
-        switch (key.material, algorithm) {
-        case (.rsa(let key), .rs256): await collection.add(rsa: key, digestAlgorithm: .sha256)
-        case (.rsa(let key), .rs384): await collection.add(rsa: key, digestAlgorithm: .sha384)
-        case (.rsa(let key), .rs512): await collection.add(rsa: key, digestAlgorithm: .sha512)
-        case (.rsa(let key), .ps256): await collection.add(pss: key, digestAlgorithm: .sha256)
-        case (.rsa(let key), .ps384): await collection.add(pss: key, digestAlgorithm: .sha384)
-        case (.rsa(let key), .ps512): await collection.add(pss: key, digestAlgorithm: .sha512)
-        case (.p256(let key), .es256): await collection.add(ecdsa: key)
-        case (.p384(let key), .es384): await collection.add(ecdsa: key)
-        default: return false
-        }
-        return (try? await collection.verify(token, as: UncheckedPayload.self)) != nil
+    /// - Parameter message: the token up to its second dot.
+    static func isSigned(_ message: Bytes, signature: Bytes, by key: Key, with algorithm: Algorithm)
+        -> Bool
+    {
+        let digest: PublicKey.Digest =
+            switch algorithm {
+            case .rs256, .ps256, .es256: .sha256
+            case .rs384, .ps384, .es384: .sha384
+            case .rs512, .ps512: .sha512
+            }
+        return key.material.accepts(
+            signature, of: message, digest: digest,
+            isPSS: [.ps256, .ps384, .ps512].contains(algorithm))
     }
 }

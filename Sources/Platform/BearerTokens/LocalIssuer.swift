@@ -1,10 +1,10 @@
+import Cryptography
 import JSON
-import JWTKit
 import Primitives
 
 /// Signs ES256 tokens for a local cluster, in place of an identity provider.
-package struct LocalIssuer: Sendable {
-    package struct Claims: Codable, Sendable {
+package struct LocalIssuer {
+    package struct Claims: Sendable {
         package var issuer: String
         package var audience: String
         package var subject: String
@@ -24,29 +24,13 @@ package struct LocalIssuer: Sendable {
             self.patient = patient
             self.expiry = expiry
         }
-
-        private enum CodingKeys: String, CodingKey {
-            case issuer = "iss"
-            case audience = "aud"
-            case subject = "sub"
-            case expiry = "exp"
-            case scope, patient
-        }
     }
 
-    private struct Payload: JWTPayload {
-        var claims: Claims
-
-        init(_ claims: Claims) { self.claims = claims }
-        init(from decoder: any Decoder) throws { claims = try Claims(from: decoder) }
-        func encode(to encoder: any Encoder) throws { try claims.encode(to: encoder) }
-        func verify(using algorithm: some JWTAlgorithm) {}
-    }
-
-    private let key: ES256PrivateKey
+    private let key: PrivateKey
+    private let coordinates: (x: String, y: String)
 
     /// With a new key.
-    package init() { key = ES256PrivateKey() }
+    package init() throws { try self.init(PrivateKey(), from: "the new key") }
 
     /// Blocks: reads a PEM file.
     package init(keyFile path: String) throws(BearerError) {
@@ -54,26 +38,20 @@ package struct LocalIssuer: Sendable {
         do { bytes = try KeySetSource.readFile(path) } catch {
             throw BearerError("cannot read \(path): \(error)")
         }
-        // Without a byte order mark, carriage returns and blank lines.
-        let lines = bytes.drop { $0 >= 0x80 }.split { $0 == 0x0A || $0 == 0x0D }
-        let pem = String(decoding: Array(lines.joined(separator: [0x0A])), as: UTF8.self)
-        guard let key = try? ES256PrivateKey(pem: pem) else {
+        try self.init(PrivateKey(pem: bytes), from: path)
+    }
+
+    private init(_ key: PrivateKey?, from source: String) throws(BearerError) {
+        guard let key, let point = key.p256Point else {
             throw BearerError(
-                "\(path) is not a P-256 private key in PEM form; `spinectl fhir keygen` creates one"
+                "\(source) is not a P-256 private key in PEM form; `spinectl fhir keygen` creates one"
             )
         }
         self.key = key
+        coordinates = (Base64.url.encode(point.x), Base64.url.encode(point.y))
     }
 
-    package var privateKeyPEM: String { key.pemRepresentation + "\n" }
-
-    private var coordinates: (x: String, y: String) {
-        let point = key.parameters ?? ("", "")
-        func url(_ text: String) -> String {
-            Base64.url.encode(Base64.standard.decode(leniently: text) ?? [])
-        }
-        return (url(point.x), url(point.y))
-    }
+    package func privateKeyPEM() throws -> String { try key.pem() }
 
     /// Derived from the public key, so that the PEM file is all that `token` needs.
     private var keyID: String { String(coordinates.x.prefix(16)) }
@@ -87,8 +65,16 @@ package struct LocalIssuer: Sendable {
         return (["keys": [jwk]] as JSONValue).serialized(.pretty) + [0x0A]
     }
 
-    package func token(_ claims: Claims) async throws -> String {
-        let id = JWKIdentifier(string: keyID)
-        return try await JWTKeyCollection().add(ecdsa: key, kid: id).sign(Payload(claims), kid: id)
+    package func token(_ claims: Claims) throws -> String {
+        let header: JSONValue = ["alg": "ES256", "typ": "JWT", "kid": .string(keyID)]
+        var payload = JSONObject([
+            "iss": .string(claims.issuer), "aud": .string(claims.audience),
+            "sub": .string(claims.subject), "scope": .string(claims.scope),
+            "exp": .number(String(claims.expiry)),
+        ])
+        if let patient = claims.patient { payload["patient"] = .string(patient) }
+        let signed = [header, .object(payload)].map { Base64.url.encode($0.serialized()) }
+            .joined(separator: ".")
+        return signed + "." + Base64.url.encode(try key.es256Signature(of: Bytes(signed.utf8)))
     }
 }

@@ -1,6 +1,5 @@
+import Cryptography
 import Foundation
-import SwiftASN1
-import X509
 
 /// Creates a test cluster's certificates as `NAME.pem` and `NAME-key.pem` in one directory
 /// (docs/operations/tls.md).
@@ -52,9 +51,7 @@ package struct CertificateDirectory {
                     alternativeNames: hosts + plan.serverHosts.map(\.alternativeName),
                     usages: [.serverAuth], days: plan.days, now: now)
                 try add(server, as: member.name, purpose: "server", name: member.name)
-                let bindings = member.peerURLs.map {
-                    GeneralName.uniformResourceIdentifier($0.binding)
-                }
+                let bindings = member.peerURLs.map { "URI:\($0.binding)" }
                 let peer = try peerCA.issue(
                     commonName: member.name, alternativeNames: hosts + bindings,
                     usages: [.serverAuth, .clientAuth], days: plan.days, now: now)
@@ -84,8 +81,8 @@ package struct CertificateDirectory {
         throws
     {
         let (certificate, key) = paths(stem)
-        let certificateText = try pair.certificate.serializeAsPEM().pemString + "\n"
-        let keyText = try pair.key.serializeAsPEM().pemString + "\n"
+        let certificateText = try pair.certificate.pem()
+        let keyText = try pair.key.pem()
         files.append(NewFiles.File(path: certificate, text: certificateText, mode: 0o644))
         files.append(NewFiles.File(path: key, text: keyText, mode: 0o600))
         created.append(Created(purpose: purpose, name: name, certificate: certificate, key: key))

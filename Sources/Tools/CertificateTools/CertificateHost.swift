@@ -1,12 +1,11 @@
 import Glibc
-import SwiftASN1
-import X509
 
 /// A host name or an IP address that a certificate can name.
 struct CertificateHost: Hashable, Sendable {
     /// In lower case, without brackets.
     let text: String
-    let alternativeName: GeneralName
+    /// As x509v3_config(5) writes it. Each address has one spelling here.
+    let alternativeName: String
 
     /// - Returns: nil unless `given` is an IP address or an ASCII host name, which may begin with `*.`.
     init?(_ given: String) {
@@ -15,13 +14,16 @@ struct CertificateHost: Hashable, Sendable {
         guard given.utf8.allSatisfy({ (0x21..<0x7F).contains($0) }) else { return nil }
         var address = [UInt8](repeating: 0, count: 16)
         if inet_pton(AF_INET6, text, &address) == 1 {
-            alternativeName = .ipAddress(ASN1OctetString(contentBytes: address[...]))
+            let groups = stride(from: 0, to: 16, by: 2).map {
+                String(Int(address[$0]) << 8 | Int(address[$0 + 1]), radix: 16)
+            }
+            alternativeName = "IP:" + groups.joined(separator: ":")
         } else if isBracketed {
             return nil
         } else if inet_pton(AF_INET, text, &address) == 1 {
-            alternativeName = .ipAddress(ASN1OctetString(contentBytes: address[..<4]))
+            alternativeName = "IP:\(text)"
         } else if Self.isHostName(text) {
-            alternativeName = .dnsName(text)
+            alternativeName = "DNS:\(text)"
         } else {
             return nil
         }

@@ -30,8 +30,8 @@ struct FHIRKeygenCommand: ParsableCommand {
         {
             throw failure("\(existing) exists; remove it or choose another directory")
         }
-        let issuer = LocalIssuer()
-        try create(key, Array(issuer.privateKeyPEM.utf8), mode: 0o600)
+        let issuer = try LocalIssuer()
+        try create(key, Array(issuer.privateKeyPEM().utf8), mode: 0o600)
         try create(keySet, issuer.keySet, mode: 0o644)
         print("--fhir-jwks \(keySet) --fhir-issuer \(Self.issuer) --fhir-audience \(Self.audience)")
     }

@@ -67,7 +67,7 @@ struct FHIRTokenCommand: AsyncParsableCommand {
             scope: scopes.joined(separator: " "), patient: patient,
             expiry: Int(wallClockMicroseconds() / 1_000_000) + lifetime)
         do {
-            print(try await LocalIssuer(keyFile: signingKey).token(claims))
+            print(try LocalIssuer(keyFile: signingKey).token(claims))
         } catch {
             complain(printable("\(error)"))
             throw ExitCode(1)
