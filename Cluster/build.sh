@@ -4,8 +4,11 @@
 # shellcheck source=Cluster/progress.sh
 . "$(dirname "${BASH_SOURCE[0]}")/progress.sh"
 
-# For one product. The first release build of spined takes about 20 minutes on two cores.
-PRODUCT_BUILD_SECONDS=3600
+# The first release build of the two programs takes about 20 minutes on two cores.
+PRODUCT_BUILD_SECONDS=4500
+# Symbols remain, for backtraces and profiles. Every release build in .build needs the same options, or each
+# recompiles the other's work.
+RELEASE_OPTIONS=(-c release -debug-info-format none)
 
 # What makes the simulator the one with the planted bugs, apart from everything else.
 PLANTED_PLACE="$ROOT/.build/planted"
@@ -15,12 +18,12 @@ COMPUTING_PLACE="$ROOT/.build/computing"
 COMPUTING_OPTIONS=(--scratch-path "$COMPUTING_PLACE"
     -Xswiftc -enable-testing -Xswiftc -DDEBUG -Xswiftc -assert-config -Xswiftc Debug)
 
-# build_product LOG PRODUCT OPTION...: runs `swift build`, showing progress, and the end of LOG if it fails.
+# build_product LOG TITLE OPTION...: runs `swift build`, showing progress, and the end of LOG if it fails.
 build_product() {
     local log="$1" product="$2" code=0 outcome=failed
     shift 2
     (cd "$ROOT" && with_progress "$log" timeout --kill-after=10 "$PRODUCT_BUILD_SECONDS" \
-        swift build --product "$product" "$@") || code=$?
+        swift build "$@") || code=$?
     [ "$code" -ne 0 ] || return 0
     [ "$code" -ne 124 ] || outcome="did not finish within $PRODUCT_BUILD_SECONDS s"
     tail -n 40 "$log" >&2
@@ -31,9 +34,10 @@ build_product() {
 # A build that changed nothing still costs SwiftPM seconds, so a stamp remembers when the last
 # one began: whatever is newer (files, and directories that gained or lost one) asks for another.
 build_binaries() {
-    local configuration="$1" stamp product log
+    local configuration="$1" stamp log options=("${RELEASE_OPTIONS[@]}")
     case "$configuration" in
-    debug | release) ;;
+    debug) options=(-c debug) ;;
+    release) ;;
     *)
         echo "SPINE_CONFIGURATION is '$configuration': use debug or release" >&2
         return 2
@@ -51,9 +55,7 @@ build_binaries() {
     mkdir -p "$ROOT/.build"
     touch "$stamp.begun"
     log="$ROOT/.build/build-$configuration.log"
-    for product in spined spinectl; do
-        build_product "$log" "$product" -c "$configuration" || return 1
-    done
+    SPINE_PART=programs build_product "$log" "spined and spinectl" "${options[@]}" || return 1
     mv "$stamp.begun" "$stamp"
 }
 
@@ -85,7 +87,7 @@ build_simulator() {
     if is_built "$SIMULATOR"; then return 0; fi
     echo "Building simulate (release); the first time takes minutes" >&2
     mkdir -p "$ROOT/.build"
-    SPINE_PART="$part" build_product "$log" simulate -c release "${options[@]}" || return 1
+    SPINE_PART="$part" build_product "$log" simulate --product simulate "${RELEASE_OPTIONS[@]}" "${options[@]}" || return 1
     touch "$SIMULATOR"
 }
 
@@ -101,7 +103,7 @@ build_benchmarks() {
     mkdir -p "$ROOT/.build"
     touch "$stamp.begun"
     for product in loadgenerator floor microbench; do
-        build_product "$log" "$product" -c release || return 1
+        build_product "$log" "$product" --product "$product" "${RELEASE_OPTIONS[@]}" || return 1
     done
     mv "$stamp.begun" "$stamp"
 }

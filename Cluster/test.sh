@@ -19,6 +19,9 @@ BESIDE_LIMIT=4500
 . Cluster/steps.sh
 . Cluster/areas.sh
 
+configured=(-c "$CONFIGURATION")
+[ "$CONFIGURATION" != release ] || configured=("${RELEASE_OPTIONS[@]}")
+
 selected="$(select_areas "$@")"
 # Whether one of these areas, or an area of one of these stages, is selected.
 wanted() {
@@ -38,12 +41,12 @@ idle=(chrt --idle 0)
 
 computing_build() {
     single "build (what computes, optimised)" "$BESIDE_LIMIT" "${idle[@]}" \
-        env SPINE_PART=computing swift build -c release "${COMPUTING_OPTIONS[@]}" --build-tests --quiet
+        env SPINE_PART=computing swift build "${RELEASE_OPTIONS[@]}" "${COMPUTING_OPTIONS[@]}" --build-tests --quiet
 }
 
 planted_build() {
     single "build (simulator with planted bugs)" "$BESIDE_LIMIT" "${idle[@]}" \
-        swift build -c release --product simulate "${PLANTED_OPTIONS[@]}" --quiet
+        swift build "${RELEASE_OPTIONS[@]}" --product simulate "${PLANTED_OPTIONS[@]}" --quiet
 }
 
 # lane STAGE PREFIX...: runs the selected scripts of a stage, each behind the prefix command.
@@ -93,7 +96,7 @@ if wanted unit first second last idle-groups planted-bugs; then
     mkdir -p .build
     touch ".build/built-$CONFIGURATION.begun"
     single "build ($CONFIGURATION, warnings are errors)" "$BUILD_LIMIT" \
-        env SPINE_PART=rest swift build -c "$CONFIGURATION" --build-tests --quiet || finish
+        env SPINE_PART=rest swift build "${configured[@]}" --build-tests --quiet || finish
     # That built the programs too, so `build_binaries` only sets BIN.
     mv ".build/built-$CONFIGURATION.begun" ".build/built-$CONFIGURATION"
     build_binaries "$CONFIGURATION" || { tally 0 1 0; finish; }
@@ -104,7 +107,7 @@ fi
 if wanted unit; then
     # These run apart from the CPU-bound tests, beside which a node could wait for a thread until a lease expires.
     TALKING='^(NodeRuntimeTests|RPCTests|SpineClientTests|FHIRServerTests)\.'
-    rest=(env SPINE_PART=rest swift test -c "$CONFIGURATION" --skip-build)
+    rest=(env SPINE_PART=rest swift test "${configured[@]}" --skip-build)
     unit_tests "formats, logs and stores ($CONFIGURATION)" "${rest[@]}" --skip "$TALKING"
     unit_tests "clients and nodes ($CONFIGURATION)" "${rest[@]}" --filter "$TALKING"
 fi
@@ -117,7 +120,7 @@ lane last
 shipped="$COMPUTING_PLACE/release/simulate"
 if [ -n "${lanes[computing_build]:-}" ] && joined computing_build; then
     ! wanted consensus || unit_tests "consensus and simulator (optimised)" \
-        env SPINE_PART=computing swift test -c release "${COMPUTING_OPTIONS[@]}" --skip-build
+        env SPINE_PART=computing swift test "${RELEASE_OPTIONS[@]}" "${COMPUTING_OPTIONS[@]}" --skip-build
     # `simulator` includes the committed seeds.
     if wanted simulator; then
         script "simulator" "$PYTHON" Tests/Simulation/simulate_test.py --program "$shipped"

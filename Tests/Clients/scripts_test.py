@@ -76,17 +76,17 @@ def check_install(checks):
 
 
 def check_build(checks):
-    for command, products in [("build_binaries release", ["spined", "spinectl"]),
+    for command, products in [("build_binaries release", [None]),
                               ("build_simulator", ["simulate"]),
                               ("build_benchmarks", ["loadgenerator", "floor", "microbench"])]:
         with checks.check(f"{command} shows progress without a terminal"):
             code, output, _ = run(command)
             assert code == 0, output
             for product in products:
-                assert f"[7/9] Compiling build --product {product}" in output, output
+                assert "[7/9] Compiling build " + (f"--product {product}" if product else "-c release") in output, output
     with checks.check("a failed build shows the compiler's error"):
         code, output, _ = run("build_binaries release", BROKEN_SOURCE="1")
-        assert code == 1 and "no such module" in output and "build of spined failed" in output, output
+        assert code == 1 and "no such module" in output and "build of spined and spinectl failed" in output, output
 
 
 def python(source):
