@@ -13,7 +13,7 @@ struct Relay: Sendable {
     let members: [RPCClient]
     let metadata: RPCMetadata
 
-    /// - Parameter members: tried in order, for as long as `mayRepeat` allows.
+    /// - Parameter members: tried in order, for as long as `FailoverPolicy.relay` allows.
     init(_ call: RPCCallContext, _ keyspace: KeyspaceID, to members: [RPCClient]) {
         self.call = call
         self.members = members
@@ -37,60 +37,55 @@ struct Relay: Sendable {
     /// Clients take it for a request that was not applied, and repeat it.
     static let nobodyServes = RPCStatus(EtcdError.noLeader)
 
-    private static func hadNoEffect(_ error: RPCClientError) -> Bool {
-        !error.wasSent
-            || [KeyspaceRouter.notHere.message, EtcdError.untrusted.message].contains(
-                error.status.message)
+    /// Unlike "no leader", it does not make etcd's clients give up their watches.
+    private static let notKept = EtcdError(
+        14, "\(EtcdError.notAppliedText) the member with the replica was lost")
+
+    private func step(after error: RPCClientError, _ request: ByteBuffer?) -> Failover.Step {
+        FailoverPolicy.relay(path: call.path, request: request).step(after: MemberFailure(error))
     }
 
-    /// Methods that change nothing, or the same however often they are called.
-    private static let idempotent: Set = [
-        MethodPath.KV.range, MethodPath.Watch.watch, MethodPath.Lease.keepAlive,
-        MethodPath.Lease.timeToLive,
-        MethodPath.Lease.leases, MethodPath.Election.leader, MethodPath.Election.observe,
-        MethodPath.Cluster.memberList, MethodPath.Records.get, MethodPath.Records.query,
-        MethodPath.Records.history, MethodPath.Records.feed, MethodPath.Records.retention,
-        MethodPath.Records.keepSession, MethodPath.trusted(MethodPath.Records.keepSession),
-        MethodPath.Transfer.read, MethodPath.Backup.status, MethodPath.Recovery.status,
-    ]
-
-    /// Whether a call that has given no response may go to another member. A write that was sent never does: a paused
-    /// member may still apply it.
-    ///
-    /// - Parameter request: nil for a stream of requests.
-    static func mayRepeat(_ path: String, _ request: ByteBuffer?, after error: RPCClientError)
-        -> Bool
-    {
-        if hadNoEffect(error) { return true }
-        guard error.isConnectionLost else { return false }
-        guard path == MethodPath.KV.txn else { return idempotent.contains(path) }
-        return request.flatMap { try? Etcdserverpb_TxnRequest($0) }?.onlyReads ?? false
-    }
-
-    func unary(_ message: ByteBuffer, _ reply: RPCReply, from index: Int = 0) {
-        guard index < members.count, !call.isCancelled else { return reply.fail(Self.nobodyServes) }
-        let cancel = members[index].unary(call.path, message, metadata: metadata, timeout: timeout)
-        { result in
+    /// The first member serves nearly every call, so that attempt runs on the event loops, without a task.
+    func unary(_ message: ByteBuffer, _ reply: RPCReply) {
+        guard let first = members.first, !call.isCancelled else {
+            return reply.fail(Self.nobodyServes)
+        }
+        let cancel = first.unary(call.path, message, metadata: metadata, timeout: timeout) {
+            result in
             switch result {
             case .success(let response): reply.succeed(response)
-            case .failure(let error) where Self.mayRepeat(call.path, message, after: error):
-                unary(message, reply, from: index + 1)
+            case .failure(let error) where step(after: error, message) == .nextMember:
+                let task = Task { await failOver(message, reply) }
+                call.onCancel { task.cancel() }
             case .failure(let error): reply.fail(error.status)
             }
         }
         call.onCancel(cancel)
     }
 
+    private func failOver(_ message: ByteBuffer, _ reply: RPCReply) async {
+        let outcome = await Failover.run(over: members.dropFirst()) {
+            member throws(RPCClientError) in
+            guard !call.isCancelled else {
+                throw RPCClientError(status: Self.nobodyServes, wasSent: false)
+            }
+            return try await member.unary(call.path, message, metadata: metadata, timeout: timeout)
+        } decide: {
+            step(after: $0, message)
+        }
+        switch outcome {
+        case .served(let response): reply.succeed(response)
+        case .failed(let error): reply.fail(error.status)
+        case .unserved: reply.fail(Self.nobodyServes)
+        }
+    }
+
     func stream(_ message: ByteBuffer, _ writer: RPCStreamWriter) {
         let task = Task {
-            for member in members {
-                let responses = member.serverStreaming(
-                    call.path, message, metadata: metadata, timeout: timeout)
-                if let status = await copy(responses, to: writer) {
-                    return writer.finish(status)
-                }
+            let status = await copyResponses(to: writer) {
+                $0.serverStreaming(call.path, message, metadata: metadata, timeout: timeout)
             }
-            writer.finish(Self.nobodyServes)
+            writer.finish(status)
         }
         call.onCancel { task.cancel() }
     }
@@ -99,13 +94,20 @@ struct Relay: Sendable {
         RelayedStream(self, writer)
     }
 
-    /// - Parameter responded: called before each response is passed on.
-    /// - Returns: nil if the call may go to another member.
-    func copy(
-        _ responses: RPCMessageStream, to writer: RPCStreamWriter, responded: () -> Void = {}
-    ) async -> RPCStatus? {
+    /// Passes on the responses of the first member that gives any.
+    ///
+    /// - Parameters:
+    ///   - open: starts the call at a member; nil if the client's requests are no longer kept.
+    ///   - responded: called before each response is passed on.
+    /// - Returns: the status that ends the client's call.
+    func copyResponses(
+        to writer: RPCStreamWriter, open: (RPCClient) -> RPCMessageStream?,
+        responded: () -> Void = {}
+    ) async -> RPCStatus {
         var hasResponded = false
-        do {
+        let outcome = await Failover.run(over: members) {
+            member throws(RPCClientError) -> RPCStatus in
+            guard let responses = open(member) else { return RPCStatus(Self.notKept) }
             for try await message in responses {
                 hasResponded = true
                 responded()
@@ -115,22 +117,13 @@ struct Relay: Sendable {
                 {}
             }
             return .ok
-        } catch {
-            let mayRepeat =
-                !hasResponded && !Task.isCancelled && Self.mayRepeat(call.path, nil, after: error)
-            return mayRepeat ? nil : error.status
+        } decide: {
+            hasResponded || Task.isCancelled ? .giveUp : step(after: $0, nil)
         }
-    }
-}
-
-extension Etcdserverpb_TxnRequest {
-    fileprivate var onlyReads: Bool {
-        (success + failure).allSatisfy { operation in
-            switch operation.request {
-            case .requestRange: true
-            case .requestTxn(let nested): nested.onlyReads
-            case .requestPut, .requestDeleteRange, nil: false
-            }
+        switch outcome {
+        case .served(let status): return status
+        case .failed(let error): return error.status
+        case .unserved: return Self.nobodyServes
         }
     }
 }

@@ -1,7 +1,6 @@
 import NIOCore
 import RPC
 import Synchronization
-import WireProtocol
 
 /// Passes a client's requests on, and stops reading them while the other member does not take them. Until the first
 /// response it keeps them, so that the call can go to another member.
@@ -11,9 +10,6 @@ final class RelayedStream: RPCStreamHandler {
     private static let keptBytesMax = 1 << 20
     /// What a message counts for besides its bytes, so that empty ones are bounded too.
     private static let messageOverheadBytes = 128
-    /// Unlike "no leader", it does not make etcd's clients give up their watches.
-    private static let notKept = EtcdError(
-        14, "\(EtcdError.notAppliedText) the member with the replica was lost")
 
     private struct State {
         var upstream: RPCRequestWriter?
@@ -44,16 +40,12 @@ final class RelayedStream: RPCStreamHandler {
     }
 
     private func copyResponses(beginningWith first: RPCMessageStream?) async -> RPCStatus {
-        for (index, member) in relay.members.enumerated() {
-            guard let responses = index == 0 ? first : open(member) else {
-                return RPCStatus(Self.notKept)
-            }
-            let status = await relay.copy(responses, to: writer) {
-                state.withLock { $0.kept = nil }
-            }
-            if let status { return status }
+        var first = first
+        return await relay.copyResponses(to: writer) { member in
+            first.take() ?? open(member)
+        } responded: {
+            state.withLock { $0.kept = nil }
         }
-        return Relay.nobodyServes
     }
 
     /// nil if the requests are no longer kept.

@@ -28,10 +28,7 @@ extension FHIRResponder {
                     return await serving(base).respond(to: request, from: client, logger: logger)
                 case .elsewhere(let members):
                     let forwarder = RequestForwarder(request.head, limits: limits, memory: memory)
-                    for member in members {
-                        guard var response = try await forwarder.send(&upload, to: member) else {
-                            continue
-                        }
+                    if var response = try await forwarder.send(&upload, toOneOf: members) {
                         upload.conclude(&response, to: head)
                         return response
                     }

@@ -27,8 +27,34 @@ struct RequestForwarder {
         self.memory = memory
     }
 
-    /// - Returns: nil if the member did not serve the request, and another may be tried.
-    func send(_ upload: inout Upload, to member: RPCClient) async throws(FHIRFailure) -> Response? {
+    /// - Returns: nil if no member served the request, and it may be sent again.
+    func send(_ upload: inout Upload, toOneOf members: [RPCClient]) async throws(FHIRFailure)
+        -> Response?
+    {
+        let outcome = await Failover.run(over: members) { member throws(AttemptFailure) in
+            try await send(&upload, to: member)
+        } decide: {
+            if case .member(.notServed) = $0 { .nextMember } else { .giveUp }
+        }
+        let reason = "the member that served the request was lost"
+        switch outcome {
+        case .served(let response): return response
+        case .unserved, .failed(.member(.notServed)): return nil
+        case .failed(.member(.abandoned)): throw FHIRFailure(.unavailable(reason: reason))
+        case .failed(.member(.outcomeUnknown)): throw FHIRFailure(.outcomeUnknown(reason: reason))
+        case .failed(.upload(let failure)): throw failure
+        }
+    }
+
+    private enum AttemptFailure: Error {
+        case member(ForwardingFailure)
+        /// The client's body could not be read.
+        case upload(FHIRFailure)
+    }
+
+    private func send(_ upload: inout Upload, to member: RPCClient) async throws(AttemptFailure)
+        -> Response
+    {
         let client = upload.client
         let (requests, responses) = member.bidirectional(MethodPath.FHIRForwarding.exchange)
         requests.write(RequestPart.with { $0.head = .init(request, from: client) }.encodedPart) {}
@@ -48,7 +74,12 @@ struct RequestForwarder {
                 guard isSending else { continue }
                 var limits = limits
                 limits.bodyBytesMax = Int(clamping: bytesMax)
-                var body = try await upload.receive(limits: limits, memory: memory)
+                var body: ByteBuffer
+                do throws(FHIRFailure) {
+                    body = try await upload.receive(limits: limits, memory: memory)
+                } catch {
+                    throw .upload(error)
+                }
                 sent.forceResize(to: body.readableBytes)
                 while let bytes = body.readBodyPart() {
                     requests.write(RequestPart.with { $0.body = bytes }.encodedPart) {}
@@ -69,17 +100,10 @@ struct RequestForwarder {
             case .success(.body), .success(nil): error = Self.malformed
             case .failure(let failure): error = failure
             }
-            let reason = "the member that served the request was lost"
-            let isRefused =
-                !error.wasSent || [.notFound, .unimplemented].contains(error.status.code)
-            // These methods have no effect before their body has been read.
-            let lacksBody =
-                head.hasBody && [.post, .put, .patch].contains(head.method) && !hasReadBody
-            if isCancellable, hasReadBody || error.status.code == .cancelled {
-                throw FHIRFailure(.unavailable(reason: reason))
-            }
-            if !hasReadBody, isRefused || lacksBody || head.method == .get { return nil }
-            throw FHIRFailure(.outcomeUnknown(reason: reason))
+            throw .member(
+                ForwardingFailure(
+                    error, method: head.method, hasBody: head.hasBody, hasReadBody: hasReadBody,
+                    isCancellable: isCancellable))
         }
     }
 

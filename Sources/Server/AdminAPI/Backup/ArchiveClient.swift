@@ -158,16 +158,20 @@ package struct ArchiveClient: Sendable {
         _ request: some SwiftProtobuf.Message, _ keyspace: Keyspace,
         _ attempt: (RPCClient, ByteBuffer, RPCMetadata) async throws -> Value
     ) async throws(Failure) -> Value {
-        var reason: String?
-        for client in keyspace.holders.compactMap(connections) {
-            do {
-                let bytes: [UInt8] = try request.serializedBytes()
-                return try await attempt(
-                    client, ByteBuffer(bytes: bytes), ["spine-keyspace": keyspace.id.name])
-            } catch {
-                reason = reason ?? (error as? RPCClientError)?.status.message ?? "\(error)"
-            }
+        let outcome = await Failover.run(over: keyspace.holders.compactMap(connections)) { client in
+            let bytes: [UInt8] = try request.serializedBytes()
+            return try await attempt(
+                client, ByteBuffer(bytes: bytes), ["spine-keyspace": keyspace.id.name])
+        } decide: { _ in
+            .nextMember
         }
+        let first: (any Error)?
+        switch outcome {
+        case .served(let value): return value
+        case .failed(let error): first = error
+        case .unserved(let errors): first = errors.first
+        }
+        let reason = first.map { ($0 as? RPCClientError)?.status.message ?? "\($0)" }
         throw Failure(keyspace: keyspace.id, reason: reason ?? "no member serves it")
     }
 }

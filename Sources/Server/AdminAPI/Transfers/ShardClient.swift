@@ -38,26 +38,25 @@ struct ShardClient: Sendable {
         let metadata: RPCMetadata = [
             "spine-keyspace": keyspace.name, ShardInstruction.shard.rawValue: "\(number)",
         ]
-        var status = RPCStatus(KeyspaceRouter.notHere)
-        for client in nodes.compactMap(connections) {
-            let response: ByteBuffer
-            do throws(RPCClientError) {
-                response = try await client.unary(
-                    MethodPath.trusted(request.path), message, metadata: metadata, timeout: timeout)
-            } catch {
-                status = error.status
-                guard status.message != EtcdError(.noSpace as CommandRefusal).message else {
-                    throw TransferFailure("the NOSPACE alarm is raised; see `spinectl alarm list`")
-                }
-                guard [.failedPrecondition, .invalidArgument, .outOfRange].contains(status.code)
-                else { continue }
-                throw TransferFailure("shard \(number): \(status.message)")
-            }
+        let outcome = await Failover.run(over: nodes.compactMap(connections)) {
+            client throws(RPCClientError) in
+            try await client.unary(
+                MethodPath.trusted(request.path), message, metadata: metadata, timeout: timeout)
+        } decide: {
+            FailoverPolicy.transfer.step(after: MemberFailure($0))
+        }
+        switch outcome {
+        case .served(let response):
             return try TransferPage(
                 decoding: Bytes(
                     try Spine_V1_TransferMessage(serializedBytes: Array(buffer: response)).encoded))
+        case .failed(let error) where MemberFailure(error).cause == .noSpace:
+            throw TransferFailure("the NOSPACE alarm is raised; see `spinectl alarm list`")
+        case .failed(let error): throw TransferFailure("shard \(number): \(error.status.message)")
+        case .unserved(let errors):
+            let reason = errors.last?.status.message ?? KeyspaceRouter.notHere.message
+            throw Unavailable(description: "shard \(number): \(reason)")
         }
-        throw Unavailable(description: "shard \(number): \(status.message)")
     }
 
     struct Unavailable: Error, CustomStringConvertible {

@@ -134,7 +134,7 @@ extension ShardedCall {
         case MethodPath.Records.openSession:
             let id = Int64.random(in: 1...Int64.max)
             return try await send(path, message, to: .available, with: (.session, "\(id)")) {
-                $0.message == EtcdError.leaseExists.message
+                MemberFailure.Cause($0) == .leaseExists
             }
         case MethodPath.Records.keepSession, MethodPath.Records.closeSession:
             return try await send(path, message, to: .available) { $0.code == .notFound }

@@ -162,10 +162,7 @@ extension ShardedCall {
                 try await feed.writer.drain()
             }
         } catch let error as RPCClientError {
-            // Without a leader here, the client must go to another member.
-            guard error.status.code == .unavailable,
-                error.status.message != EtcdError.noLeader.message
-            else { throw error }
+            if FailoverPolicy.feed.step(after: MemberFailure(error)) == .giveUp { throw error }
         }
         throw Moved()
     }

@@ -150,21 +150,23 @@ extension ShardedCall {
     {
         while true {
             var wasServed = false
-            for member in members(of: shard, isLasting: true) {
-                do {
-                    return try await relay(watcher, from: member, shard, to: writer) {
-                        wasServed = true
-                    }
-                } catch let error as RPCClientError {
-                    guard
-                        error.status.code == .unavailable
-                            || Relay.mayRepeat(call.path, nil, after: error)
-                    else {
-                        throw error
-                    }
-                    if error.status.message == EtcdError.noLeader.message { wasServed = false }
-                } catch is Moved {}
-                guard watcher.progress.withLock({ $0.canResume }) else { throw Moved() }
+            var canResume = true
+            let outcome = await Failover.run(over: members(of: shard, isLasting: true)) { member in
+                try await relay(watcher, from: member, shard, to: writer) { wasServed = true }
+            } decide: { error in
+                if let failure = (error as? RPCClientError).map(MemberFailure.init) {
+                    if FailoverPolicy.watch.step(after: failure) == .giveUp { return .giveUp }
+                    if failure.cause == .noLeader { wasServed = false }
+                } else if !(error is Moved) {
+                    return .giveUp
+                }
+                canResume = watcher.progress.withLock { $0.canResume }
+                return canResume ? .nextMember : .waitAndRetry
+            }
+            switch outcome {
+            case .served(let last): return last
+            case .failed(let error): throw error
+            case .unserved: guard canResume else { throw Moved() }
             }
             // A shard that has been replaced is not a lost one.
             guard try map().shards.contains(where: { $0.number == shard.number }) else {

@@ -150,18 +150,20 @@ struct ShardedCall: Sendable {
     ) async throws -> ByteBuffer {
         var metadata = metadata(for: shard)
         if let instruction { metadata.add(instruction.name.rawValue, instruction.value) }
-        for member in members(of: shard, isLasting: false) {
+        let outcome = await Failover.run(over: members(of: shard, isLasting: false)) {
+            member throws(RPCClientError) in
             let timeout = call.deadline.map {
                 Duration.nanoseconds(max(1, ($0 - .now()).nanoseconds))
             }
-            do throws(RPCClientError) {
-                return try await member.unary(path, message, metadata: metadata, timeout: timeout)
-            } catch {
-                if error.status.message == EtcdError.closed.message { break }
-                guard Relay.mayRepeat(path, message, after: error) else { throw error }
-            }
+            return try await member.unary(path, message, metadata: metadata, timeout: timeout)
+        } decide: {
+            FailoverPolicy.shard(path: path, request: message).step(after: MemberFailure($0))
         }
-        throw Moved()
+        switch outcome {
+        case .served(let response): return response
+        case .failed(let error): throw error
+        case .unserved: throw Moved()
+        }
     }
 
     func send<Response: Message>(_ path: String, _ request: some Message, to shard: ShardMap.Shard)
