@@ -114,7 +114,8 @@ final class TestRecordService: RecordService {
 
     var status: RecordServiceStatus {
         RecordServiceStatus(
-            isLeader: true, appliedIndex: store.appliedIndex, clusterLevel: state.withLock(\.level))
+            ledTerm: Term(1), appliedIndex: store.appliedIndex,
+            clusterLevel: state.withLock(\.level))
     }
 
     func setClusterLevel(_ level: ClusterLevel) { state.withLock { $0.level = level } }

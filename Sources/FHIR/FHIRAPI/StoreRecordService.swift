@@ -39,7 +39,7 @@ package struct StoreRecordService: RecordService {
     package var status: RecordServiceStatus {
         let group = store.status(of: keyspace)
         return RecordServiceStatus(
-            isLeader: group?.role == .leader, appliedIndex: group?.appliedIndex ?? .zero,
+            ledTerm: group?.ledTerm, appliedIndex: group?.appliedIndex ?? .zero,
             clusterLevel: store.clusterLevel)
     }
 

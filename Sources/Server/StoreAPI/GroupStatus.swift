@@ -14,6 +14,9 @@ package struct GroupStatus: Hashable, Sendable {
     package var lastIndex: LogIndex
     package var appliedIndex: LogIndex
 
+    /// The term, if this member is the leader.
+    package var ledTerm: Term? { role == .leader ? term : nil }
+
     package init(
         role: Role, term: Term, leader: ReplicaID?, leaderNode: NodeID?, isLearner: Bool,
         commitIndex: LogIndex, lastIndex: LogIndex, appliedIndex: LogIndex

@@ -67,18 +67,20 @@ extension RecordService {
 
 /// What this node knows about the keyspace without asking another.
 package struct RecordServiceStatus: Equatable, Sendable {
-    /// Background work runs on the leader.
-    package var isLeader: Bool
+    /// The term, if this node is the leader. Background work runs on the leader.
+    package var ledTerm: Term?
     /// Changes whenever this node applies an entry.
     package var appliedIndex: LogIndex
     /// Formats above this level must not be written.
     package var clusterLevel: ClusterLevel
 
+    package var isLeader: Bool { ledTerm != nil }
+
     /// Every member runs a release that has the derived index.
     package var supportsDerivedIndex: Bool { clusterLevel >= .two }
 
-    package init(isLeader: Bool, appliedIndex: LogIndex, clusterLevel: ClusterLevel) {
-        self.isLeader = isLeader
+    package init(ledTerm: Term?, appliedIndex: LogIndex, clusterLevel: ClusterLevel) {
+        self.ledTerm = ledTerm
         self.appliedIndex = appliedIndex
         self.clusterLevel = clusterLevel
     }

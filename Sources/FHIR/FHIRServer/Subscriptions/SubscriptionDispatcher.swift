@@ -1,5 +1,6 @@
 import FHIRSearch
 import Logging
+import Threading
 
 /// Runs one task for each Subscription that is on, while this node leads the keyspace. So a slow endpoint delays only
 /// its own notifications.
@@ -24,18 +25,21 @@ package struct SubscriptionDispatcher: Sendable {
     /// Until the task is cancelled.
     package func run() async {
         var workers: [String: Task<Void, Never>] = [:]
-        var listedAt: RecordServiceStatus?
-        repeat {
+        let loop = LeaderLoop(every: Self.interval, startsAtOnce: true) {
+            service.records.status.ledTerm
+        }
+        await loop.run(remembering: RecordServiceStatus?.none) { listedAt in
             let status = service.records.status
-            guard status != listedAt, let ids = status.isLeader ? await list() : [] else {
-                continue
-            }
+            guard status != listedAt, let ids = await list() else { return }
             listedAt = status
             for id in workers.keys where !ids.contains(id) {
                 workers.removeValue(forKey: id)?.cancel()
             }
             for id in ids where workers[id] == nil { workers[id] = Task { await serve(id) } }
-        } while (try? await Task.sleep(for: Self.interval)) != nil
+        } whileFollowing: {
+            for worker in workers.values { worker.cancel() }
+            workers = [:]
+        }
         for worker in workers.values { worker.cancel() }
         for worker in workers.values { await worker.value }
     }

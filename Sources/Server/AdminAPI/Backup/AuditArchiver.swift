@@ -48,29 +48,28 @@ package final class AuditArchiver: Sendable {
 
     /// Until the task is cancelled.
     package func run() async {
-        var settledAt: Revision?
+        let loop = LeaderLoop(every: Self.pollInterval) { [store] in
+            store.status(of: .system)?.ledTerm
+        }
         var nextCopy = ContinuousClock.now
-        var isFailing = false
-        while (try? await Task.sleep(for: Self.pollInterval)) != nil {
+        await loop.run(remembering: Revision?.none) { settledAt in
             let revision = store.revision(of: .system)
-            guard store.status(of: .system)?.role == .leader else {
-                uncopied.store(0, ordering: .relaxed)
-                isCopyFailing.store(false, ordering: .relaxed)
-                continue
-            }
-            guard revision != settledAt else { continue }
+            guard revision != settledAt else { return }
             do {
                 if try await step(nextCopy: &nextCopy) { settledAt = revision }
-                isFailing = false
-            } catch {
-                guard !(error is NodeError), !Task.isCancelled else { continue }
+            } catch let error where !(error is NodeError) && !Task.isCancelled {
                 isCopyFailing.store(true, ordering: .relaxed)
-                guard !isFailing else { continue }
-                isFailing = true
-                logger.error(
-                    "the audit log cannot be copied to the backup repository",
-                    metadata: ["cause": "\(error)"])
+                throw error
             }
+        } whileFollowing: {
+            uncopied.store(0, ordering: .relaxed)
+            isCopyFailing.store(false, ordering: .relaxed)
+        } logFailure: { error in
+            guard !(error is NodeError) else { return false }
+            logger.error(
+                "the audit log cannot be copied to the backup repository",
+                metadata: ["cause": "\(error)"])
+            return true
         }
     }
 

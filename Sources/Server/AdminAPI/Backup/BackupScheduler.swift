@@ -7,6 +7,7 @@ import Primitives
 import RecordModel
 import StoreAPI
 import Synchronization
+import Threading
 import WireProtocol
 
 /// Runs an `Archiver` while this member leads the `system` keyspace and backups are enabled. On every member it keeps
@@ -40,15 +41,13 @@ package final class BackupScheduler: Sendable {
             HTTPRequestOrigin(peer: nil, requestID: nil), keyspace: .system)
         var running: (settings: Revision, task: Task<Void, Never>)?
         var disabledAt: Revision?
-        repeat {
+        func reconcile(isLeader: Bool) async {
             let revision = store.revision(of: .system)
             guard revision != disabledAt,
                 let (records, status) = try? await status(.serializable, context)
-            else { continue }
+            else { return }
             state.withLock { $0.status = status }
-            let isWanted =
-                records.settings != nil && !status.paused
-                && store.status(of: .system)?.role == .leader
+            let isWanted = records.settings != nil && !status.paused && isLeader
             if let (settings, task) = running, !isWanted || settings != records.settingsRevision {
                 task.cancel()
                 await task.value
@@ -62,7 +61,15 @@ package final class BackupScheduler: Sendable {
                 running = (records.settingsRevision, Task { await runArchiver() })
             }
             disabledAt = records.settings == nil ? revision : nil
-        } while (try? await Task.sleep(for: Self.pollInterval)) != nil
+        }
+        let loop = LeaderLoop(every: Self.pollInterval, startsAtOnce: true) { [store] in
+            store.status(of: .system)?.ledTerm
+        }
+        await loop.run(remembering: ()) { _ in
+            await reconcile(isLeader: true)
+        } whileFollowing: {
+            await reconcile(isLeader: false)
+        }
         running?.task.cancel()
         await running?.task.value
     }

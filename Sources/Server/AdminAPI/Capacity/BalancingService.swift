@@ -7,6 +7,7 @@ import RecordModel
 import ServiceSupport
 import StoreAPI
 import SwiftProtobuf
+import Threading
 import WireProtocol
 
 /// Both sides of `spine.v1.Balancing`: the leader of group 0 polls the members' measurements, and sends out the planner's
@@ -60,20 +61,17 @@ package struct BalancingService: StoreService {
 
     /// Until the task is cancelled.
     package func run() async {
-        var polled: [MemberUsage] = []
-        var reachable: Set<NodeID> = []
+        let loop = LeaderLoop(every: Self.checkInterval) { store.status(of: .system)?.ledTerm }
         var (polledAt, changedAt) = (ContinuousClock.now, ContinuousClock.now)
-        while (try? await Task.sleep(for: Self.checkInterval)) != nil {
-            guard store.clusterLevel >= .two, store.status(of: .system)?.role == .leader else {
-                (polled, reachable) = ([], [])
-                continue
-            }
+        await loop.run(remembering: (polled: [MemberUsage](), reachable: Set<NodeID>())) { known in
+            guard store.clusterLevel >= .two else { return }
             let (now, found) = (ContinuousClock.now, usage.reachable)
-            if found != reachable { (reachable, changedAt) = (found, now) }
+            if found != known.reachable { (known.reachable, changedAt) = (found, now) }
             let awaitsMember =
-                now - changedAt < Self.pollInterval * 2 && !found.isSubset(of: polled.map(\.node))
-            guard awaitsMember || now - polledAt >= Self.pollInterval else { continue }
-            polled = await poll(sharing: polled)
+                now - changedAt < Self.pollInterval * 2
+                && !found.isSubset(of: known.polled.map(\.node))
+            guard awaitsMember || now - polledAt >= Self.pollInterval else { return }
+            known.polled = await poll(sharing: known.polled)
             polledAt = now
             for move in await usage.planLeaders() { await send(move) }
         }

@@ -58,14 +58,14 @@ package final class Resharder: Sendable {
 
     /// Returns after the task is cancelled, once nothing uses the store any more.
     package func run() async {
+        let loop = LeaderLoop(every: Self.pollInterval) { [store] in
+            store.status(of: .system)?.ledTerm
+        }
         await withDiscardingTaskGroup { group in
-            var seen: Revision?
-            while (try? await Task.sleep(for: Self.pollInterval)) != nil {
-                let revision = isWanted ? store.revision(of: .system) : nil
-                guard revision != nil else { seen = nil; continue }
-                guard revision != seen,
+            await loop.run(remembering: Revision?.none) { seen in
+                guard let revision = store.revision(of: .system), revision != seen,
                     let report = try? await store.keyspaces(linearizable: false, .system).get()
-                else { continue }
+                else { return }
                 // A task that is about to end must be started again.
                 seen = report.shardMaps.isEmpty ? revision : nil
                 for keyspace in report.shardMaps.map(\.keyspace)

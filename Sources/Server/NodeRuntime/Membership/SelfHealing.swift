@@ -5,6 +5,7 @@ import Primitives
 import RecordModel
 import RecordStore
 import StoreAPI
+import Threading
 import WireProtocol
 
 /// Replaces members without an operator while this node leads group 0: quarantined members that ask for it, and dead
@@ -28,15 +29,13 @@ final class SelfHealing: NodeComponent {
 
     /// Until the task is cancelled.
     func run() async {
-        // Counted only while leading: a member that was cut off itself has heard nobody.
-        var silentSince: [NodeID: ContinuousClock.Instant] = [:]
+        let loop = LeaderLoop(every: Self.interval) { [board] in
+            board.status(of: .system)?.ledTerm
+        }
         var nextWarning = ContinuousClock.now
-        while (try? await Task.sleep(for: Self.interval)) != nil {
+        // Silence is counted within one term: a member that was cut off itself has heard nobody.
+        await loop.run(remembering: [NodeID: ContinuousClock.Instant]()) { silentSince in
             let requests = membership.keeper.takeRebuildRequests()
-            guard board.status(of: .system)?.role == .leader else {
-                silentSince = [:]
-                continue
-            }
             let (now, reachable) = (ContinuousClock.now, membership.reachable)
             let silent = membership.roster.current.membership.staying.map(\.node)
                 .filter { !reachable.contains($0) }
@@ -49,13 +48,16 @@ final class SelfHealing: NodeComponent {
             }
             waiting += await replaceDead(
                 silentSeconds: silentSince.mapValues { UInt64((now - $0).components.seconds) })
-            guard !waiting.isEmpty, now >= nextWarning else { continue }
+            guard !waiting.isEmpty, now >= nextWarning else { return }
             nextWarning = now + Self.warningInterval
             for (member, reason) in waiting {
                 logger.warning(
                     "cannot replace a member yet",
                     metadata: ["member": "\(member)", "reason": "\(reason)"])
             }
+        } whileFollowing: {
+            // The member repeats its request to the leader. A kept one could be obsolete by the next term.
+            _ = membership.keeper.takeRebuildRequests()
         }
     }
 
