@@ -31,6 +31,17 @@ package struct Resharding {
         self.id = id
     }
 
+    /// Throws if the previous coordinator stopped after the fence. The caller then aborts, because writes must not wait
+    /// for another verification.
+    package func checkSourcesAreNotFenced() throws {
+        for source in map.sources {
+            let state = try cluster.shard(source.number).read(.status).state
+            guard state.phase == .fenced, state.id == id else { continue }
+            throw TransferFailure(
+                "the leader of the system keyspace changed while writes were paused")
+        }
+    }
+
     /// Copies and verifies, while the sources serve.
     package mutating func prepare() throws {
         (transfers, verifications) = ([], [])

@@ -10,21 +10,14 @@ import Threading
 import Transfers
 import WireProtocol
 
-/// Splits and merges shards while this member leads group 0. All its state is in the shard maps and the shards, so the
-/// next leader continues.
+/// Performs the steps of `ShardPlanner` and `ShardInspection` while this member leads group 0. All its state is in the
+/// shard maps and the shards, so the next leader continues.
 package final class Resharder: Sendable {
     private static let pollInterval: Duration = .milliseconds(100)
-    /// Between two looks at a keyspace's shards.
-    private static let inspectionInterval: Duration = .seconds(2)
     /// How long a replaced shard keeps rejecting requests before it is deleted.
     private static let retirementDelay: Duration = .seconds(1)
     /// A change is given up after so many failures while its sources serve.
     private static let attemptsMax = 12
-    /// After a change that was given up, before a split by size. It doubles with each further one.
-    private static let backOff: ClosedRange<Duration> = .seconds(60) ... .seconds(3_600)
-    /// After a split by size that could not begin.
-    private static let refusalPause: Duration = .seconds(15)
-    private static let refusalPrefix = "a split by size cannot begin: "
 
     private let store: any Store
     private let connections: @Sendable (NodeID) -> RPCClient?
@@ -84,30 +77,23 @@ package final class Resharder: Sendable {
     private func tend(_ keyspace: KeyspaceID) async {
         var client = client(of: keyspace)
         client.isWanted = { [self] in isWanted }
-        var (nextInspection, nextSplit) = (ContinuousClock.now, ContinuousClock.now)
-        var backOff = Self.backOff.lowerBound
-        // An earlier leader may just have given up.
-        if store.shards(of: keyspace)?.failure.isEmpty == false { nextSplit += backOff }
+        guard var planner = store.shards(of: keyspace).map(ShardPlanner.init) else { return }
+        let start = ContinuousClock.now
         while isWanted, !Task.isCancelled, let map = store.shards(of: keyspace) {
-            if !map.retired.isEmpty {
+            switch planner.nextStep(for: map, at: .now - start) {
+            case .retire(let numbers):
                 try? await Task.sleep(for: Self.retirementDelay)
                 if var next = store.shards(of: keyspace), case let old = next {
-                    next.retired.removeAll(where: map.retired.contains)
+                    next.retired.removeAll(where: numbers.contains)
                     _ = await store.change(.replace(old, with: next), .system)
                 }
-            } else if map.transferID != nil {
-                if await carryOut(map, client) {
-                    backOff = Self.backOff.lowerBound
-                } else {
-                    nextSplit = .now + backOff
-                    backOff = min(backOff * 2, Self.backOff.upperBound)
-                }
-                nextInspection = .now
-            } else if nextInspection <= .now {
-                if await !inspect(map, client, maySplit: nextSplit <= .now) {
-                    nextSplit = .now + Self.refusalPause
-                }
-                nextInspection = .now + Self.inspectionInterval
+            case .transfer:
+                let isCommitted = await carryOut(map, client)
+                planner.transferEnded(isCommitted: isCommitted, at: .now - start)
+            case .inspect(let maySplit):
+                let isRefused = await !inspect(map, client, maySplit: maySplit)
+                planner.inspectionEnded(isRefused: isRefused, at: .now - start)
+            case nil: break
             }
             try? await Task.sleep(for: Self.pollInterval / 2)
         }
@@ -156,15 +142,7 @@ package final class Resharder: Sendable {
     /// - Returns: how long writes were paused; nil if the change has left the map.
     private static func attempt(_ map: ShardMap, _ client: ShardClient) throws -> Duration? {
         guard var change = Resharding(map, in: client) else { return nil }
-        // The previous leader may have stopped after the fence. Writes must not wait for another verification.
-        for source in map.sources
-        where try client.shard(source.number).read(.status).state.phase == .fenced {
-            guard try client.shard(source.number).read(.status).state.id == map.transferID else {
-                continue
-            }
-            throw TransferFailure(
-                "the leader of the system keyspace changed while writes were paused")
-        }
+        try change.checkSourcesAreNotFenced()
         for attempt in 1... {
             do {
                 try change.prepare()
@@ -178,14 +156,12 @@ package final class Resharder: Sendable {
         return try change.commit() ? .now - began : nil
     }
 
-    /// Releases shards that are fenced for no reason, and splits the largest if it is too large.
-    ///
     /// - Returns: false if a shard should be split and cannot be.
     private func inspect(_ map: ShardMap, _ client: ShardClient, maySplit: Bool) async -> Bool {
-        var large: [(number: UInt32, bytes: UInt64)] = []
-        let sizes = await client.sizes(of: map.shards)
-        for (number, page) in sizes {
-            if page.state.phase == .fenced {
+        let inspection = ShardInspection(map, sizes: await client.sizes(of: map.shards))
+        for step in inspection.steps(maySplit: maySplit) {
+            switch step {
+            case .release(let number):
                 do {
                     try await offload { try Resharding.releaseIfOrphaned(number, in: client) }
                 } catch {
@@ -196,52 +172,54 @@ package final class Resharder: Sendable {
                             "error": "\(error)",
                         ])
                 }
-            }
-            if map.splitBytes > 0, page.count > map.splitBytes {
-                large.append((number, page.count))
-            }
-        }
-        if large.isEmpty, sizes.count == map.shards.count, map.failure.hasPrefix(Self.refusalPrefix)
-        {
-            _ = await store.change(.replace(map, with: map.aborted(because: "")), .system)
-        }
-        guard maySplit, !large.isEmpty, await isQuiet() else { return true }
-        await measure()
-        var reason = "each shard above the size is one partition"
-        for shard in large.sorted(by: { $0.bytes > $1.bytes }) {
-            guard let page = try? await client.call(.read(.splitKey(map.partition)), shard.number)
-            else { return true }
-            guard let key = page.nextKey else { continue }
-            do {
-                try await store.change(.replace(map, with: try map.splitting(at: key)), .system)
-                    .get()
-                return true
-            } catch {
-                if error as? EtcdError == .shardMapChanged { return true }
-                reason = (error as? EtcdError)?.message ?? "\(error)"
+            case .clearRefusal(let next): _ = await store.change(.replace(map, with: next), .system)
+            case .split: if await isQuiet() { return await split(map, inspection, client) }
             }
         }
-        let refused = map.aborted(because: Self.refusalPrefix + reason.trimmingPrefix("spine: "))
-        guard refused != map else { return false }
-        // If the map has changed, the next inspection finds out again.
-        _ = await store.change(.replace(map, with: refused), .system)
-        logger.warning(
-            "shards are above their size, and cannot be split",
-            metadata: [
-                "keyspace": "\(map.keyspace)", "shards": "\(large.map(\.number))",
-                "reason": "\(reason)",
-            ])
-        return false
+        return true
     }
 
-    /// Splits by size run one at a time, and each only once the backups have their point of the one before.
+    /// - Returns: false if no shard can be split.
+    private func split(_ map: ShardMap, _ inspection: ShardInspection, _ client: ShardClient) async
+        -> Bool
+    {
+        var inspection = inspection
+        await measure()
+        while true {
+            switch inspection.nextSplitStep {
+            case .findKey(let number):
+                guard let page = try? await client.call(.read(.splitKey(map.partition)), number)
+                else { return true }
+                inspection.splitKeys[number] = page
+            case .propose(let number, let next):
+                guard
+                    case .failure(let error) = await store.change(
+                        .replace(map, with: next), .system),
+                    error != .shardMapChanged
+                else { return true }
+                inspection.rejections[number] = error.message
+            case .refuse(let refused, let reason):
+                guard let refused else { return false }
+                // If the map has changed, the next inspection finds out again.
+                _ = await store.change(.replace(map, with: refused), .system)
+                logger.warning(
+                    "shards are above their size, and cannot be split",
+                    metadata: [
+                        "keyspace": "\(map.keyspace)", "shards": "\(inspection.oversized)",
+                        "reason": "\(reason)",
+                    ])
+                return false
+            }
+        }
+    }
+
     private func isQuiet() async -> Bool {
         guard let report = try? await store.keyspaces(linearizable: false, .system).get(),
             let backups = try? await BackupRecords.read(.serializable, store, .system)
         else { return false }
-        let isBackedUp = backups.settings == nil || backups.progress?.isBroken != true
-        return isBackedUp
-            && report.shardMaps.allSatisfy { $0.transferID == nil && $0.retired.isEmpty }
+        return ShardInspection.isQuiet(
+            report.shardMaps,
+            isBackupChainBroken: backups.settings != nil && backups.progress?.isBroken == true)
     }
 }
 

@@ -1,0 +1,52 @@
+import RecordModel
+
+/// Decides the next step for one sharded keyspace from its shard map. It remembers only when to try again, so a new
+/// leader starts with a new planner. Times count from the planner's creation.
+package struct ShardPlanner: Sendable {
+    package enum Step: Hashable, Sendable {
+        /// Remove these replaced shards from the map, once the requests in flight have been rejected.
+        case retire([UInt32])
+        /// Commit or abort the map's split or merge with `Resharding`, then call `transferEnded`.
+        case transfer
+        /// Read the shards' sizes, perform the steps of a `ShardInspection`, then call `inspectionEnded`.
+        case inspect(maySplit: Bool)
+    }
+
+    private static let inspectionInterval: Duration = .seconds(2)
+    /// After an aborted change, before a split by size. It doubles with each further abort.
+    private static let backOff: ClosedRange<Duration> = .seconds(60) ... .seconds(3_600)
+    /// After a split by size that could not begin.
+    private static let refusalPause: Duration = .seconds(15)
+
+    private var nextInspection = Duration.zero
+    private var nextSplit: Duration
+    private var backOff = Self.backOff.lowerBound
+
+    package init(_ map: ShardMap) {
+        // An earlier leader may just have aborted a change.
+        nextSplit = map.failure.isEmpty ? .zero : Self.backOff.lowerBound
+    }
+
+    /// nil if nothing is due.
+    package func nextStep(for map: ShardMap, at now: Duration) -> Step? {
+        if !map.retired.isEmpty { return .retire(map.retired) }
+        if map.transferID != nil { return .transfer }
+        return nextInspection <= now ? .inspect(maySplit: nextSplit <= now) : nil
+    }
+
+    package mutating func transferEnded(isCommitted: Bool, at now: Duration) {
+        nextInspection = now
+        if isCommitted {
+            backOff = Self.backOff.lowerBound
+        } else {
+            nextSplit = now + backOff
+            backOff = min(backOff * 2, Self.backOff.upperBound)
+        }
+    }
+
+    /// - Parameter isRefused: it ended with `ShardInspection.SplitStep.refuse`.
+    package mutating func inspectionEnded(isRefused: Bool, at now: Duration) {
+        nextInspection = now + Self.inspectionInterval
+        if isRefused { nextSplit = now + Self.refusalPause }
+    }
+}
