@@ -469,7 +469,8 @@ let package = Package(
                 "FHIRXML", "FHIRServer", "FHIRCore", "FHIRSearch", "FHIRSchema", "FHIRValidation",
                 "JSON",
                 "RecordModel", "RecordStore", "StorageEngine",
-                "Primitives", "NHSRecords", hummingbirdTesting, "AccessModel", nioCore, nioPosix,
+                "Primitives", "NHSRecords", "RPC", hummingbirdTesting, "AccessModel", nioCore,
+                nioPosix,
                 log,
             ]),
         test("SnapshotArchiveTests", ["SnapshotArchive", "RecordModel", "Primitives"]),
@@ -499,7 +500,7 @@ let package = Package(
                 "StorageEngine", "RocksDBEngine", "WireProtocol", "RPC", "SpineClient",
                 "SnapshotArchive", "Primitives", "PeerProtocol", "Threading", "StoreAPI",
                 "ServiceSupport", "EtcdAPI", "RecordsAPI", "AdminAPI", nioCore, nioPosix, protobuf,
-                log, "BackupRepository", "Cryptography", "TransportSecurity",
+                log, "BackupRepository", "Cryptography", "TransportSecurity", "Transfers",
             ]),
         test(
             "SpineClientTests",

@@ -2,6 +2,7 @@ import NIOCore
 import RPC
 import RecordModel
 import StoreAPI
+import Synchronization
 import WireProtocol
 
 /// One call that this member passes to another, with the client's credentials, address and deadline.
@@ -50,17 +51,21 @@ struct Relay: Sendable {
         guard let first = members.first, !call.isCancelled else {
             return reply.fail(Self.nobodyServes)
         }
+        let retry = Mutex<Task<Void, Never>?>(nil)
         let cancel = first.unary(call.path, message, metadata: metadata, timeout: timeout) {
             result in
             switch result {
             case .success(let response): reply.succeed(response)
             case .failure(let error) where step(after: error, message) == .nextMember:
-                let task = Task { await failOver(message, reply) }
-                call.onCancel { task.cancel() }
+                retry.withLock { $0 = Task { await failOver(message, reply) } }
             case .failure(let error): reply.fail(error.status)
             }
         }
-        call.onCancel(cancel)
+        // A call has one handler, and the first attempt may have failed already.
+        call.onCancel {
+            cancel()
+            retry.withLock { $0 }?.cancel()
+        }
     }
 
     private func failOver(_ message: ByteBuffer, _ reply: RPCReply) async {

@@ -41,18 +41,25 @@ package final class BackupScheduler: Sendable {
             HTTPRequestOrigin(peer: nil, requestID: nil), keyspace: .system)
         var running: (settings: Revision, task: Task<Void, Never>)?
         var disabledAt: Revision?
+        func stopArchiver() async {
+            guard let task = running?.task else { return }
+            task.cancel()
+            await task.value
+            running = nil
+            state.withLock { ($0.archivedThrough, $0.startFailure) = (nil, nil) }
+        }
         func reconcile(isLeader: Bool) async {
             let revision = store.revision(of: .system)
             guard revision != disabledAt,
                 let (records, status) = try? await status(.serializable, context)
-            else { return }
+            else {
+                if !isLeader { await stopArchiver() }
+                return
+            }
             state.withLock { $0.status = status }
             let isWanted = records.settings != nil && !status.paused && isLeader
-            if let (settings, task) = running, !isWanted || settings != records.settingsRevision {
-                task.cancel()
-                await task.value
-                running = nil
-                state.withLock { ($0.archivedThrough, $0.startFailure) = (nil, nil) }
+            if let running, !isWanted || running.settings != records.settingsRevision {
+                await stopArchiver()
                 if records.settings == nil || status.paused {
                     await ArchiveHold.release(store, archive, context, logger)
                 }
@@ -70,8 +77,7 @@ package final class BackupScheduler: Sendable {
         } whileFollowing: {
             await reconcile(isLeader: false)
         }
-        running?.task.cancel()
-        await running?.task.value
+        await stopArchiver()
     }
 
     private func runArchiver() async {
