@@ -210,19 +210,19 @@ let package = Package(
             ],
             swiftSettings: strict),
         api(
-            "ServiceSupport",
+            "Routing",
             ["Primitives", "RPC", "RecordModel", "WireProtocol", nioCore, protobuf]),
         api(
             "EtcdAPI",
             [
                 "Consensus", "MultiRaft", "Primitives", "RPC", "RecordModel", "RecordStore",
-                "ResourceLimits", "ServiceSupport", "Threading", "TransportSecurity",
+                "ResourceLimits", "Routing", "Threading", "TransportSecurity",
                 "WireProtocol", nioCore, nioHTTP1, nioPosix, protobuf, "AccessModel",
             ]),
         api(
             "RecordsAPI",
             [
-                "Primitives", "RPC", "RecordModel", "RecordStore", "ServiceSupport", "WireProtocol",
+                "Primitives", "RPC", "RecordModel", "RecordStore", "Routing", "WireProtocol",
                 nioCore, protobuf,
             ]),
         api(
@@ -231,7 +231,7 @@ let package = Package(
                 "AccessControl", "AccessModel", "AuditTrail",
                 "BackupRepository", "BoltFile", "Consensus", "Cryptography", "MultiRaft",
                 "ObjectStorage", "Primitives", "RPC", "RecordModel",
-                "RecordStore", "ServiceSupport", "Threading", "Transfers",
+                "RecordStore", "Routing", "Threading", "Transfers",
                 "TransportSecurity", "WireProtocol", log, nioCore, protobuf,
             ]),
         api(
@@ -239,7 +239,7 @@ let package = Package(
             [
                 "AccessModel", "AuditTrail", "BackupRepository", "Consensus", "Cryptography",
                 "JSON", "MultiRaft", "ObjectStorage", "Primitives", "RPC", "RecordModel",
-                "RecordStore", "ServiceSupport", "Threading", "WireProtocol", log, nioCore,
+                "RecordStore", "Routing", "Threading", "WireProtocol", log, nioCore,
                 protobuf,
             ]),
         api(
@@ -263,7 +263,7 @@ let package = Package(
             [
                 "AccessControl", "AccessModel", "AdminAPI", "BearerTokens", "CConsoleAssets",
                 "Consensus", "FHIRAPI", "FHIRServer", "JSON", "MultiRaft", "Primitives", "RPC",
-                "RecordModel", "ServiceSupport", "WireProtocol", nioCore,
+                "RecordModel", "Routing", "WireProtocol", nioCore,
             ]),
 
         // Shell ring: threads, clocks, files, sockets.
@@ -347,7 +347,7 @@ let package = Package(
             dependencies: [
                 "SpineClient", "Primitives", "RecordModel", "RecordStore", "StorageEngine",
                 "FHIRCore", "WireProtocol", "RPC", "Consensus", "MultiRaft", "ResourceLimits",
-                "StoreAPI", "ServiceSupport", "EtcdAPI", "RecordsAPI", nioCore, nioPosix, protobuf,
+                "StoreAPI", "Routing", "EtcdAPI", "RecordsAPI", nioCore, nioPosix, protobuf,
                 log,
             ],
             swiftSettings: strict),
@@ -358,7 +358,7 @@ let package = Package(
             dependencies: [
                 "NodeRuntime", "FHIRServer", "FHIRCore", "RPC", "TransportSecurity", "RecordModel",
                 "RecordStore", "Primitives", "ResourceLimits", "CJemalloc", "StoreAPI",
-                "ServiceSupport", "EtcdAPI", "RecordsAPI", "AdminAPI", "FHIRAPI", "AccessControl",
+                "Routing", "EtcdAPI", "RecordsAPI", "AdminAPI", "FHIRAPI", "AccessControl",
                 "AccessModel", "AuditTrail", "BearerTokens", "WebConsole", nioCore, nioPosix,
                 arguments, log, unixSignals, "Threading", "JSON", "NHSAPI", "WireProtocol",
             ],
@@ -499,7 +499,7 @@ let package = Package(
                 "RecordStore",
                 "StorageEngine", "RocksDBEngine", "WireProtocol", "RPC", "SpineClient",
                 "SnapshotArchive", "Primitives", "PeerProtocol", "Threading", "StoreAPI",
-                "ServiceSupport", "EtcdAPI", "RecordsAPI", "AdminAPI", nioCore, nioPosix, protobuf,
+                "Routing", "EtcdAPI", "RecordsAPI", "AdminAPI", nioCore, nioPosix, protobuf,
                 log, "BackupRepository", "Cryptography", "TransportSecurity", "Transfers",
             ]),
         test(
@@ -526,7 +526,7 @@ let folders: [String: Set<String>] = [
     ],
     "Server": [
         "AccessControl", "AdminAPI", "AuditTrail", "CConsoleAssets", "EtcdAPI", "NodeRuntime",
-        "PeerProtocol", "RecordsAPI", "ServiceSupport", "StoreAPI", "WebConsole", "spined",
+        "PeerProtocol", "RecordsAPI", "Routing", "StoreAPI", "WebConsole", "spined",
     ],
     "FHIR": [
         "FHIRAPI", "FHIRCore", "FHIRPatch", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",

@@ -67,12 +67,12 @@ enum Rings {
     static let store: Set<String> = ["StoreAPI"]
     /// The APIs, each with the targets outside the edge and the store protocol that it may import.
     static let apis: [String: Set<String>] = [
-        "ServiceSupport": [], "EtcdAPI": ["ServiceSupport"], "RecordsAPI": ["ServiceSupport"],
-        "AccessControl": ["ServiceSupport", "AuditTrail", "BackupRepository"],
-        "AdminAPI": ["ServiceSupport", "BackupRepository", "AccessControl", "AuditTrail"],
+        "Routing": [], "EtcdAPI": ["Routing"], "RecordsAPI": ["Routing"],
+        "AccessControl": ["Routing", "AuditTrail", "BackupRepository"],
+        "AdminAPI": ["Routing", "BackupRepository", "AccessControl", "AuditTrail"],
         "FHIRAPI": ["FHIRServer", "AccessControl"],
         "NHSAPI": ["FHIRServer"],
-        "WebConsole": ["ServiceSupport", "AccessControl", "AdminAPI", "FHIRAPI", "FHIRServer"],
+        "WebConsole": ["Routing", "AccessControl", "AdminAPI", "FHIRAPI", "FHIRServer"],
     ]
     static let shell: Set<String> = [
         "NodeRuntime", "SpineClient", "FHIRServer", "FHIRTools", "BackupRepository", "AuditTrail",

@@ -14,7 +14,7 @@ import WireProtocol
 
 @testable import EtcdAPI
 @testable import NodeRuntime
-@testable import ServiceSupport
+@testable import Routing
 
 /// A long read stops when its client no longer waits for it.
 @Suite(.serialized) struct AbandonedScanTests {

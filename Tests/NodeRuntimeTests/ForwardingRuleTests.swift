@@ -4,7 +4,7 @@ import Testing
 import WireProtocol
 
 @testable import RPC
-@testable import ServiceSupport
+@testable import Routing
 
 @Suite struct ForwardingRuleTests {
     struct Row: Sendable {

@@ -7,7 +7,7 @@ import WireProtocol
 
 @testable import EtcdAPI
 @testable import NodeRuntime
-@testable import ServiceSupport
+@testable import Routing
 
 /// Requests that would take many times their bytes once decoded, on threads that others wait for.
 @Suite(.serialized) struct MessageLimitsTests {

@@ -4,7 +4,7 @@ import NIOCore
 import NIOPosix
 import RPC
 import RecordModel
-import ServiceSupport
+import Routing
 import StoreAPI
 import Testing
 import WireProtocol

@@ -14,7 +14,7 @@ import Testing
 @testable import EtcdAPI
 @testable import NodeRuntime
 @testable import RecordsAPI
-@testable import ServiceSupport
+@testable import Routing
 
 /// Nodes in this process, each on real files and real sockets of its own. `stop` and `start` are
 /// what a clean restart is; crashes are tested on real processes (`Tests/Durability`).

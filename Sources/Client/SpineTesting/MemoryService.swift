@@ -4,7 +4,7 @@ import Primitives
 import RPC
 import RecordModel
 import RecordsAPI
-import ServiceSupport
+import Routing
 import SwiftProtobuf
 import Synchronization
 import WireProtocol

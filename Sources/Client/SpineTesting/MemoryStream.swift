@@ -1,6 +1,6 @@
 import NIOCore
 import RPC
-import ServiceSupport
+import Routing
 import WireProtocol
 
 /// A call in which the client or the server streams. What its client does is told to the node, in order.

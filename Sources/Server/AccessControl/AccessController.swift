@@ -3,7 +3,7 @@ import Cryptography
 import Logging
 import RPC
 import RecordModel
-import ServiceSupport
+import Routing
 import StoreAPI
 import Synchronization
 import WireProtocol

@@ -4,7 +4,7 @@ import struct Foundation.Data
 import Primitives
 import RPC
 import RecordModel
-import ServiceSupport
+import Routing
 import StoreAPI
 import SwiftProtobuf
 import Synchronization

@@ -2,7 +2,7 @@ import AccessModel
 import NIOCore
 import RPC
 import RecordModel
-import ServiceSupport
+import Routing
 import StoreAPI
 import Synchronization
 import WireProtocol

@@ -1,6 +1,6 @@
 import NIOCore
 import RPC
-import ServiceSupport
+import Routing
 import WireProtocol
 
 /// Forwards a stream's messages to its handler, once the call is admitted and while the policy's lease is current.

@@ -2,7 +2,7 @@ import MultiRaft
 import Primitives
 import RPC
 import RecordModel
-import ServiceSupport
+import Routing
 import StoreAPI
 import WireProtocol
 

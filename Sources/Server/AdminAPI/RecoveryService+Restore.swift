@@ -3,7 +3,7 @@ import Primitives
 import RPC
 import RecordModel
 import RecordStore
-import ServiceSupport
+import Routing
 import StoreAPI
 import SwiftProtobuf
 import WireProtocol

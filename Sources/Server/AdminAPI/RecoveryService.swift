@@ -6,7 +6,7 @@ import Primitives
 import RPC
 import RecordModel
 import RecordStore
-import ServiceSupport
+import Routing
 import StoreAPI
 import SwiftProtobuf
 import Synchronization

@@ -1,7 +1,7 @@
 import Primitives
 import RPC
 import RecordModel
-import ServiceSupport
+import Routing
 import StoreAPI
 import WireProtocol
 

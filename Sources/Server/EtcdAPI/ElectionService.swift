@@ -1,7 +1,7 @@
 import struct Foundation.Data
 import NIOCore
 import RPC
-import ServiceSupport
+import Routing
 import SwiftProtobuf
 import WireProtocol
 

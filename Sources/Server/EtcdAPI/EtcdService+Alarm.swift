@@ -1,6 +1,6 @@
 import Primitives
 import RecordModel
-import ServiceSupport
+import Routing
 import StoreAPI
 import WireProtocol
 

@@ -1,5 +1,5 @@
 import RPC
-import ServiceSupport
+import Routing
 import SwiftProtobuf
 import WireProtocol
 

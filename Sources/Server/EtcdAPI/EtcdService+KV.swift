@@ -4,7 +4,7 @@ import RPC
 import RecordModel
 import RecordStore
 import ResourceLimits
-import ServiceSupport
+import Routing
 import StoreAPI
 import SwiftProtobuf
 import WireProtocol

@@ -4,7 +4,7 @@ import Primitives
 import RPC
 import RecordModel
 import RecordStore
-import ServiceSupport
+import Routing
 import StoreAPI
 
 /// What the client port answers over HTTP/1.1: `/health`, `/livez`, `/readyz`, `/version`, `/metrics`, and by

@@ -2,7 +2,7 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 import RPC
-import ServiceSupport
+import Routing
 import StoreAPI
 import SwiftProtobuf
 import Synchronization

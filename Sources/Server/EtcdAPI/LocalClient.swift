@@ -1,7 +1,7 @@
 import NIOCore
 import RPC
 import RecordModel
-import ServiceSupport
+import Routing
 import StoreAPI
 import SwiftProtobuf
 import Synchronization

@@ -1,7 +1,7 @@
 import Primitives
 import RecordModel
 import RecordStore
-import ServiceSupport
+import Routing
 import StoreAPI
 import SwiftProtobuf
 import WireProtocol

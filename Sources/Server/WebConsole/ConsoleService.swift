@@ -7,7 +7,7 @@ import JSON
 import NIOCore
 import RPC
 import RecordModel
-import ServiceSupport
+import Routing
 import StoreAPI
 import WireProtocol
 

@@ -8,7 +8,7 @@ import NodeRuntime
 import RPC
 import RecordsAPI
 import ResourceLimits
-import ServiceSupport
+import Routing
 import StoreAPI
 import TransportSecurity
 import WebConsole

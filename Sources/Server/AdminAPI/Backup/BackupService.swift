@@ -5,7 +5,7 @@ import ObjectStorage
 import Primitives
 import RPC
 import RecordModel
-import ServiceSupport
+import Routing
 import StoreAPI
 import SwiftProtobuf
 import WireProtocol

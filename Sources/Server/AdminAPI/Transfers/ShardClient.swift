@@ -3,7 +3,7 @@ import NIOCore
 import Primitives
 import RPC
 import RecordModel
-import ServiceSupport
+import Routing
 import StoreAPI
 import SwiftProtobuf
 import Threading

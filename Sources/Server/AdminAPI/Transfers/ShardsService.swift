@@ -2,7 +2,7 @@ import struct Foundation.Data
 import Primitives
 import RPC
 import RecordModel
-import ServiceSupport
+import Routing
 import StoreAPI
 import Transfers
 import WireProtocol
