@@ -29,7 +29,7 @@ MOCKS = {
         esac''',
     # Ends only once its progress has been shown.
     "swift": '''
-        echo "[7/9] Compiling $*"
+        echo "[7/9] Compiling $* part=$SPINE_PART"
         for _ in $(seq 300); do
             grep -qF -- "[7/9] Compiling ${1} ${2} ${3}" "$ROOT/output" && break
             sleep 0.1
@@ -76,14 +76,14 @@ def check_install(checks):
 
 
 def check_build(checks):
-    for command, products in [("build_binaries release", [None]),
-                              ("build_simulator", ["simulate"]),
-                              ("build_benchmarks", ["loadgenerator", "floor", "microbench"])]:
+    for command, builds in [("build_binaries release", ["-c release -debug-info-format none part=programs"]),
+                            ("build_simulator", ["--product simulate"]),
+                            ("build_benchmarks", [f"--product {name}" for name in ("loadgenerator", "floor", "microbench")])]:
         with checks.check(f"{command} shows progress without a terminal"):
             code, output, _ = run(command)
             assert code == 0, output
-            for product in products:
-                assert "[7/9] Compiling build " + (f"--product {product}" if product else "-c release") in output, output
+            for build in builds:
+                assert f"[7/9] Compiling build {build}" in output, output
     with checks.check("a failed build shows the compiler's error"):
         code, output, _ = run("build_binaries release", BROKEN_SOURCE="1")
         assert code == 1 and "no such module" in output and "build of spined and spinectl failed" in output, output
