@@ -8,7 +8,8 @@ import SpineClient
 /// docs/reference/contexts.md. No verb here contacts a cluster.
 struct ContextCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "context", abstract: "Stores connection options under a name.",
+        commandName: "context", abstract: "Save connection options under a name.",
+        examples: ["spinectl context set prod --endpoints n1:2379,n2:2379,n3:2379"],
         subcommands: [ContextSetCommand.self, Use.self, List.self, Show.self, Delete.self])
 
     /// The context of a command with neither `--context` nor `--endpoints`.
@@ -40,7 +41,9 @@ struct ContextCommand: AsyncParsableCommand {
 
     struct Use: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Sets the context of commands that have neither --context nor --endpoints.")
+            abstract:
+                "Select the context for commands that have neither --context nor --endpoints.",
+            examples: ["spinectl context use prod"])
 
         @Argument var name: String?
         @Flag(help: "Leave no context current.") var none = false
@@ -66,7 +69,9 @@ struct ContextCommand: AsyncParsableCommand {
     }
 
     struct List: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(abstract: "Prints all contexts.")
+        static let configuration = CommandConfiguration(
+            abstract: "List the contexts.",
+            examples: ["spinectl context list"])
 
         @OptionGroup var output: OutputOptions
 
@@ -85,7 +90,9 @@ struct ContextCommand: AsyncParsableCommand {
     }
 
     struct Show: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(abstract: "Prints one context.")
+        static let configuration = CommandConfiguration(
+            abstract: "Show a context's options.",
+            examples: ["spinectl context show prod"])
 
         @Argument(help: "(default: the current context)") var name: String?
         @OptionGroup var output: OutputOptions
@@ -103,7 +110,8 @@ struct ContextCommand: AsyncParsableCommand {
 
     struct Delete: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Deletes a context, but not the files that it names.")
+            abstract: "Delete a context, but not the files that it names.",
+            examples: ["spinectl context delete prod"])
 
         @Argument var name: String
         @OptionGroup var output: OutputOptions
@@ -126,9 +134,15 @@ struct ContextCommand: AsyncParsableCommand {
 
 struct ContextSetCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "set", abstract: "Creates or changes a context.",
+        commandName: "set", abstract: "Create or change a context.",
         discussion:
-            "Options that are left out keep their values, and an empty value removes one. Only the paths of files are stored."
+            "Options that are left out keep their values, and an empty value removes one. Only the paths of files are stored.",
+        examples: [
+            #"""
+            spinectl context set prod --endpoints n1:2379,n2:2379,n3:2379 \
+            --cacert ca.pem --credentials operator.login
+            """#
+        ]
     )
 
     @Argument var name: String

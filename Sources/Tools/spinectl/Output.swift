@@ -18,17 +18,26 @@ struct OutputOptions: ParsableArguments {
     func print(columns: [String], rows: [[String]], json: some Encodable, inSnakeCase: Bool = false)
         throws
     {
+        Swift.print(
+            try text(columns: columns, rows: rows, json: json, inSnakeCase: inSnakeCase),
+            terminator: "")
+    }
+
+    /// The text that `print` writes. Every line ends with a line feed.
+    func text(columns: [String], rows: [[String]], json: some Encodable, inSnakeCase: Bool) throws
+        -> String
+    {
         switch output {
-        case .table: Self.printTable(columns, rows)
+        case .table: return Self.table(columns, rows)
         case .json:
             let encoder = JSONEncoder()
             encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]
             if inSnakeCase { encoder.keyEncodingStrategy = .convertToSnakeCase }
-            Swift.print(String(decoding: try encoder.encode(json), as: UTF8.self))
+            return String(decoding: try encoder.encode(json), as: UTF8.self) + "\n"
         }
     }
 
-    private static func printTable(_ columns: [String], _ rows: [[String]]) {
+    private static func table(_ columns: [String], _ rows: [[String]]) -> String {
         let all = (columns.isEmpty ? [] : [columns]) + rows
         // A line of one cell is a sentence, not a column.
         let cells = all.filter { $0.count > 1 }
@@ -36,16 +45,17 @@ struct OutputOptions: ParsableArguments {
         let widths = (0..<count).map { column in
             cells.map { column < $0.count ? $0[column].count : 0 }.max() ?? 0
         }
+        var text = ""
         for row in all {
-            var line = ""
             for (column, cell) in row.enumerated() {
-                line += cell
+                text += cell
                 if column < row.count - 1 {
-                    line += String(repeating: " ", count: widths[column] - cell.count + 2)
+                    text += String(repeating: " ", count: widths[column] - cell.count + 2)
                 }
             }
-            Swift.print(line)
+            text += "\n"
         }
+        return text
     }
 }
 

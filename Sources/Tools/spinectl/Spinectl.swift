@@ -9,20 +9,48 @@ import Foundation
 struct Spinectl: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "spinectl",
-        abstract: "Reads, writes and looks after a Spine record store.",
+        abstract: "Read, write and administer a Spine record store.",
+        discussion: """
+            Developers need the data and FHIR subcommands. Operators need those from monitoring to \
+            backup, and access administrators those for security. The help of each has examples.
+            """,
         version: "spinectl 0.2.0-dev",
-        subcommands: [
-            PutCommand.self, GetCommand.self, DeleteCommand.self, TxnCommand.self,
-            AuthCommand.self, UserCommand.self, RoleCommand.self, AuditCommand.self,
-            ApprovalCommand.self,
-            QueryCommand.self, HistoryCommand.self, StatusCommand.self, MembersCommand.self,
-            MemberCommand.self, KeyspaceCommand.self, ZonesCommand.self, AutopilotCommand.self,
-            AlarmCommand.self, CapacityCommand.self,
-            ShardCommand.self, MirrorCommand.self,
-            RetentionCommand.self,
-            HoldCommand.self, SnapshotCommand.self, BackupCommand.self, DrillCommand.self,
-            UpgradeCommand.self, FHIRCommand.self, PDSCommand.self, CertCommand.self,
-            DoctorCommand.self, DebugCommand.self, ContextCommand.self,
+        groupedSubcommands: [
+            CommandGroup(
+                name: "Data",
+                subcommands: [
+                    PutCommand.self, GetCommand.self, DeleteCommand.self, TxnCommand.self,
+                    WatchCommand.self, LeaseCommand.self, QueryCommand.self, HistoryCommand.self,
+                ]),
+            CommandGroup(name: "FHIR and NHS", subcommands: [FHIRCommand.self, PDSCommand.self]),
+            CommandGroup(
+                name: "Monitoring",
+                subcommands: [
+                    StatusCommand.self, DoctorCommand.self, AlarmCommand.self, CapacityCommand.self,
+                    DebugCommand.self,
+                ]),
+            CommandGroup(
+                name: "Cluster",
+                subcommands: [
+                    MemberCommand.self, MembersCommand.self, ZonesCommand.self,
+                    AutopilotCommand.self, UpgradeCommand.self,
+                ]),
+            CommandGroup(
+                name: "Keyspace",
+                subcommands: [
+                    KeyspaceCommand.self, ShardCommand.self, MirrorCommand.self,
+                    RetentionCommand.self, HoldCommand.self,
+                ]),
+            CommandGroup(
+                name: "Backup and recovery",
+                subcommands: [BackupCommand.self, SnapshotCommand.self, DrillCommand.self]),
+            CommandGroup(
+                name: "Security",
+                subcommands: [
+                    AuthCommand.self, UserCommand.self, RoleCommand.self, AuditCommand.self,
+                    ApprovalCommand.self,
+                ]),
+            CommandGroup(name: "Setup", subcommands: [ContextCommand.self, CertCommand.self]),
         ])
 
     static func main() async {

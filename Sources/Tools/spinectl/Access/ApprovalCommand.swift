@@ -12,7 +12,8 @@ import WireProtocol
 struct ApprovalCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "approval",
-        abstract: "Sets up the two-person rule, and signs and submits approvals.",
+        abstract: "Manage the two-person rule and its approvals.",
+        examples: ["spinectl approval status"],
         subcommands: [
             Enrol.self, Remove.self, Enable.self, Disable.self, Status.self, Show.self, Sign.self,
             Submit.self,
@@ -20,7 +21,8 @@ struct ApprovalCommand: AsyncParsableCommand {
 
     struct Enrol: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Adds or replaces an approver's public key.", aliases: ["enroll"])
+            abstract: "Add or replace an approver's public key.",
+            examples: ["spinectl approval enrol duty-manager approver.pub"], aliases: ["enroll"])
         @OptionGroup var access: AccessOptions
         @Argument(
             help:
@@ -59,7 +61,8 @@ struct ApprovalCommand: AsyncParsableCommand {
 
     struct Remove: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Removes an approver. Their unused approvals no longer count.")
+            abstract: "Remove an approver and void their unused approvals.",
+            examples: ["spinectl approval remove duty-manager"])
         @OptionGroup var access: AccessOptions
         @Argument var name: String
 
@@ -71,7 +74,9 @@ struct ApprovalCommand: AsyncParsableCommand {
     }
 
     struct Enable: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(abstract: "Turns the two-person rule on.")
+        static let configuration = CommandConfiguration(
+            abstract: "Turn the two-person rule on.",
+            examples: ["spinectl approval enable"])
         @OptionGroup var access: AccessOptions
 
         func run() async throws {
@@ -89,7 +94,8 @@ struct ApprovalCommand: AsyncParsableCommand {
 
     struct Disable: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Turns the two-person rule off, which needs an approval.")
+            abstract: "Turn the two-person rule off. This needs an approval.",
+            examples: ["spinectl approval disable"])
         @OptionGroup var access: AccessOptions
 
         func run() async throws {
@@ -101,7 +107,8 @@ struct ApprovalCommand: AsyncParsableCommand {
 
     struct Status: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Prints whether the rule is on, and the approvers.")
+            abstract: "Show whether the rule is on, and list the approvers.",
+            examples: ["spinectl approval status"])
         @OptionGroup var access: AccessOptions
 
         private struct Report: Encodable {
@@ -147,7 +154,8 @@ struct ApprovalCommand: AsyncParsableCommand {
 
     struct Show: ParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Prints what a request would do. It needs no cluster.")
+            abstract: "Show what a request would do, without a cluster.",
+            examples: ["spinectl approval show \"$REQUEST\""])
         @OptionGroup var request: Request
 
         func run() throws { print(try request.text(), terminator: "") }
@@ -155,8 +163,9 @@ struct ApprovalCommand: AsyncParsableCommand {
 
     struct Sign: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Approves one request, and prints the approval. It needs no cluster.",
-            discussion: "At a terminal it shows the request and asks first.")
+            abstract: "Sign a request offline and print the approval.",
+            discussion: "At a terminal it shows the request and asks first.",
+            examples: ["spinectl approval sign --signing-key approver.pem \"$REQUEST\""])
         @OptionGroup var request: Request
         @Option(
             help: ArgumentHelp(
@@ -196,7 +205,9 @@ struct ApprovalCommand: AsyncParsableCommand {
 
     struct Submit: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Gives an approval to the cluster. Then repeat the refused command.")
+            abstract: "Submit a signed approval to the cluster.",
+            discussion: "Then repeat the refused command.",
+            examples: ["spinectl approval submit \"$APPROVAL\""])
         @OptionGroup var access: AccessOptions
         @Argument(help: "The text that `approval sign` printed.") var approval: String
 

@@ -11,12 +11,14 @@ import WireProtocol
 /// The audit log (docs/operations/audit.md).
 struct AuditCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "audit", abstract: "Configures, verifies and searches the audit log.",
+        commandName: "audit", abstract: "Configure, verify and search the audit log.",
+        examples: ["spinectl audit search --kind login --limit 50"],
         subcommands: [Status.self, Configure.self, Verify.self, Search.self])
 
     struct Status: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Prints what is audited, the signer and the newest checkpoint.")
+            abstract: "Show the audit levels, signer and newest checkpoint.",
+            examples: ["spinectl audit status"])
         @OptionGroup var access: AccessOptions
 
         private struct Report: Encodable {
@@ -68,7 +70,8 @@ struct AuditCommand: AsyncParsableCommand {
     struct Configure: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "set",
-            abstract: "Chooses what is audited in the keyspace, or the log's size.")
+            abstract: "Set the keyspace's audit level, or the log's size.",
+            examples: ["spinectl audit set all --keyspace fhir"])
         @OptionGroup var access: AccessOptions
 
         enum Level: String, ExpressibleByArgument, CaseIterable { case off, reads, writes, all }
@@ -105,8 +108,9 @@ struct AuditCommand: AsyncParsableCommand {
 
     struct Verify: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract:
-                "Checks every signature and link of the log. Exits with 1 if an entry was altered, removed or cut off."
+            abstract: "Check every signature and hash link of the log.",
+            discussion: "The exit code is 1 if an entry was altered, removed or cut off.",
+            examples: ["spinectl audit verify --signer signer.txt"]
         )
         @OptionGroup var source: AuditSource
 
@@ -149,10 +153,11 @@ struct AuditCommand: AsyncParsableCommand {
 
     struct Search: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract:
-                "Prints the entries that meet all the options, and verifies the log on the way.",
-            discussion:
-                "Who read this patient's record? spinectl audit search --patient ID --kind read")
+            abstract: "Verify the log and list entries matching all options.",
+            examples: [
+                "spinectl audit search --patient ada --kind read",
+                "spinectl audit search --actor dispensing --since 2026-03-01T09:00:00Z",
+            ])
         @OptionGroup var source: AuditSource
 
         @Option(help: "A user, or jwt: and a token's subject.") var actor: String?

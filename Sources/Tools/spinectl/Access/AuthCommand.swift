@@ -7,13 +7,15 @@ import WireProtocol
 /// docs/security.md.
 struct AuthCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "auth", abstract: "Turns authentication on and off, and sets limits per user.",
+        commandName: "auth", abstract: "Manage authentication and per-user limits.",
+        examples: ["spinectl auth status"],
         subcommands: [Enable.self, Disable.self, Status.self, Token.self, Limit.self])
 
     struct Enable: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract:
-                "Requires credentials on every API. A user root with the role root must exist.")
+            abstract: "Require credentials on every API.",
+            discussion: "A user root with the role root must exist.",
+            examples: ["spinectl auth enable"])
         @OptionGroup var access: AccessOptions
 
         func run() async throws {
@@ -25,7 +27,8 @@ struct AuthCommand: AsyncParsableCommand {
 
     struct Disable: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Opens the cluster to every client, and stops auditing.")
+            abstract: "Open the cluster to every client, and stop auditing.",
+            examples: ["spinectl auth disable --credentials root.login"])
         @OptionGroup var access: AccessOptions
 
         func run() async throws {
@@ -37,7 +40,8 @@ struct AuthCommand: AsyncParsableCommand {
 
     struct Status: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Prints whether authentication is on.")
+            abstract: "Show whether authentication is on.",
+            examples: ["spinectl auth status"])
         @OptionGroup var access: AccessOptions
 
         func run() async throws {
@@ -54,7 +58,8 @@ struct AuthCommand: AsyncParsableCommand {
     struct Token: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             abstract:
-                "Logs in and prints a token, for the Authorization header of the JSON gateway or FHIR."
+                "Log in and print a token for the Authorization header of the JSON gateway or FHIR.",
+            examples: ["spinectl auth token --credentials dispensing.login"]
         )
         @OptionGroup var access: AccessOptions
 
@@ -69,9 +74,10 @@ struct AuthCommand: AsyncParsableCommand {
 
     struct Limit: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Sets what a user may ask of each member, or lists the limits.",
+            abstract: "Set a user's limits on each member, or list them all.",
             discussion:
-                "A limit that is left out, or is 0, is unlimited. Without any argument it lists the limits."
+                "A limit that is left out, or is 0, is unlimited. Without any argument it lists the limits.",
+            examples: ["spinectl auth limit dispensing --rate 5000 --watches 1000"]
         )
         @OptionGroup var access: AccessOptions
 

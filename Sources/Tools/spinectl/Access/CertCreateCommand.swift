@@ -11,7 +11,11 @@ struct CertCreateCommand: ParsableCommand {
             peer-NAME.pem for each member, and NAME.pem for each client. The key of FILE.pem is \
             FILE-key.pem. Run it again to add members or clients: it reuses the CAs in the \
             directory and never overwrites a file.
-            """)
+            """,
+        examples: [
+            "spinectl cert create --dir tls --member n1=https://10.0.1.5:2380",
+            "spinectl cert create --dir tls --client alice",
+        ])
 
     @Option(help: "The directory for the files. It is created if necessary.")
     var dir: String

@@ -10,7 +10,8 @@ import WireProtocol
 /// RPCs: the `Role…` methods of `etcdserverpb.Auth`.
 struct RoleCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "role", abstract: "Adds, lists and changes roles.",
+        commandName: "role", abstract: "Manage roles and their permissions.",
+        examples: ["spinectl role list"],
         subcommands: [
             Add.self, List.self, Get.self, Delete.self, GrantPermission.self, RevokePermission.self,
         ])
@@ -46,7 +47,8 @@ struct RoleCommand: AsyncParsableCommand {
 
     struct Add: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Adds a role without permissions.")
+            abstract: "Add a role without permissions.",
+            examples: ["spinectl role add pharmacy"])
         @OptionGroup var access: AccessOptions
         @Argument var name: String
 
@@ -59,7 +61,8 @@ struct RoleCommand: AsyncParsableCommand {
 
     struct Delete: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Deletes a role, and takes it from its users.")
+            abstract: "Delete a role and remove it from its users.",
+            examples: ["spinectl role delete pharmacy"])
         @OptionGroup var access: AccessOptions
         @Argument var name: String
 
@@ -73,7 +76,8 @@ struct RoleCommand: AsyncParsableCommand {
 
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lists the roles with their permissions in every keyspace.")
+            abstract: "List the roles with their permissions in every keyspace.",
+            examples: ["spinectl role list"])
         @OptionGroup var access: AccessOptions
 
         func run() async throws {
@@ -85,7 +89,8 @@ struct RoleCommand: AsyncParsableCommand {
 
     struct Get: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Prints a role's permissions. Users may ask about their own roles.")
+            abstract: "Show a role's permissions. Users may view their own roles.",
+            examples: ["spinectl role get pharmacy"])
         @OptionGroup var access: AccessOptions
         @Argument var name: String
 
@@ -123,7 +128,8 @@ struct RoleCommand: AsyncParsableCommand {
 
     struct GrantPermission: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lets a role read or write keys of the keyspace.")
+            abstract: "Let a role read or write keys of the keyspace.",
+            examples: ["spinectl role grant-permission pharmacy readwrite prescription/ --prefix"])
         @OptionGroup var access: AccessOptions
         @Argument var name: String
         @Argument(help: "read, write or readwrite.") var kind: Kind
@@ -142,8 +148,8 @@ struct RoleCommand: AsyncParsableCommand {
 
     struct RevokePermission: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract:
-                "Takes a permission from a role, and ends the watches and feeds that relied on it.")
+            abstract: "Revoke a permission, and end the watches and feeds that relied on it.",
+            examples: ["spinectl role revoke-permission pharmacy prescription/ --prefix"])
         @OptionGroup var access: AccessOptions
         @Argument var name: String
         @OptionGroup var keys: Keys

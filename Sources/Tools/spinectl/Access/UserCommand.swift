@@ -7,14 +7,17 @@ import WireProtocol
 /// RPCs: the `User…` methods of `etcdserverpb.Auth`, and `spine.v1.Access/UnlockUser`.
 struct UserCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "user", abstract: "Adds, lists and changes users.",
+        commandName: "user", abstract: "Manage users, their passwords and their roles.",
+        examples: ["spinectl user list"],
         subcommands: [
             Add.self, List.self, Get.self, Delete.self, Passwd.self, GrantRole.self,
             RevokeRole.self, Unlock.self,
         ])
 
     struct Add: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(abstract: "Adds a user without roles.")
+        static let configuration = CommandConfiguration(
+            abstract: "Add a user without roles.",
+            examples: ["spinectl user add dispensing --password-file password.txt"])
         @OptionGroup var access: AccessOptions
         @OptionGroup var password: PasswordOptions
         @Argument var name: String
@@ -44,7 +47,8 @@ struct UserCommand: AsyncParsableCommand {
 
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lists the users with their roles.")
+            abstract: "List the users with their roles.",
+            examples: ["spinectl user list"])
         @OptionGroup var access: AccessOptions
 
         private struct Row: Encodable {
@@ -73,7 +77,8 @@ struct UserCommand: AsyncParsableCommand {
 
     struct Get: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Prints a user's roles. Users may ask about themselves.")
+            abstract: "Show a user's roles. Users may view their own.",
+            examples: ["spinectl user get dispensing"])
         @OptionGroup var access: AccessOptions
         @Argument var name: String
 
@@ -93,7 +98,8 @@ struct UserCommand: AsyncParsableCommand {
 
     struct Delete: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Deletes a user, and ends their tokens and streams.")
+            abstract: "Delete a user, and end their tokens and streams.",
+            examples: ["spinectl user delete dispensing"])
         @OptionGroup var access: AccessOptions
         @Argument var name: String
 
@@ -107,7 +113,8 @@ struct UserCommand: AsyncParsableCommand {
 
     struct Passwd: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Sets a user's password, ends their tokens, and unlocks them.")
+            abstract: "Set a user's password, revoke their tokens and unlock them.",
+            examples: ["spinectl user passwd dispensing --password-file password.txt"])
         @OptionGroup var access: AccessOptions
         @OptionGroup var password: PasswordOptions
         @Argument var name: String
@@ -122,7 +129,9 @@ struct UserCommand: AsyncParsableCommand {
     }
 
     struct GrantRole: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(abstract: "Gives a user a role.")
+        static let configuration = CommandConfiguration(
+            abstract: "Grant a role to a user.",
+            examples: ["spinectl user grant-role dispensing pharmacy"])
         @OptionGroup var access: AccessOptions
         @Argument var name: String
         @Argument var role: String
@@ -136,7 +145,9 @@ struct UserCommand: AsyncParsableCommand {
     }
 
     struct RevokeRole: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(abstract: "Takes a role from a user.")
+        static let configuration = CommandConfiguration(
+            abstract: "Revoke a role from a user.",
+            examples: ["spinectl user revoke-role dispensing pharmacy"])
         @OptionGroup var access: AccessOptions
         @Argument var name: String
         @Argument var role: String
@@ -151,9 +162,10 @@ struct UserCommand: AsyncParsableCommand {
 
     struct Unlock: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Accepts a restored user's client certificates again.",
+            abstract: "Accept a restored user's client certificates again.",
             discussion:
-                "Replace the client CA first, or a stolen certificate works again. For a user with a password, use passwd."
+                "Replace the client CA first, or a stolen certificate works again. For a user with a password, use passwd.",
+            examples: ["spinectl user unlock dispensing"]
         )
         @OptionGroup var access: AccessOptions
         @Argument var name: String

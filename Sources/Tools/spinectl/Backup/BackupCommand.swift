@@ -12,7 +12,8 @@ import WireProtocol
 struct BackupCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "backup",
-        abstract: "Schedules backups, and inspects and uses their repository.",
+        abstract: "Schedule and inspect backups, and revert bad writes.",
+        examples: ["spinectl backup status"],
         subcommands: [
             BackupEnableCommand.self, BackupStatusCommand.self, BackupNowCommand.self,
             BackupDisableCommand.self,
@@ -113,9 +114,15 @@ struct BackupCommand: AsyncParsableCommand {
 struct BackupEnableCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "enable",
-        abstract: "Makes the cluster write recovery points and a continuous archive.",
+        abstract: "Schedule recovery points and a continuous archive.",
         discussion:
-            "The members use their own AWS credentials. A directory must be the same shared volume on all of them. While backups are enabled, options that are left out keep their values."
+            "The members use their own AWS credentials. A directory must be the same shared volume on all of them. While backups are enabled, options that are left out keep their values.",
+        examples: [
+            #"""
+            spinectl backup enable --repository s3://backups/prod \
+            --recipient "$(age-keygen -y identity.txt)"
+            """#
+        ]
     )
 
     @OptionGroup var connection: ConnectionOptions
@@ -174,7 +181,8 @@ struct BackupEnableCommand: AsyncParsableCommand {
 struct BackupStatusCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "status",
-        abstract: "Prints the settings, the signer, the age of the backups and any alarm.")
+        abstract: "Show the settings, signer, backup age and any alarm.",
+        examples: ["spinectl backup status"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -189,7 +197,8 @@ struct BackupStatusCommand: AsyncParsableCommand {
 /// RPC: `spine.v1.Backup/TakePoint`.
 struct BackupNowCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "now", abstract: "Starts a recovery point ahead of the schedule.")
+        commandName: "now", abstract: "Start a recovery point ahead of the schedule.",
+        examples: ["spinectl backup now"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -204,7 +213,8 @@ struct BackupNowCommand: AsyncParsableCommand {
 /// RPC: `spine.v1.Backup/Disable`.
 struct BackupDisableCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "disable", abstract: "Stops scheduled backups. The repository stays as it is.")
+        commandName: "disable", abstract: "Stop scheduled backups. The repository is unchanged.",
+        examples: ["spinectl backup disable"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions

@@ -10,11 +10,18 @@ import SnapshotArchive
 struct BackupDiffCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "diff",
-        abstract: "Counts the records that differ between two moments, and lists them on request.",
+        abstract: "Count or list records that differ between two moments.",
         discussion: """
             A moment is a time, KEYSPACE=REVISION, a number from `backup list`, or `latest`. It may also be the path or \
             URL of another backup, which stands for its latest state.
-            """)
+            """,
+        examples: [
+            #"""
+            spinectl backup diff 2026-03-01T09:30:00Z latest --records \
+            --repository s3://backups/prod --identity identity.txt \
+            --signer signer.txt
+            """#
+        ])
 
     @OptionGroup var repository: RepositoryOptions
     @OptionGroup var trust: TrustOptions

@@ -7,7 +7,8 @@ import RecoveryTools
 struct BackupListCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "list",
-        abstract: "Lists a repository's recovery points and the periods that can be restored.")
+        abstract: "List the recovery points and restorable periods.",
+        examples: ["spinectl backup list --repository s3://backups/prod --signer signer.txt"])
 
     @OptionGroup var repository: RepositoryOptions
     @OptionGroup var trust: TrustOptions
@@ -91,7 +92,9 @@ struct BackupListCommand: AsyncParsableCommand {
 struct BackupAuditCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "audit",
-        abstract: "Lists objects whose lock is missing or ends too early, and then exits with 1.")
+        abstract: "List objects whose lock is missing or ends too early.",
+        discussion: "The exit code is 1 if there are any.",
+        examples: ["spinectl backup audit --repository s3://backups/prod --signer signer.txt"])
 
     @OptionGroup var repository: RepositoryOptions
     @OptionGroup var trust: TrustOptions
@@ -151,9 +154,15 @@ struct BackupPruneCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "prune",
         abstract:
-            "Deletes backups that are past their --keep time, unlocked, and needed by no other.",
+            "Delete backups that are past their --keep time, unlocked and needed by no other.",
         discussion:
-            "Run it with the pruning role, never with the cluster's. With --identity the point's rows are checked too."
+            "Run it with the pruning role, never with the cluster's. With --identity the point's rows are checked too.",
+        examples: [
+            #"""
+            spinectl backup prune --repository s3://backups/prod --signer signer.txt \
+            --dry-run
+            """#
+        ]
     )
 
     @OptionGroup var repository: RepositoryOptions

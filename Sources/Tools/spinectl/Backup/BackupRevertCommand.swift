@@ -8,9 +8,17 @@ import SpineClient
 struct BackupRevertCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "revert",
-        abstract: "Undoes the writes of a period in a live cluster, as new versions.",
+        abstract: "Undo a period's writes in a live cluster, by writing new versions.",
         discussion:
-            "Records that were changed again after the period, or by a user other than --actor, are kept and listed."
+            "Records that were changed again after the period, or by a user other than --actor, are kept and listed.",
+        examples: [
+            #"""
+            spinectl backup revert --dry-run --actor intruder \
+            --from 2026-03-01T09:30:00Z --to 2026-03-01T10:00:00Z \
+            --repository s3://backups/prod --identity identity.txt \
+            --signer signer.txt
+            """#
+        ]
     )
 
     @OptionGroup var repository: RepositoryOptions

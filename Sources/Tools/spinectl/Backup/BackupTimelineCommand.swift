@@ -7,7 +7,13 @@ import RecoveryTools
 struct BackupTimelineCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "timeline",
-        abstract: "Shows changes over time, flags outliers and names the last clean moment.")
+        abstract: "Show changes over time, flag outliers and find the last clean moment.",
+        examples: [
+            #"""
+            spinectl backup timeline --interval 1h --repository s3://backups/prod \
+            --identity identity.txt --signer signer.txt
+            """#
+        ])
 
     @OptionGroup var repository: RepositoryOptions
     @OptionGroup var trust: TrustOptions

@@ -9,7 +9,13 @@ import UnixSignals
 /// docs/operations/recovery.md, "Drills".
 struct DrillCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "drill", abstract: "Rehearses a recovery and checks its report.",
+        commandName: "drill", abstract: "Rehearse a recovery and verify its report.",
+        examples: [
+            #"""
+            spinectl drill run --repository s3://backups/prod \
+            --identity identity.txt --signer signer.txt
+            """#
+        ],
         subcommands: [DrillRunCommand.self, DrillVerifyCommand.self])
 
     static func rows(_ report: DrillReport) -> [[String]] {
@@ -21,11 +27,18 @@ struct DrillRunCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "run",
         abstract:
-            "Restores a repository into a disposable node, checks it and writes a signed report.",
+            "Restore a repository into a disposable node, check it and write a signed report.",
         discussion: """
             The node listens on loopback, behind a random password, until the drill ends. The target is --latest \
             unless another is given. The exit code is 1 if a check fails.
-            """)
+            """,
+        examples: [
+            #"""
+            spinectl drill run --repository s3://backups/prod \
+            --identity identity.txt --signer signer.txt --signing-key report-key.pem \
+            --report-dir report
+            """#
+        ])
 
     @OptionGroup var repository: RepositoryOptions
     @OptionGroup var trust: TrustOptions
@@ -128,9 +141,10 @@ struct DrillRunCommand: AsyncParsableCommand {
 
 struct DrillVerifyCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "verify", abstract: "Checks a report's signature, and the page beside it.",
+        commandName: "verify", abstract: "Verify a report's signature and its HTML page.",
         discussion:
-            "The exit code says whether the report is authentic, not whether its drill passed.")
+            "The exit code says whether the report is authentic, not whether its drill passed.",
+        examples: ["spinectl drill verify report --signer report-signer.pem"])
 
     @OptionGroup var signer: SignerOptions
     @OptionGroup var output: OutputOptions

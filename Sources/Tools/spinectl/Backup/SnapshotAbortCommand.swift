@@ -7,7 +7,9 @@ import SpineClient
 struct SnapshotAbortCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "abort",
-        abstract: "Abandons an interrupted restore; its keyspaces are empty and serve again.")
+        abstract: "Abandon an interrupted restore.",
+        discussion: "Its keyspaces are left empty and serve requests again.",
+        examples: ["spinectl snapshot abort --endpoints new:2379"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions

@@ -11,12 +11,19 @@ import SpineClient
 /// revision while writes go on, and prints the manifest's SHA-256.
 struct SnapshotCreateCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "create", abstract: "Writes a recovery point.",
+        commandName: "create", abstract: "Write a recovery point.",
         discussion: """
             With --recipient, the point is sealed, signed and added to a repository: a directory or \
             s3://BUCKET/PREFIX. Without it, the point is clear text, in a directory that must be new, empty, or left \
             by an interrupted run. If a node fails, the stream starts over from another endpoint.
-            """)
+            """,
+        examples: [
+            "spinectl snapshot create backup",
+            #"""
+            spinectl snapshot create s3://backups/prod \
+            --recipient "$(age-keygen -y identity.txt)"
+            """#,
+        ])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions

@@ -13,11 +13,19 @@ import SpineClient
 struct SnapshotRestoreCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "restore",
-        abstract: "Restores a backup into an empty cluster or into data directories.",
+        abstract: "Restore a backup into an empty cluster or into data directories.",
         discussion: """
             The source is a repository, a clear-text recovery point, or a file from `etcdctl snapshot save`. Run the \
             same command again to continue after an interruption.
-            """)
+            """,
+        examples: [
+            "spinectl snapshot restore backup --endpoints new:2379",
+            #"""
+            spinectl snapshot restore s3://backups/prod --data-dir restored \
+            --to-time 2026-03-01T09:30:00Z --admin-password-file password.txt \
+            --identity identity.txt --signer signer.txt
+            """#,
+        ])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -212,7 +220,8 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
 struct SnapshotReleaseCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "release",
-        abstract: "Lets a restored cluster deliver FHIR Subscriptions and archive.")
+        abstract: "Let a restored cluster resume FHIR Subscriptions and archiving.",
+        examples: ["spinectl snapshot release --endpoints new:2379"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions

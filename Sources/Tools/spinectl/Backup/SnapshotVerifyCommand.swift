@@ -7,7 +7,14 @@ import SnapshotArchive
 struct SnapshotVerifyCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "verify",
-        abstract: "Checks a recovery point or a whole repository without a cluster.")
+        abstract: "Verify a recovery point or a repository, offline.",
+        examples: [
+            "spinectl snapshot verify backup",
+            #"""
+            spinectl snapshot verify s3://backups/prod --identity identity.txt \
+            --signer signer.txt
+            """#,
+        ])
 
     @OptionGroup var output: OutputOptions
     @OptionGroup var point: RecoveryPointOptions

@@ -7,7 +7,8 @@ import Threading
 struct FHIRCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "fhir",
-        abstract: "Imports, exports and validates FHIR resources, and issues local tokens.",
+        abstract: "Import, export and validate FHIR data; issue tokens.",
+        examples: ["spinectl fhir import patients.ndjson"],
         subcommands: [
             FHIRImportCommand.self, FHIRExportCommand.self, FHIRValidateCommand.self,
             FHIRPackageCommand.self, FHIRKeygenCommand.self, FHIRTokenCommand.self,

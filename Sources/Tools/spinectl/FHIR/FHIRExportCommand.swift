@@ -4,7 +4,8 @@ import FHIRTools
 /// Runs `$export` and downloads its files. Exits with 1 if the server lists errors.
 struct FHIRExportCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "export", abstract: "Downloads a Bulk Data export as NDJSON files.")
+        commandName: "export", abstract: "Download a Bulk Data export as NDJSON files.",
+        examples: ["spinectl fhir export out --type Patient --since 2025-01-31T00:00:00Z"])
 
     @OptionGroup var connection: FHIRConnectionOptions
     @OptionGroup var base: FHIRBaseOptions

@@ -5,7 +5,9 @@ import FHIRTools
 struct FHIRImportCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "import",
-        abstract: "Stores NDJSON, resources and bundles. Repeating it creates no duplicates.")
+        abstract: "Import resources, bundles and NDJSON files.",
+        discussion: "Repeating an import creates no duplicates.",
+        examples: ["spinectl fhir import patients.ndjson --url http://localhost:8080/fhir"])
 
     @OptionGroup var connection: FHIRConnectionOptions
     @OptionGroup var base: FHIRBaseOptions

@@ -8,7 +8,8 @@ struct FHIRKeygenCommand: ParsableCommand {
     static let audience = "urn:spine:fhir"
 
     static let configuration = CommandConfiguration(
-        commandName: "keygen", abstract: "Creates a key that signs FHIR tokens for a local cluster."
+        commandName: "keygen", abstract: "Create a key to sign FHIR tokens for a local cluster.",
+        examples: ["spinectl fhir keygen keys"]
     )
 
     @Argument(help: "Created if missing. Existing keys are never replaced.")

@@ -3,7 +3,8 @@ import FHIRTools
 
 struct FHIRPackageCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "package", abstract: "Manages FHIR packages.",
+        commandName: "package", abstract: "Manage FHIR packages.",
+        examples: ["spinectl fhir package install ukcore.tgz"],
         subcommands: [FHIRPackageInstallCommand.self])
 }
 
@@ -11,7 +12,8 @@ struct FHIRPackageCommand: AsyncParsableCommand {
 struct FHIRPackageInstallCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "install",
-        abstract: "Stores a package's profiles, terminology and search parameters.")
+        abstract: "Install a package's profiles, terminology and search parameters.",
+        examples: ["spinectl fhir package install ukcore.tgz"])
 
     @OptionGroup var connection: FHIRConnectionOptions
     @OptionGroup var base: FHIRBaseOptions

@@ -7,7 +7,13 @@ import Threading
 /// Prints one access token.
 struct FHIRTokenCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "token", abstract: "Issues a FHIR access token for a local cluster.")
+        commandName: "token", abstract: "Issue a FHIR access token for a local cluster.",
+        examples: [
+            #"""
+            spinectl fhir token --signing-key keys/signing-key.pem \
+            --scope 'patient/*.rs' --patient ada
+            """#
+        ])
 
     @Option(help: "The signing-key.pem that `spinectl fhir keygen` created.")
     var signingKey: String

@@ -4,7 +4,8 @@ import FHIRTools
 /// Needs no cluster. Prints each issue, and exits with 1 if any is an error.
 struct FHIRValidateCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "validate", abstract: "Checks resources against R4 and profiles, offline.")
+        commandName: "validate", abstract: "Validate resources against R4 and profiles, offline.",
+        examples: ["spinectl fhir validate --package ukcore.tgz patient.json"])
 
     @OptionGroup var output: OutputOptions
     @Option(help: "Canonical URL of a profile to check in addition to meta.profile. Repeatable.")

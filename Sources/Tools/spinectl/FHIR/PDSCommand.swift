@@ -3,18 +3,22 @@ import FHIRTools
 
 struct PDSCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "pds", abstract: "Administers the Personal Demographics Service.",
+        commandName: "pds", abstract: "Administer the Personal Demographics Service.",
+        examples: ["spinectl pds block list"],
         subcommands: [Block.self])
 
     struct Block: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Manages the blocks from which new patients get NHS numbers.",
+            abstract: "Manage the blocks of NHS numbers for new patients.",
+            examples: ["spinectl pds block list"],
             subcommands: [Add.self, List.self, Retire.self])
     }
 
     struct Add: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Assigns a block. It must never have been assigned to any other cluster.")
+            abstract: "Assign a block of NHS numbers to this cluster.",
+            discussion: "The block must never have been assigned to any other cluster.",
+            examples: ["spinectl pds block add 9990100000-9990199999"])
 
         @OptionGroup var options: Options
         @Argument(help: "The first and last number, such as 9990000000-9990099999.")
@@ -25,7 +29,8 @@ struct PDSCommand: AsyncParsableCommand {
 
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Lists the blocks, in the order in which they are used.")
+            abstract: "List the blocks in order of use.",
+            examples: ["spinectl pds block list"])
 
         @OptionGroup var options: Options
 
@@ -34,7 +39,8 @@ struct PDSCommand: AsyncParsableCommand {
 
     struct Retire: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Stops issuing numbers from a block, for good.")
+            abstract: "Permanently stop issuing numbers from a block.",
+            examples: ["spinectl pds block retire 9990100000-9990199999"])
 
         @OptionGroup var options: Options
         @Argument(help: "The block, as `list` shows it.")

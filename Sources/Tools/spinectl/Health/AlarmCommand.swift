@@ -5,7 +5,8 @@ import WireProtocol
 /// What stops writes, and its end: docs/operations/space.md. RPC: `etcdserverpb.Maintenance/Alarm`.
 struct AlarmCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "alarm", abstract: "Prints and ends alarms.",
+        commandName: "alarm", abstract: "List and clear alarms.",
+        examples: ["spinectl alarm list"],
         subcommands: [AlarmListCommand.self, AlarmDisarmCommand.self])
 
     struct Row: Encodable {
@@ -47,7 +48,8 @@ struct AlarmCommand: AsyncParsableCommand {
 
 struct AlarmListCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "list", abstract: "Prints the alarms that are active.")
+        commandName: "list", abstract: "List the active alarms.",
+        examples: ["spinectl alarm list"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -65,7 +67,9 @@ struct AlarmListCommand: AsyncParsableCommand {
 struct AlarmDisarmCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "disarm",
-        abstract: "Ends all alarms, and prints them; one whose cause is still there comes back.")
+        abstract: "Clear all alarms and list them.",
+        discussion: "An alarm whose cause remains is raised again.",
+        examples: ["spinectl alarm disarm"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions

@@ -4,7 +4,8 @@ import OperatorTools
 
 struct DebugCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "debug", abstract: "Collects information for a support request.",
+        commandName: "debug", abstract: "Collect diagnostics for a support request.",
+        examples: ["spinectl debug bundle --output spine-debug.tar.gz"],
         subcommands: [DebugBundleCommand.self])
 }
 
@@ -12,9 +13,10 @@ struct DebugCommand: AsyncParsableCommand {
 struct DebugBundleCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "bundle",
-        abstract: "Writes doctor's findings and every member's status and metrics to an archive.",
+        abstract: "Write doctor's findings and every member's status and metrics to an archive.",
         discussion:
-            "It holds no records, keys or secrets. The exit code is 0 once it is written, whatever the cluster's health."
+            "It holds no records, keys or secrets. The exit code is 0 once it is written, whatever the cluster's health.",
+        examples: ["spinectl debug bundle --output spine-debug.tar.gz --log spined.log"]
     )
 
     @OptionGroup var connection: ConnectionOptions

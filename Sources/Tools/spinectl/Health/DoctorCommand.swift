@@ -6,11 +6,12 @@ import OperatorTools
 struct DoctorCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "doctor",
-        abstract: "Checks the health of every member, and says what to do about each finding.",
+        abstract: "Check the cluster's health and suggest fixes.",
         discussion: """
             It needs no quorum, and takes at most three times --timeout plus two seconds. The exit code is 0 if all is \
             well, 1 if there is a finding, and 2 if there is none but a check could not be made.
-            """)
+            """,
+        examples: ["spinectl doctor --endpoints n1:2379"])
 
     private static let names = Check.allCases.map(\.rawValue).joined(separator: ", ")
 

@@ -5,7 +5,8 @@ import SpineClient
 /// when an endpoint does not respond or has no leader, or when the keyspace has no quorum.
 struct StatusCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "status", abstract: "Prints how every endpoint stands.")
+        commandName: "status", abstract: "Show the status of each endpoint.",
+        examples: ["spinectl status --endpoints n1:2379,n2:2379,n3:2379"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions

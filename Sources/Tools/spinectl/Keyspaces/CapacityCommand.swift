@@ -7,11 +7,12 @@ import WireProtocol
 struct CapacityCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "capacity",
-        abstract: "Shows the headroom, the nodes that the load needs, and each keyspace's cost.",
+        abstract: "Estimate headroom, nodes needed and keyspace costs.",
         discussion: """
             Rates are averages over the last minute. Costs and emissions are estimates for a month \
             of 730 hours at this load, from the figures that you give.
-            """)
+            """,
+        examples: ["spinectl capacity --target 50 --node-hour-price 0.40 --gib-month-price 0.09"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions

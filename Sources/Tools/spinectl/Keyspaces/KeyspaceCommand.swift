@@ -6,12 +6,17 @@ import WireProtocol
 /// RPCs: `spine.v1.Keyspaces`.
 struct KeyspaceCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "keyspace", abstract: "Creates, lists and deletes keyspaces.",
+        commandName: "keyspace", abstract: "Create, list and delete keyspaces.",
+        examples: ["spinectl keyspace list"],
         subcommands: [Create.self, List.self, Describe.self, Delete.self])
 
     struct Create: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Creates a keyspace, with replicas spread over zones.")
+            abstract: "Create a keyspace, with replicas spread over zones.",
+            examples: [
+                "spinectl keyspace create prescriptions --replicas 3",
+                "spinectl keyspace create people --sharded --partition-segments 2",
+            ])
 
         @OptionGroup var connection: ConnectionOptions
         @OptionGroup var output: OutputOptions
@@ -32,7 +37,9 @@ struct KeyspaceCommand: AsyncParsableCommand {
     }
 
     struct List: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(abstract: "Lists the keyspaces.")
+        static let configuration = CommandConfiguration(
+            abstract: "List the keyspaces.",
+            examples: ["spinectl keyspace list"])
 
         @OptionGroup var connection: ConnectionOptions
         @OptionGroup var output: OutputOptions
@@ -61,7 +68,9 @@ struct KeyspaceCommand: AsyncParsableCommand {
     }
 
     struct Describe: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(abstract: "Shows a keyspace's replicas.")
+        static let configuration = CommandConfiguration(
+            abstract: "Show a keyspace's replicas.",
+            examples: ["spinectl keyspace describe prescriptions"])
 
         @OptionGroup var connection: ConnectionOptions
         @OptionGroup var output: OutputOptions
@@ -80,7 +89,8 @@ struct KeyspaceCommand: AsyncParsableCommand {
 
     struct Delete: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Erases a keyspace with all its records and history.")
+            abstract: "Erase a keyspace with all its records and history.",
+            examples: ["spinectl keyspace delete prescriptions --confirm prescriptions"])
 
         @OptionGroup var connection: ConnectionOptions
         @OptionGroup var output: OutputOptions

@@ -11,14 +11,26 @@ import Transfers
 struct MirrorCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "mirror",
-        abstract: "Copies a keyspace from another cluster or from etcd, and cuts over to it.",
+        abstract: "Migrate a keyspace from another cluster or etcd.",
+        examples: [
+            #"""
+            spinectl mirror start --from old:2379 --endpoints new:2379 \
+            --keyspace prescriptions
+            """#
+        ],
         subcommands: [Start.self, Status.self, Verify.self, MirrorCutoverCommand.self, Abort.self])
 
     struct Start: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Copies the source, and follows it until a cutover or an abort.",
+            abstract: "Copy the source and follow it until cutover or abort.",
             discussion:
-                "The progress is stored in the target, so running it again continues the mirror.")
+                "The progress is stored in the target, so running it again continues the mirror.",
+            examples: [
+                #"""
+                spinectl mirror start --from old:2379 --endpoints new:2379 \
+                --keyspace prescriptions
+                """#
+            ])
 
         @OptionGroup var options: MirrorOptions
         @Flag(help: "Exit once the target has caught up. The mirror stays in place.")
@@ -76,8 +88,15 @@ struct MirrorCommand: AsyncParsableCommand {
 
     struct Status: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Shows the state of both sides, and the lag.",
-            discussion: "Without a source, it shows the state of the one keyspace that it is given."
+            abstract: "Show the state of source and target, and the lag.",
+            discussion:
+                "Without a source, it shows the state of the one keyspace that it is given.",
+            examples: [
+                #"""
+                spinectl mirror status --from old:2379 --endpoints new:2379 \
+                --keyspace prescriptions
+                """#
+            ]
         )
 
         @OptionGroup var options: MirrorOptions
@@ -173,7 +192,13 @@ struct MirrorCommand: AsyncParsableCommand {
 
     struct Verify: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Catches up, and compares the digests of all records at both sides.")
+            abstract: "Catch up, then compare the digests of all records in source and target.",
+            examples: [
+                #"""
+                spinectl mirror verify --from old:2379 --endpoints new:2379 \
+                --keyspace prescriptions
+                """#
+            ])
 
         @OptionGroup var options: MirrorOptions
         @OptionGroup var output: OutputOptions
@@ -207,9 +232,15 @@ struct MirrorCommand: AsyncParsableCommand {
 
     struct Abort: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Ends the mirror, and lets a fenced source take writes again.",
+            abstract: "End the mirror, and reopen a fenced source to writes.",
             discussion:
-                "A target with a complete copy keeps it and stays closed. Any other is emptied.")
+                "A target with a complete copy keeps it and stays closed. Any other is emptied.",
+            examples: [
+                #"""
+                spinectl mirror abort --from old:2379 --endpoints new:2379 \
+                --keyspace prescriptions
+                """#
+            ])
 
         @OptionGroup var options: MirrorOptions
         @Flag(

@@ -9,8 +9,15 @@ import Transfers
 struct MirrorCutoverCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "cutover",
-        abstract:
-            "Verifies the target, fences the source, copies its last changes and opens the target.")
+        abstract: "Switch writes from the source to the target.",
+        discussion:
+            "It verifies the target, fences the source, copies the last changes and opens the target.",
+        examples: [
+            #"""
+            spinectl mirror cutover --from old:2379 --endpoints new:2379 \
+            --keyspace prescriptions
+            """#
+        ])
 
     @OptionGroup var options: MirrorOptions
     @OptionGroup var output: OutputOptions

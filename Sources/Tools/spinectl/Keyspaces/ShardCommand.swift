@@ -9,7 +9,8 @@ import WireProtocol
 struct ShardCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "shard",
-        abstract: "Lists, splits and merges the shards of a sharded keyspace.",
+        abstract: "List, split and merge a keyspace's shards.",
+        examples: ["spinectl shard list people"],
         subcommands: [List.self, Split.self, Merge.self, Abort.self, Set.self])
 
     struct Options: ParsableArguments {
@@ -43,7 +44,8 @@ struct ShardCommand: AsyncParsableCommand {
 
     struct List: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Shows each shard's keys and size.")
+            abstract: "List each shard's key range and size.",
+            examples: ["spinectl shard list people"])
 
         @OptionGroup var options: Options
 
@@ -51,7 +53,9 @@ struct ShardCommand: AsyncParsableCommand {
     }
 
     struct Split: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(abstract: "Replaces a shard with two.")
+        static let configuration = CommandConfiguration(
+            abstract: "Split a shard in two.",
+            examples: ["spinectl shard split people --at patient/9995"])
 
         @OptionGroup var options: Options
         @Option(help: ArgumentHelp("The first key of the upper half.", valueName: "key")) var at:
@@ -74,7 +78,8 @@ struct ShardCommand: AsyncParsableCommand {
 
     struct Merge: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Replaces a shard and the next in key order with one.")
+            abstract: "Merge a shard with the next one in key order.",
+            examples: ["spinectl shard merge people --shard 2"])
 
         @OptionGroup var options: Options
         @Option(help: ArgumentHelp("The lower of the two.", valueName: "number")) var shard: UInt32
@@ -85,7 +90,8 @@ struct ShardCommand: AsyncParsableCommand {
 
     struct Abort: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Gives up the split or merge in progress.")
+            abstract: "Cancel the split or merge in progress.",
+            examples: ["spinectl shard abort people"])
 
         @OptionGroup var options: Options
 
@@ -94,7 +100,8 @@ struct ShardCommand: AsyncParsableCommand {
 
     struct Set: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Changes the size at which shards split.")
+            abstract: "Set the size at which shards split.",
+            examples: ["spinectl shard set people --split-bytes 4000000000"])
 
         @OptionGroup var options: Options
         @Option(help: "0 to split only on command.") var splitBytes: UInt64

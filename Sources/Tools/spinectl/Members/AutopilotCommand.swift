@@ -5,12 +5,14 @@ import WireProtocol
 /// RPC: `spine.v1.Members`. See docs/operations/membership.md.
 struct AutopilotCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "autopilot", abstract: "Replaces dead voters with standbys of the same zone.",
+        commandName: "autopilot", abstract: "Replace failed voters with standbys automatically.",
+        examples: ["spinectl autopilot enable --dead-after 10m"],
         subcommands: [Status.self, Enable.self, Disable.self], defaultSubcommand: Status.self)
 
     struct Status: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Prints whether autopilot is on, and which standbys could replace each voter."
+            abstract: "Show whether autopilot is on, and which standbys could replace each voter.",
+            examples: ["spinectl autopilot status"]
         )
 
         @OptionGroup var connection: ConnectionOptions
@@ -24,7 +26,9 @@ struct AutopilotCommand: AsyncParsableCommand {
     }
 
     struct Enable: AsyncParsableCommand {
-        static let configuration = CommandConfiguration(abstract: "Turns autopilot on.")
+        static let configuration = CommandConfiguration(
+            abstract: "Replace failed voters with standbys of the same zone.",
+            examples: ["spinectl autopilot enable --dead-after 10m"])
 
         @OptionGroup var connection: ConnectionOptions
         @OptionGroup var output: OutputOptions
@@ -45,7 +49,8 @@ struct AutopilotCommand: AsyncParsableCommand {
 
     struct Disable: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Turns autopilot off. A replacement that has begun continues.")
+            abstract: "Turn autopilot off. A replacement in progress continues.",
+            examples: ["spinectl autopilot disable"])
 
         @OptionGroup var connection: ConnectionOptions
         @OptionGroup var output: OutputOptions

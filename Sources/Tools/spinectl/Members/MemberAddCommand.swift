@@ -5,7 +5,8 @@ import WireProtocol
 /// RPC: `etcdserverpb.Cluster/MemberAdd`. Prints the options with which the new node is to be started.
 struct MemberAddCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "add", abstract: "Adds a member and prints how to start it.")
+        commandName: "add", abstract: "Add a member and print how to start it.",
+        examples: ["spinectl member add n4 --peer-urls https://10.0.1.6:2380 --zone z1"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions

@@ -4,7 +4,8 @@ import SpineClient
 /// Who belongs to the cluster, and how that changes: docs/operations/membership.md.
 struct MemberCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "member", abstract: "Lists, adds, removes, replaces and drains members.",
+        commandName: "member", abstract: "List, add, remove, replace and drain members.",
+        examples: ["spinectl member list"],
         subcommands: [
             MemberListCommand.self, MemberAddCommand.self, MemberRemoveCommand.self,
             MemberUpdateCommand.self, MemberPromoteCommand.self, MemberReplaceCommand.self,
@@ -15,7 +16,8 @@ struct MemberCommand: AsyncParsableCommand {
 /// RPC: `etcdserverpb.Cluster/MemberList`, for the cluster and for each keyspace's group.
 struct MemberListCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "list", abstract: "Prints the members and what each group has them as.")
+        commandName: "list", abstract: "List the members and their roles in each Raft group.",
+        examples: ["spinectl member list"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -31,7 +33,9 @@ struct MemberListCommand: AsyncParsableCommand {
 struct MemberRemoveCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "remove",
-        abstract: "Takes a member out of every group, for good; a running one stops by itself.")
+        abstract: "Remove a member permanently.",
+        discussion: "The member leaves every Raft group. If it is running, it stops by itself.",
+        examples: ["spinectl member remove 8e9e05c52164694d"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -51,7 +55,8 @@ struct MemberRemoveCommand: AsyncParsableCommand {
 /// RPC: `etcdserverpb.Cluster/MemberUpdate`.
 struct MemberUpdateCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "update", abstract: "Says where the other members find this one.")
+        commandName: "update", abstract: "Change a member's peer URLs.",
+        examples: ["spinectl member update 8e9e05c52164694d --peer-urls https://10.0.1.7:2380"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -75,7 +80,8 @@ struct MemberUpdateCommand: AsyncParsableCommand {
 /// RPC: `etcdserverpb.Cluster/MemberPromote`. Returns once the member votes in every group.
 struct MemberPromoteCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "promote", abstract: "Gives a learner that has caught up its vote.")
+        commandName: "promote", abstract: "Promote a learner that has caught up to a voter.",
+        examples: ["spinectl member promote 8e9e05c52164694d"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions

@@ -7,12 +7,13 @@ struct MemberDrainCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "drain",
         abstract:
-            "Moves leadership and load-balanced clients off a member, so that it can be stopped.",
+            "Move leadership and load-balanced clients off a member, so that it can be stopped.",
         discussion: """
             A drained member still votes and serves requests, but its /readyz fails. The drain lasts across \
             restarts, until --undo. It is refused unless the other voters could commit writes by themselves, \
             or if a created keyspace needs a replica there that cannot move. It waits for such replicas to move.
-            """)
+            """,
+        examples: ["spinectl member drain n2", "spinectl member drain n2 --undo"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -32,8 +33,9 @@ struct MemberDrainCommand: AsyncParsableCommand {
 struct ZoneEvacuateCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "evacuate",
-        abstract: "Drains every member of a zone, so that the zone can go down.",
-        discussion: "It is refused unless the other zones could commit writes by themselves.")
+        abstract: "Drain every member of a zone before it goes down.",
+        discussion: "It is refused unless the other zones could commit writes by themselves.",
+        examples: ["spinectl zones evacuate z2 --dry-run"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions

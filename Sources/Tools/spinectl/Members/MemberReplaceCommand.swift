@@ -5,11 +5,12 @@ import WireProtocol
 /// RPC: `spine.v1.Members/Change`. The cluster finishes the replacement by itself.
 struct MemberReplaceCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "replace", abstract: "Replaces a member with a new one, or with a standby.",
+        commandName: "replace", abstract: "Replace a member with a new one or a standby.",
         discussion: """
             Without --peer-urls or --with, the member must be stopped, and the new one takes its name, zone and \
             peer URLs. Otherwise the old voter is removed once its successor votes in every keyspace.
-            """)
+            """,
+        examples: ["spinectl member replace n2 --dry-run", "spinectl member replace n2 --with s2"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions

@@ -4,7 +4,8 @@ import SpineClient
 /// The short way to `spinectl member list`.
 struct MembersCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "members", abstract: "Prints who belongs to the cluster: member list.")
+        commandName: "members", abstract: "List the members; the same as `member list`.",
+        examples: ["spinectl members"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions

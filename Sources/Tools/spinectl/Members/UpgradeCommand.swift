@@ -5,7 +5,8 @@ import SpineClient
 struct UpgradeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "upgrade",
-        abstract: "Shows and controls the cluster level during a rolling upgrade.",
+        abstract: "Control the cluster level in a rolling upgrade.",
+        examples: ["spinectl upgrade status"],
         subcommands: [
             UpgradeStatusCommand.self, UpgradeHoldCommand.self, UpgradeFinalizeCommand.self,
         ],
@@ -42,7 +43,8 @@ struct UpgradeCommand: AsyncParsableCommand {
 struct UpgradeStatusCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "status",
-        abstract: "Prints the cluster level and the highest level that each member supports.")
+        abstract: "Show the cluster level and the highest level that each member supports.",
+        examples: ["spinectl upgrade status"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -58,7 +60,8 @@ struct UpgradeStatusCommand: AsyncParsableCommand {
 struct UpgradeHoldCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "hold",
-        abstract: "Keeps the cluster level from rising, so that members can be rolled back.")
+        abstract: "Hold the cluster level, so that members can be rolled back.",
+        examples: ["spinectl upgrade hold"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -80,8 +83,9 @@ struct UpgradeHoldCommand: AsyncParsableCommand {
 struct UpgradeFinalizeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "finalize",
-        abstract:
-            "Ends a hold and raises the cluster level. No member can be rolled back afterwards."
+        abstract: "End the hold and raise the cluster level.",
+        discussion: "No member can be rolled back afterwards.",
+        examples: ["spinectl upgrade finalize"]
     )
 
     @OptionGroup var connection: ConnectionOptions

@@ -5,7 +5,8 @@ import SpineClient
 struct ZonesCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "zones",
-        abstract: "Prints and changes in how many zones a write must be, and which zone leads.",
+        abstract: "Set zone rules for writes and leaders; drain a zone.",
+        examples: ["spinectl zones show"],
         subcommands: [
             ZonesShowCommand.self, ZonesRequireCommand.self, ZonesPreferCommand.self,
             ZonesOverrideCommand.self, ZonesRestoreCommand.self, ZoneEvacuateCommand.self,
@@ -17,7 +18,9 @@ struct ZonesCommand: AsyncParsableCommand {
 struct ZonesShowCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "show",
-        abstract: "Prints each zone with its members, and whether writes outlive the loss of one.")
+        abstract:
+            "List the zones and their members, and show whether writes survive the loss of one.",
+        examples: ["spinectl zones show"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -33,7 +36,8 @@ struct ZonesShowCommand: AsyncParsableCommand {
 struct ZonesRequireCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "require",
-        abstract: "Says in how many zones a write must be before it is acknowledged.")
+        abstract: "Set how many zones must store a write before it is acknowledged.",
+        examples: ["spinectl zones require 2"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -53,7 +57,8 @@ struct ZonesRequireCommand: AsyncParsableCommand {
 /// RPC: `spine.v1.Zones/Prefer`.
 struct ZonesPreferCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "prefer", abstract: "Has the members of one zone lead while they can.")
+        commandName: "prefer", abstract: "Keep leaders in one zone when possible.",
+        examples: ["spinectl zones prefer z1"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -79,8 +84,9 @@ struct ZonesPreferCommand: AsyncParsableCommand {
 struct ZonesOverrideCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "override",
-        abstract:
-            "For an emergency: writes that wait for a lost zone go on without it, until \"restore\"."
+        abstract: "Let writes commit without waiting for a lost zone.",
+        discussion: "For emergencies. It lasts until `zones restore`.",
+        examples: ["spinectl zones override"]
     )
 
     @OptionGroup var connection: ConnectionOptions
@@ -96,7 +102,8 @@ struct ZonesOverrideCommand: AsyncParsableCommand {
 /// RPC: `spine.v1.Zones/Override`.
 struct ZonesRestoreCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "restore", abstract: "Ends \"override\", once the zones are back.")
+        commandName: "restore", abstract: "End an override once the zones are back.",
+        examples: ["spinectl zones restore"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions

@@ -4,7 +4,8 @@ import SpineClient
 /// RPC: `etcdserverpb.KV/DeleteRange`. Prints how many keys were deleted.
 struct DeleteCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "del", abstract: "Deletes a key, or a range of keys.")
+        commandName: "del", abstract: "Delete a key or a range of keys.",
+        examples: ["spinectl del allergy/9990000018"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions

@@ -4,7 +4,8 @@ import SpineClient
 /// RPC: `etcdserverpb.KV/Range`. Prints the keys found.
 struct GetCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "get", abstract: "Reads a key, or a range of keys.")
+        commandName: "get", abstract: "Read a key or a range of keys.",
+        examples: ["spinectl get allergy/9990000018", "spinectl get allergy/ --prefix --limit 10"])
 
     enum Order: String, ExpressibleByArgument, CaseIterable { case ascend, descend }
     enum Target: String, ExpressibleByArgument, CaseIterable {

@@ -5,7 +5,8 @@ import SpineClient
 struct HistoryCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "history",
-        abstract: "Lists the versions of a record, with their authors and its deletions.")
+        abstract: "List a record's versions, authors and deletions.",
+        examples: ["spinectl history allergy/9990000018 --limit 10"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions

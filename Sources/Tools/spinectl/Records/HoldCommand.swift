@@ -5,7 +5,8 @@ import SpineClient
 /// Keeps a keyspace's past from being let go: docs/client/records.md, "Retention".
 struct HoldCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "hold", abstract: "Keeps the past from a revision on, for a time.",
+        commandName: "hold", abstract: "Protect history from compaction for a time.",
+        examples: ["spinectl hold set archive --for 48h"],
         subcommands: [HoldListCommand.self, HoldSetCommand.self, HoldReleaseCommand.self])
 
     static func print(_ holds: [SpineHold], _ output: OutputOptions) throws {
@@ -32,7 +33,8 @@ struct HoldOutput: Encodable {
 /// RPC: `spine.v1.Records/Retention`.
 struct HoldListCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "list", abstract: "Prints the holds on a keyspace.")
+        commandName: "list", abstract: "List the keyspace's holds.",
+        examples: ["spinectl hold list --keyspace fhir"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -47,7 +49,8 @@ struct HoldListCommand: AsyncParsableCommand {
 /// RPC: `spine.v1.Records/Hold`.
 struct HoldSetCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "set", abstract: "Makes a hold, or moves it and begins its time anew.")
+        commandName: "set", abstract: "Create a hold, or replace its revision and expiry.",
+        examples: ["spinectl hold set archive --for 48h"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -70,7 +73,8 @@ struct HoldSetCommand: AsyncParsableCommand {
 /// RPC: `spine.v1.Records/ReleaseHold`.
 struct HoldReleaseCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "release", abstract: "Ends a hold.")
+        commandName: "release", abstract: "Release a hold before it expires.",
+        examples: ["spinectl hold release archive"])
 
     @OptionGroup var connection: ConnectionOptions
     @Argument(help: "Its name.")

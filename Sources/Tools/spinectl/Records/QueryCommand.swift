@@ -5,11 +5,12 @@ import SpineClient
 /// RPC: `spine.v1.Records/Query`, page by page. Prints the records found, all of one revision.
 struct QueryCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "query", abstract: "Finds records by their index terms.",
+        commandName: "query", abstract: "Find records by their index terms.",
         discussion: """
             Each TERM is NAME=VALUE, NAME^=PREFIX, NAME>=VALUE or NAME<VALUE; a record must satisfy \
             all. Put the one first that fewest records satisfy.
-            """)
+            """,
+        examples: ["spinectl query --keyspace fhir Patient.family=smith"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions

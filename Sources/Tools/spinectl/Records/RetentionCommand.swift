@@ -6,7 +6,8 @@ import SpineClient
 struct RetentionCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "retention",
-        abstract: "Prints and changes what a keyspace keeps of replaced and deleted versions.",
+        abstract: "Show or set how much history a keyspace keeps.",
+        examples: ["spinectl retention show --keyspace fhir"],
         subcommands: [RetentionShowCommand.self, RetentionSetCommand.self],
         defaultSubcommand: RetentionShowCommand.self)
 }
@@ -14,7 +15,8 @@ struct RetentionCommand: AsyncParsableCommand {
 struct RetentionShowCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "show",
-        abstract: "Prints what is kept, from which revision on, and who holds it.")
+        abstract: "Show the policy, the oldest revision and the holds.",
+        examples: ["spinectl retention show --keyspace fhir"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
@@ -58,7 +60,9 @@ struct RetentionShowCommand: AsyncParsableCommand {
 struct RetentionSetCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "set",
-        abstract: "Changes what is kept; what is not may be gone at once, and for ever.")
+        abstract: "Set how much history the keyspace keeps.",
+        discussion: "Versions outside the new policy may be erased at once, and permanently.",
+        examples: ["spinectl retention set --age 30d"])
 
     @OptionGroup var connection: ConnectionOptions
     @Flag(help: "Keep everything.")

@@ -7,16 +7,18 @@ import SpineClient
 struct TxnCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "txn",
-        abstract: "Runs a transaction that it reads from standard input.",
+        abstract: "Run a transaction from standard input.",
         discussion: """
-            Three blocks, parted by empty lines:
+            The input has three blocks, separated by empty lines: the conditions, the operations \
+            to run if all hold, and the operations to run otherwise.
 
               mod("key") > "0"          also: value, create, ver; =, !=, <, >
 
               put key "some value"      also: get KEY [END], del KEY [END]
 
               get key
-            """)
+            """,
+        examples: ["spinectl txn < transaction.txt"])
 
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
