@@ -1,6 +1,7 @@
-"""Runs the README's first session, and checks the links and paths that docs and code refer to."""
+"""Runs the README's first session, and checks the generated pages and the links and paths of docs and code."""
 
 import argparse
+import difflib
 import os
 import re
 import shlex
@@ -8,6 +9,8 @@ import subprocess
 import sys
 import tempfile
 from pathlib import Path
+
+import reference
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "Cluster"))
@@ -63,6 +66,14 @@ def check_links(checks):
     checks.expect("the files that docs and code name exist", not missing, "\n".join(missing))
 
 
+def check_generated(checks, binaries):
+    with checks.check("the CLI and gRPC references are up to date"):
+        changes = [line for page, text in reference.pages(binaries).items()
+                   for line in difflib.unified_diff(page.read_text().splitlines(), text.splitlines(),
+                                                    str(page.relative_to(ROOT)), "generated", n=0, lineterm="")]
+        assert not changes, "\n".join([*changes[:40], f"To regenerate them, run: {reference.COMMAND} {binaries}"])
+
+
 def session_script(binaries):
     """The section's shell blocks. A comment `# prints TEXT` becomes a check of that command's output."""
     section = (ROOT / "README.md").read_text().split("\n## A first session\n")[1].split("\n## ")[0]
@@ -93,6 +104,7 @@ def main():
     options = parser.parse_args()
     checks = Checks("docs_test")
     check_links(checks)
+    check_generated(checks, options.bin.absolute())
     check_session(checks, options.bin.absolute())
     checks.finish()
 
