@@ -100,6 +100,7 @@ shards           full  first   Tests/Keyspaces/shards_test.py
 outages          full  second  Tests/Keyspaces/outages_test.py
 replica-restarts full  second  Tests/Keyspaces/restarts_test.py
 damage           full  second  Tests/Recovery/damage_test.py
+tutorial         full  second  Tests/Docs/tutorial_test.py
 recovery-runbook full  second  Tests/Recovery/runbook_test.py
 move-zone-loss   full  first   Tests/Keyspaces/zone_loss_test.py
 replica-space    full  second  Tests/Keyspaces/space_test.py

@@ -74,28 +74,47 @@ def check_generated(checks, binaries):
         assert not changes, "\n".join([*changes[:40], f"To regenerate them, run: {reference.COMMAND} {binaries}"])
 
 
-def session_script(binaries):
-    """The section's shell blocks. A comment `# prints TEXT` becomes a check of that command's output."""
-    section = (ROOT / "README.md").read_text().split("\n## A first session\n")[1].split("\n## ")[0]
-    script = "".join(re.findall(r"(?ms)^```sh\n(.*?)^```", section))
+def shell_script(markdown, binaries):
+    """The shell blocks as a script, and the number of expectations in it.
+
+    A comment `# prints TEXT` becomes a check of that command's output. `# fails with TEXT` also requires a failure.
+    """
+    def expectation(found):
+        command = found[1] if found[2] == "prints" else f"{{ ! {found[1]}; }} 2>&1"
+        return f"{command} | tee -a /dev/stderr | grep -cF {shlex.quote(found[3])}"
+
+    script = "".join(re.findall(r"(?ms)^```sh\n(.*?)^```", markdown))
     script = script.replace("$PWD/.build/release", shlex.quote(str(binaries)))
-    return re.subn(r"(?m)^(.*?) +# prints (.*)$",
-                   lambda found: f"{found[1]} | tee -a /dev/stderr | grep -cF {shlex.quote(found[2])}", script)
+    return re.subn(r"(?m)^(.*?) +# (prints|fails with) (.*)$", expectation, script)
 
 
-def check_session(checks, binaries):
-    name = "the README's first session runs and prints what it says"
+def session_script(binaries):
+    section = (ROOT / "README.md").read_text().split("\n## A first session\n")[1].split("\n## ")[0]
+    return shell_script(section, binaries)
+
+
+def check_script(checks, name, script, **variables):
+    """Runs a script in the repository's root, with a network and a temporary directory of its own."""
     if subprocess.run([*ISOLATED, "true"], capture_output=True, check=False).returncode:
         checks.skip(name, "needs permission to create namespaces")
         return
     with checks.check(name), tempfile.TemporaryDirectory() as folder:
-        script, expectations = session_script(binaries)
-        assert expectations >= 3, script
-        run = subprocess.run(
-            [*ISOLATED, "bash", "-euxo", "pipefail", "-c", script], cwd=ROOT, stdin=subprocess.DEVNULL,
-            env={**os.environ, "TMPDIR": folder, "SPINE_CONFIGURATION": binaries.name}, text=True,
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=SESSION_SECONDS, check=False)
+        try:
+            run = subprocess.run(
+                [*ISOLATED, "bash", "-euxo", "pipefail", "-c", script], cwd=ROOT, stdin=subprocess.DEVNULL,
+                env={**os.environ, "TMPDIR": folder, **variables}, text=True,
+                stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=SESSION_SECONDS, check=False)
+        except subprocess.TimeoutExpired as error:
+            output = (error.stdout or b"").decode(errors="replace")
+            raise AssertionError(f"{output[-3000:]}\nstill running after {SESSION_SECONDS} s") from None
         assert run.returncode == 0, run.stdout[-3000:]
+
+
+def check_session(checks, binaries):
+    script, expectations = session_script(binaries)
+    assert expectations >= 3, script
+    check_script(checks, "the README's first session runs and prints what it says", script,
+                 SPINE_CONFIGURATION=binaries.name)
 
 
 def main():

@@ -23,7 +23,7 @@ MACHINE_DEPENDENT = {"--cache-bytes", "--request-memory-bytes"}
 CLI_INTRODUCTION = f"""# Command line
 
 The commands of `spinectl`, and the flags of [`spined`](#spined). Each command also takes `--help` and `--version`. The
-[gRPC reference](grpc.md) lists the calls behind them.
+[tutorial](../tutorial.md) shows them in use, and the [gRPC reference](grpc.md) lists the calls behind them.
 
 `{COMMAND} .build/debug` generates this page from the programs' help."""
 

@@ -22,6 +22,16 @@ struct ClientGuide: AsyncParsableCommand {
     @Flag(help: "The server has records: it is not etcd.")
     var records = false
 
+    /// Under the name `allergies` this program is the example package of that name, whose source is linked into
+    /// this folder. The tutorial's test can then run it without a second build of the client.
+    static func main() async {
+        if CommandLine.arguments[0].split(separator: "/").last == "allergies" {
+            await Allergies.main()
+        } else {
+            await main(nil)
+        }
+    }
+
     func run() async throws {
         let endpoints = endpoints.split(separator: ",").map(String.init)
         let metrics = TestMetrics()

@@ -7,7 +7,6 @@ struct Allergy: Codable {
 }
 
 /// Records an allergy, then prints all allergies of that patient.
-@main
 struct Allergies {
     static func main() async {
         let arguments = Array(CommandLine.arguments.dropFirst())
@@ -17,6 +16,9 @@ struct Allergies {
         do {
             var settings = SpineClient.Settings()
             settings.credentials = try .fromEnvironment()
+            if let path = ProcessInfo.processInfo.environment["SPINE_CA_FILE"] {
+                settings.security = SpineClient.Security(authorities: path)
+            }
             let client = try SpineClient(
                 endpoints: arguments[0].split(separator: ",").map(String.init), settings: settings)
 

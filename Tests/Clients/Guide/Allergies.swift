@@ -1,0 +1,1 @@
+../../../docs/examples/allergies/Sources/allergies/Allergies.swift
