@@ -312,8 +312,8 @@ let package = Package(
                 "FHIRCore", "FHIRPatch", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
                 "FHIRTerminology", "FHIRValidation", "FHIRXML", "Gzip", "JSON", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "Threading", "TransportSecurity",
-                "RPC", "WireProtocol", hummingbird, lifecycle, nioCore, nioHTTP1, nioPosix, log,
-                protobuf,
+                "RPC", "WireProtocol", httpClient, hummingbird, lifecycle, nioCore, nioHTTP1,
+                log, protobuf,
             ],
             swiftSettings: strict),
 

@@ -79,7 +79,7 @@ def wait_for_delivery(receiver, name):
     processes.wait_until(f"delivery of {name}", lambda: name in receiver.accepted(), SECONDS)
 
 
-def check_delivery(checks, server, receivers):
+def check_delivery(checks, server, receivers, ca_file, other_ca):
     good, slow, failing = receivers["good"], receivers["slow"], receivers["failing"]
     names = [f"a{i}" for i in range(20)]
     with checks.check("a port that is not allowed is rejected"):
@@ -114,6 +114,9 @@ def check_delivery(checks, server, receivers):
         for name in ("untrusted", "misnamed"):
             error = wait_for_status(server, name, "error")["error"]
             assert "certificate" in error and not receivers[name].requests, error
+    with checks.check("a CA that is added to the file is trusted without a restart"):
+        ca_file.write_text(ca_file.read_text() + other_ca.read_text())
+        wait_for_delivery(receivers["untrusted"], names[-1])
     for name in receivers:
         server.request("DELETE", f"Subscription/{name}")
 
@@ -157,20 +160,22 @@ def main():
     with processes.scratch() as scratch:
         folder = Path(scratch)
         authority, other = Authority(folder / "trusted"), Receiver()
+        second = Authority(folder / "untrusted", "second-ca")
         receivers = {
             "good": Receiver(), "slow": Receiver(), "failing": Receiver(status=500),
             "redirect": Receiver(status=307, headers={"Location": other.url}),
             "verbose": Receiver(headers={f"X-{i}": "x" * 4000 for i in range(18)}),
             "trusted": Receiver(authority.issue("hook")),
             "misnamed": Receiver(authority.issue("misnamed", "subjectAltName=DNS:hooks.example")),
-            "untrusted": Receiver(Authority(folder / "untrusted").issue("hook"))}
+            "untrusted": Receiver(second.issue("hook"))}
         cluster = LocalCluster(folder / "cluster", binaries / "spined", flags=[
             "--fhir-subscription-hosts", ",".join(r.address for r in receivers.values()),
             "--fhir-subscription-trusted-ca-file", authority.certificate])
         cluster.start()
         cluster.wait_serving()
         server = fhir.Server(cluster.nodes[0].fhir)
-        check_delivery(checks, server, {**receivers, "other": other})
+        check_delivery(checks, server, {**receivers, "other": other},
+                       Path(authority.certificate), Path(second.certificate))
         server.close()
         check_failover(checks, cluster, receivers["good"])
         with checks.check("the nodes stop on SIGTERM"):

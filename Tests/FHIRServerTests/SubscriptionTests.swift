@@ -158,6 +158,15 @@ private func withHooks(_ test: @Sendable (FHIRClient) async throws -> Void) asyn
         }
     }
 
+    @Test(arguments: [
+        ("HTTPS://One.Example?k=v", "https://one.example:443/?k=v"),
+        ("http://one.example/@two.example/", "http://one.example:80/@two.example/"),
+        ("http://[::1]:81/{a}?b=c|d%20e&f=%", "http://[::1]:81/%7Ba%7D?b=c%7Cd%20e&f=%25"),
+    ])
+    func theClientGetsAValidURLWithTheCheckedHostAndPort(given: String, expected: String) {
+        #expect(Endpoint(given)?.url == expected)
+    }
+
     @Test func aSubscriptionThatCannotBeServedIsRejected() async throws {
         var cases: [(JSONValue, String)] = [
             (subscription(channel: ["type": "email"]), "only rest-hook"),

@@ -39,6 +39,12 @@ package final class ClientSecurity: Sendable {
     /// When the first CA of the CA file expires, in seconds since 1970; nil without a CA file.
     package var authorityExpiry: Int? { checker.trust?.current.authorities.expiry }
 
+    /// The settings for an HTTP client library's next request, with the CAs now in force.
+    package var configuration: TLSConfiguration {
+        precondition(!checker.isNeeded, "allowed names and CRLs need makeHandler")
+        return contexts.currentConfiguration()
+    }
+
     /// The first handler of a connection to this host.
     package func makeHandler(host: String, expecting expectation: Expectation? = nil) throws
         -> any ChannelHandler

@@ -56,6 +56,19 @@ final class TLSContextCache: Sendable {
         }
     }
 
+    /// For a library that builds its own contexts and caches them by configuration. CAs outside their
+    /// validity period are left out: certificates compare equal with and without trust settings, so the
+    /// library would otherwise go on trusting an expired intermediate CA.
+    func currentConfiguration() -> TLSConfiguration {
+        let now = time(nil)
+        var current = configuration
+        if case .certificates(let roots)? = store?.current.authorities.trustRoots(at: now).roots {
+            current.trustRoots = .certificates(
+                roots.filter { $0.notValidBefore <= now && now <= $0.notValidAfter })
+        }
+        return current
+    }
+
     private static func build(
         _ base: TLSConfiguration, _ trust: TrustStore.Trust?, now: Int
     ) throws(TransportSecurityError) -> Built {

@@ -45,7 +45,7 @@ package struct Endpoint: Hashable, Sendable {
     /// Empty, or with its `?`.
     private let query: String
 
-    init?(_ url: String) {
+    package init?(_ url: String) {
         guard url.utf8.count <= Self.bytesMax,
             url.utf8.allSatisfy({ (0x21...0x7E).contains($0) && !"#\\".utf8.contains($0) }),
             let scheme = ["http://", "https://"].first(where: url.lowercased().hasPrefix)
@@ -62,6 +62,16 @@ package struct Endpoint: Hashable, Sendable {
 
     /// The path and query of a request line.
     package var target: String { (path.isEmpty ? "/" : path) + query }
+
+    /// For the HTTP client. Characters that RFC 3986 forbids are percent-encoded here, because Foundation would
+    /// also encode the `%` of each valid escape beside them.
+    package var url: String {
+        let escaped = target.replacing(#/["<>\[\]^`{|}]|%(?![0-9A-Fa-f]{2})/#) { match in
+            match.output.utf8.map { "%" + String($0, radix: 16, uppercase: true) }.joined()
+        }
+        let name = host.contains(":") ? "[\(host.replacing("%", with: "%25"))]" : host
+        return "\(isSecure ? "https" : "http")://\(name):\(port)\(escaped)"
+    }
 
     func appending(_ segments: String) -> Endpoint {
         var longer = self
