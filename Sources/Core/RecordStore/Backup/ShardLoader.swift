@@ -126,12 +126,7 @@ package final class ShardLoader {
         progress: (UInt64) -> Void, emit: (Bytes, Bytes) throws -> Void
     ) throws -> RestoreProgress {
         if let fault = point.fault ?? point.jumpFault { throw RecordStoreError.inconsistent(fault) }
-        var restore = RestoreState(
-            progress: RestoreProgress(
-                phase: .verified, restoreID: restoreID, nextSequence: 0, rowCount: 0,
-                digest: LogicalDigest()),
-            revision: point.revision, compactRevision: point.compactRevision,
-            historyFloor: point.historyFloor)
+        var restore = RestoreState(restoreID, to: point)
         let leases = Set(metadata.leases.map(\.id))
         let scan = try RowScan(layout, TableView(view: try view(), pending: nil))
         var undigested = ByteWriter()
@@ -156,12 +151,9 @@ package final class ShardLoader {
 
         var state = AppliedState(keyspace: layout.keyspace)
         (state.appliedIndex, state.appliedTerm) = (LogIndex(1), Self.term)
-        (state.revision, state.compactRevision) = (point.revision, point.compactRevision)
-        state.historyFloor = point.historyFloor ?? state.impliedHistoryFloor
+        state.finish(&restore)
         state.skippedRevisions = point.skippedRevisions
-        state.newestTimestamp = restore.newestTimestamp
         state.digest.add(restore.progress.digest.bytes)
-        state.restore = restore
         for (key, value) in layout.rows(of: metadata, in: state) { try emit(key, value) }
         try emit(KeyLayout.applied(layout.group), state.encode(group: layout.group))
         // With the mark, the log starts after index 1, so a member without this state gets a group snapshot.
@@ -175,14 +167,10 @@ package final class ShardLoader {
         _ leases: Set<LeaseID>, _ emit: (Bytes, Bytes) throws -> Void
     ) throws {
         let previous = last.flatMap { $0.version > 0 && $0.key == version.key ? $0 : nil }
-        var record: Record?
-        if case .put(let put) = version.kind { record = put }
-        let change = StoredChange(
-            isDeletion: record == nil, previousRevision: previous?.modRevision ?? .none,
-            previousSubRevision: previous?.subRevision ?? 0, key: version.key)
-        let row = layout.revisions(version.modRevision, version.subRevision)
-        try emit(row, change.encode(under: row))
-        guard isCurrent, let record else { return }
+            .map { VersionPosition(revision: $0.modRevision, subRevision: $0.subRevision) }
+        let change = layout.change(version, over: previous)
+        try emit(change.row, change.value)
+        guard isCurrent, let record = version.record else { return }
         for term in record.terms {
             try emit(layout.index(term, record.key), StoredIndexEntry.value)
         }

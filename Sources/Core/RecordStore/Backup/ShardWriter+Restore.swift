@@ -31,15 +31,11 @@ extension ShardWriter {
             revision: revision, compactRevision: compactRevision, historyFloor: historyFloor)
         if let fault = point.fault { throw .mismatch(fault) }
         try wipeRecords(keepsLeases: keepsLeases)
-        let progress = RestoreProgress(
-            phase: .loading, restoreID: restoreID, nextSequence: 0, rowCount: 0,
-            digest: LogicalDigest())
-        state.restore = RestoreState(
-            progress: progress, revision: revision, compactRevision: compactRevision,
-            historyFloor: historyFloor)
+        let restore = RestoreState(restoreID, to: point)
+        state.restore = restore
         note(Effect.restoreBegin, revision.rawValue, compactRevision.rawValue)
         if let historyFloor { note(Effect.historyFloor, historyFloor.rawValue) }
-        return progress
+        return restore.progress
     }
 
     /// A shard at its first revision may hold leases, without keys, and sessions.
@@ -132,12 +128,7 @@ extension ShardWriter {
         guard stored.changes == rowCount else {
             throw .mismatch("\(rowCount) rows share \(stored.changes) revisions")
         }
-        restore.progress.phase = .verified
-        state.restore = restore
-        state.revision = restore.revision
-        state.compactRevision = restore.compactRevision
-        state.historyFloor = restore.historyFloor ?? state.impliedHistoryFloor
-        state.newestTimestamp = max(state.newestTimestamp, restore.newestTimestamp)
+        state.finish(&restore)
         note(Effect.restoreFinish, restore.revision.rawValue)
         return restore.progress
     }
@@ -180,9 +171,7 @@ extension ShardWriter {
         var digest = LogicalDigest()
         let scan = try RowScan(layout, tables)
         while let row = try scan.next() {
-            var writer = ByteWriter(reserving: row.fields.count + row.key.count + 8)
-            VersionRow.encode(key: row.key, fields: row.fields, into: &writer)
-            digest.add(row: writer.bytes)
+            _ = digest.add(row)
             rows += 1
         }
         var changes: UInt64 = 0
@@ -200,7 +189,28 @@ extension ShardWriter {
     }
 }
 
+extension AppliedState {
+    /// Marks a restore whose rows have been checked as verified, and moves to its recovery point.
+    mutating func finish(_ verified: inout RestoreState) {
+        verified.progress.phase = .verified
+        restore = verified
+        (revision, compactRevision) = (verified.revision, verified.compactRevision)
+        historyFloor = verified.historyFloor ?? impliedHistoryFloor
+        newestTimestamp = max(newestTimestamp, verified.newestTimestamp)
+    }
+}
+
 extension RestoreState {
+    /// A restore that has no rows yet.
+    init(_ restoreID: String, to point: RestoreCommand.Point) {
+        self.init(
+            progress: RestoreProgress(
+                phase: .loading, restoreID: restoreID, nextSequence: 0, rowCount: 0,
+                digest: LogicalDigest()),
+            revision: point.revision, compactRevision: point.compactRevision,
+            historyFloor: point.historyFloor)
+    }
+
     /// Why the row cannot follow the one taken last, nil where it can.
     func fault(in row: RecordVersion, skipped: SkippedRevisions) -> String? {
         if let fault = fault(in: row) { return fault }
@@ -260,14 +270,10 @@ extension RestoreState {
 
     /// The caller adds the row to the digest.
     mutating func take(_ row: RecordVersion) {
-        var position = Position(
+        last = Position(
             key: row.key, modRevision: row.modRevision, subRevision: row.subRevision,
-            timestamp: row.timestamp, createRevision: .none, version: 0)
-        if case .put(let record) = row.kind {
-            position.createRevision = record.createRevision
-            position.version = record.version
-        }
-        last = position
+            timestamp: row.timestamp, createRevision: row.record?.createRevision ?? .none,
+            version: row.record?.version ?? 0)
         newestTimestamp = max(newestTimestamp, row.timestamp)
         progress.rowCount += 1
     }

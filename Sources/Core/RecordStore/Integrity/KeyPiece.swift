@@ -99,7 +99,7 @@ extension RecordReader {
 
 extension LogicalDigest {
     /// - Returns: bytes of the row.
-    fileprivate mutating func add(_ row: RowScan.Row) -> Int {
+    mutating func add(_ row: RowScan.Row) -> Int {
         var encoded = ByteWriter(reserving: row.key.count + row.fields.count + 8)
         VersionRow.encode(key: row.key, fields: row.fields, into: &encoded)
         add(row: encoded.bytes)

@@ -118,6 +118,9 @@ extension RecordVersion {
         VersionPosition(revision: modRevision, subRevision: subRevision)
     }
 
+    /// nil for a deletion.
+    var record: Record? { if case .put(let record) = kind { record } else { nil } }
+
     func only(_ parts: RecordParts) -> RecordVersion {
         guard parts != .everything, case .put(let record) = kind else { return self }
         var version = self

@@ -48,9 +48,7 @@ struct ShardView {
     func historic(
         _ key: Bytes, at past: Revision, _ floor: TableFloor
     ) throws(RecordStoreError) -> Record? {
-        guard let version = try superseded(key, atOrBelow: past, .max, floor) else { return nil }
-        guard case .put(let record) = version.kind else { return nil }
-        return record
+        try superseded(key, atOrBelow: past, .max, floor)?.record
     }
 
     /// The newest superseded version or deletion that is not above the given place.
@@ -69,9 +67,7 @@ struct ShardView {
     ) throws(RecordStoreError) -> Record? {
         let row = layout.history(key, place.revision, place.subRevision)
         guard let raw = try tables.value(for: row) else { return nil }
-        guard case .put(let record) = try StoredVersion.decode(raw, key: key, in: .history).kind
-        else { return nil }
-        return record
+        return try StoredVersion.decode(raw, key: key, in: .history).record
     }
 
     private func decodePut(_ raw: Bytes, key: Bytes) throws(RecordStoreError) -> Record {

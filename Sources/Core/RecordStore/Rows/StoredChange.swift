@@ -74,3 +74,16 @@ struct StoredChange: Hashable, Sendable {
         try reader.expectEnd()
     }
 }
+
+extension KeyLayout {
+    /// A version's row of `revisions`. `previous` is the live version that it replaces, if any.
+    func change(_ version: RecordVersion, over previous: VersionPosition?) -> (
+        row: Bytes, value: Bytes
+    ) {
+        let change = StoredChange(
+            isDeletion: version.kind == .deletion, previousRevision: previous?.revision ?? .none,
+            previousSubRevision: previous?.subRevision ?? 0, key: version.key)
+        let row = revisions(version.modRevision, version.subRevision)
+        return (row, change.encode(under: row))
+    }
+}

@@ -42,7 +42,6 @@ extension ShardWriter {
         let stored = StoredVersion.encode(version)
         let row = previous?.key ?? layout.current(key)
         var terms: [IndexTerm] = []
-        var isDeletion = false
         switch version.kind {
         case .put(let record):
             pending.put(row, stored)
@@ -51,7 +50,6 @@ extension ShardWriter {
             }
             terms = record.terms
         case .deletion:
-            isDeletion = true
             pending.delete(row)
             if previous != nil {
                 pending.note(KeyChange(row: row, index: state.appliedIndex, difference: -1))
@@ -59,12 +57,8 @@ extension ShardWriter {
             pending.put(layout.history(key, version.modRevision, version.subRevision), stored)
         }
         index(key, from: previous?.record.terms ?? [], to: terms)
-        let change = StoredChange(
-            isDeletion: isDeletion,
-            previousRevision: previous?.record.modRevision ?? .none,
-            previousSubRevision: previous?.subRevision ?? 0, key: key)
-        let changeRow = layout.revisions(version.modRevision, version.subRevision)
-        pending.put(changeRow, change.encode(under: changeRow))
+        let change = layout.change(version, over: previous?.position)
+        pending.put(change.row, change.value)
 
         changes?.events.append(WatchEvent(version, previous: previous?.record))
         state.digest.add(Effect.version)

@@ -60,8 +60,7 @@ extension ShardWriter {
         throws(RecordReadFailure)
     {
         install(version, over: previous)
-        var record: Record?
-        if case .put(let put) = version.kind { record = put }
+        let record = version.record
         let lease = record?.lease ?? 0
         moveKey(version.key, from: previous?.record.lease ?? 0, to: lease, names: lease != 0)
         try reading { () throws(RecordStoreError) in

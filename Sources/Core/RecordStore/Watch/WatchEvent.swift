@@ -29,11 +29,9 @@ package final class WatchEvent: Sendable {
     }
 
     convenience init(_ version: RecordVersion, previous: Record?) {
-        var record: Record?
-        if case .put(let put) = version.kind { record = put }
         self.init(
             key: version.key, revision: version.modRevision, subRevision: version.subRevision,
-            record: record, previous: previous, isExpunge: version.isExpunge)
+            record: version.record, previous: previous, isExpunge: version.isExpunge)
     }
 
     package var isDeletion: Bool { record == nil }
