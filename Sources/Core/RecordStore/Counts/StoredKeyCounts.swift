@@ -18,10 +18,16 @@ struct StoredKeyCounts: Hashable, Sendable {
         let row = KeyLayout.keyCounts(group)
         let raw = try storage { () throws(StorageError) in try view.value(for: row) }
         guard let raw else { return nil }
-        do {
-            return try StoredKeyCounts(raw, row)
-        } catch {
-            throw .corruptRow(table: "removal", error)
+        return try SealedRow.decode(raw, version: formatVersion, under: row, table: "removal") {
+            reader throws(DecodingFailure) in
+            let revision = Revision(Int64(bitPattern: try reader.readVarint("revision")))
+            var parts: [KeyCounts.Part] = []
+            while reader.remaining > 0 {
+                let lower = Bytes(try reader.readLengthPrefixed("part.lower"))
+                let count = try reader.readCount("part.count")
+                parts.append(KeyCounts.Part(lower: lower, count: count > 0 ? count - 1 : nil))
+            }
+            return StoredKeyCounts(revision: revision, parts: parts)
         }
     }
 
@@ -35,22 +41,6 @@ struct StoredKeyCounts: Hashable, Sendable {
             writer.writeVarint(part.count.map { UInt64($0) + 1 } ?? 0)
         }
         return writer.seal(under: KeyLayout.keyCounts(group))
-    }
-}
-
-extension StoredKeyCounts {
-    fileprivate init(_ raw: Bytes, _ row: Bytes) throws(DecodingFailure) {
-        var reader = try ByteReader(sealed: raw, under: row)
-        let version = try reader.read(UInt8.self, "version")
-        guard version == Self.formatVersion else { throw .unsupportedVersion(UInt64(version)) }
-        let revision = Revision(Int64(bitPattern: try reader.readVarint("revision")))
-        var parts: [KeyCounts.Part] = []
-        while reader.remaining > 0 {
-            let lower = Bytes(try reader.readLengthPrefixed("part.lower"))
-            let count = try reader.readCount("part.count")
-            parts.append(KeyCounts.Part(lower: lower, count: count > 0 ? count - 1 : nil))
-        }
-        self.init(revision: revision, parts: parts)
     }
 }
 

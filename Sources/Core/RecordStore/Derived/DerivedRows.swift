@@ -62,16 +62,7 @@ enum DerivedValue {
         _ value: Bytes, under row: Bytes,
         _ fields: (inout ByteReader) throws(DecodingFailure) -> Value
     ) throws(RecordStoreError) -> Value {
-        do throws(DecodingFailure) {
-            var reader = try ByteReader(sealed: value, under: row)
-            let version = try reader.read(UInt8.self, "version")
-            guard version == formatVersion else { throw .unsupportedVersion(UInt64(version)) }
-            let decoded = try fields(&reader)
-            try reader.expectEnd()
-            return decoded
-        } catch {
-            throw .corruptRow(table: "derived", error)
-        }
+        try SealedRow.decode(value, version: formatVersion, under: row, table: "derived", fields)
     }
 }
 

@@ -18,28 +18,17 @@ enum StoredLease {
     static func decode(
         _ raw: Bytes, id: LeaseID, under row: Bytes
     ) throws(RecordStoreError) -> Lease {
-        do {
-            return try decoded(raw, id, row)
-        } catch {
-            throw .corruptRow(table: "leases", error)
+        try SealedRow.decode(raw, version: formatVersion, under: row, table: "leases") {
+            reader throws(DecodingFailure) in
+            let seconds = Int64(bitPattern: try reader.readVarint("seconds"))
+            let generation = LogIndex(try reader.readVarint("generation"))
+            let remaining = Int64(bitPattern: try reader.readVarint("remainingSeconds"))
+            guard 1...Lease.secondsMax ~= seconds, 0...seconds ~= remaining else {
+                throw .invalid(field: "seconds", offset: 1)
+            }
+            return Lease(
+                id: id, seconds: seconds, generation: generation, remainingSeconds: remaining)
         }
-    }
-
-    private static func decoded(
-        _ raw: Bytes, _ id: LeaseID, _ row: Bytes
-    ) throws(DecodingFailure) -> Lease {
-        var reader = try ByteReader(sealed: raw, under: row)
-        let version = try reader.read(UInt8.self, "version")
-        guard version == formatVersion else { throw .unsupportedVersion(UInt64(version)) }
-        let seconds = Int64(bitPattern: try reader.readVarint("seconds"))
-        let generation = LogIndex(try reader.readVarint("generation"))
-        let remaining = Int64(bitPattern: try reader.readVarint("remainingSeconds"))
-        guard 1...Lease.secondsMax ~= seconds, 0...seconds ~= remaining else {
-            throw .invalid(field: "seconds", offset: 1)
-        }
-        try reader.expectEnd()
-        return Lease(
-            id: id, seconds: seconds, generation: generation, remainingSeconds: remaining)
     }
 }
 

@@ -30,10 +30,16 @@ struct RemovalState: Hashable, Sendable {
         let row = KeyLayout.removal(group)
         let raw = try storage { () throws(StorageError) in try view.value(for: row) }
         guard let raw else { return RemovalState() }
-        do {
-            return try RemovalState(raw, row)
-        } catch {
-            throw .corruptRow(table: "removal", error)
+        return try SealedRow.decode(raw, version: formatVersion, under: row, table: "removal") {
+            reader throws(DecodingFailure) in
+            let through = Revision(Int64(bitPattern: try reader.readVarint("through")))
+            let revision = Revision(Int64(bitPattern: try reader.readVarint("place.revision")))
+            let at = reader.offset
+            guard let sub = UInt32(exactly: try reader.readVarint("place.subRevision")) else {
+                throw .invalid(field: "place.subRevision", offset: at)
+            }
+            return RemovalState(
+                through: through, place: Place(revision: revision, subRevision: sub))
         }
     }
 
@@ -45,22 +51,6 @@ struct RemovalState: Hashable, Sendable {
         writer.writeVarint(UInt64(place.subRevision))
         return writer.seal(under: KeyLayout.removal(group))
     }
-
-    private init(_ raw: Bytes, _ row: Bytes) throws(DecodingFailure) {
-        var reader = try ByteReader(sealed: raw, under: row)
-        let version = try reader.read(UInt8.self, "version")
-        guard version == Self.formatVersion else { throw .unsupportedVersion(UInt64(version)) }
-        through = Revision(Int64(bitPattern: try reader.readVarint("through")))
-        let revision = Revision(Int64(bitPattern: try reader.readVarint("place.revision")))
-        let at = reader.offset
-        guard let sub = UInt32(exactly: try reader.readVarint("place.subRevision")) else {
-            throw .invalid(field: "place.subRevision", offset: at)
-        }
-        place = Place(revision: revision, subRevision: sub)
-        try reader.expectEnd()
-    }
-
-    init() {}
 }
 
 /// What one step of removal does at most, so that it holds up nothing: etcd's

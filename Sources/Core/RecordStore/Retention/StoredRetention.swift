@@ -14,13 +14,9 @@ enum StoredRetention {
     }
 
     static func decode(_ raw: Bytes, under row: Bytes) throws(RecordStoreError) -> Retention {
-        do throws(DecodingFailure) {
-            var reader = try begin(raw, row)
-            let retention = try Retention(decoding: &reader)
-            try reader.expectEnd()
-            return retention
-        } catch {
-            throw .corruptRow(table: "policy", error)
+        try SealedRow.decode(raw, version: formatVersion, under: row, table: "policy") {
+            reader throws(DecodingFailure) in
+            try Retention(decoding: &reader)
         }
     }
 
@@ -35,23 +31,15 @@ enum StoredRetention {
     static func decodeHold(
         _ raw: Bytes, under row: Bytes
     ) throws(RecordStoreError) -> RetentionHold {
-        do throws(DecodingFailure) {
-            var reader = try begin(raw, row)
+        let (revision, expiry) = try SealedRow.decode(
+            raw, version: formatVersion, under: row, table: "holds"
+        ) {
+            reader throws(DecodingFailure) in
             let revision = Revision(Int64(bitPattern: try reader.readVarint("revision")))
-            let expiry = try reader.readVarint("expiry")
-            try reader.expectEnd()
-            return RetentionHold(
-                name: Bytes(row[KeyLayout.prefixBytes...]), revision: revision, expiry: expiry)
-        } catch {
-            throw .corruptRow(table: "holds", error)
+            return (revision, try reader.readVarint("expiry"))
         }
-    }
-
-    private static func begin(_ raw: Bytes, _ row: Bytes) throws(DecodingFailure) -> ByteReader {
-        var reader = try ByteReader(sealed: raw, under: row)
-        let version = try reader.read(UInt8.self, "version")
-        guard version == formatVersion else { throw .unsupportedVersion(UInt64(version)) }
-        return reader
+        return RetentionHold(
+            name: Bytes(row[KeyLayout.prefixBytes...]), revision: revision, expiry: expiry)
     }
 }
 

@@ -40,3 +40,23 @@ extension ByteReader {
         self.init(raw[..<end])
     }
 }
+
+/// The frame of most sealed values: a format version, the fields and the checksum.
+enum SealedRow {
+    /// - Throws: `.corruptRow` of `table` for a wrong checksum, another version, invalid fields or trailing bytes.
+    static func decode<Value>(
+        _ raw: Bytes, version: UInt8, under row: Bytes, table: String,
+        _ fields: (inout ByteReader) throws(DecodingFailure) -> Value
+    ) throws(RecordStoreError) -> Value {
+        do throws(DecodingFailure) {
+            var reader = try ByteReader(sealed: raw, under: row)
+            let found = try reader.read(UInt8.self, "version")
+            guard found == version else { throw .unsupportedVersion(UInt64(found)) }
+            let value = try fields(&reader)
+            try reader.expectEnd()
+            return value
+        } catch {
+            throw .corruptRow(table: table, error)
+        }
+    }
+}

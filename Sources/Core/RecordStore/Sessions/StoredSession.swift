@@ -145,16 +145,6 @@ private func decodeSessionRow<Value>(
     _ raw: Bytes, _ row: Bytes,
     _ fields: (inout ByteReader) throws(DecodingFailure) -> Value
 ) throws(RecordStoreError) -> Value {
-    do throws(DecodingFailure) {
-        var reader = try ByteReader(sealed: raw, under: row)
-        let version = try reader.read(UInt8.self, "version")
-        guard version == StoredSession.formatVersion else {
-            throw .unsupportedVersion(UInt64(version))
-        }
-        let value = try fields(&reader)
-        try reader.expectEnd()
-        return value
-    } catch {
-        throw .corruptRow(table: "sessions", error)
-    }
+    try SealedRow.decode(
+        raw, version: StoredSession.formatVersion, under: row, table: "sessions", fields)
 }

@@ -25,24 +25,12 @@ struct InstallationMark: Hashable, Sendable {
         let row = KeyLayout.installation(group)
         let raw = try storage { () throws(StorageError) in try view.value(for: row) }
         guard let raw else { return nil }
-        do {
-            return try InstallationMark(raw, row)
-        } catch {
-            throw .corruptRow(table: "installation", error)
+        return try SealedRow.decode(raw, version: formatVersion, under: row, table: "installation")
+        {
+            reader throws(DecodingFailure) in
+            InstallationMark(
+                index: LogIndex(try reader.readVarint("index")),
+                term: Term(try reader.readVarint("term")))
         }
-    }
-
-    init(index: LogIndex, term: Term) {
-        self.index = index
-        self.term = term
-    }
-
-    private init(_ raw: Bytes, _ row: Bytes) throws(DecodingFailure) {
-        var reader = try ByteReader(sealed: raw, under: row)
-        let version = try reader.read(UInt8.self, "version")
-        guard version == Self.formatVersion else { throw .unsupportedVersion(UInt64(version)) }
-        index = LogIndex(try reader.readVarint("index"))
-        term = Term(try reader.readVarint("term"))
-        try reader.expectEnd()
     }
 }
