@@ -58,8 +58,7 @@ struct ExportAudit: Sendable {
         let layout = reader.layout
         self.reader = reader
         self.floor = floor
-        unreadChanges = RawRange(
-            lower: layout.revisions(floor.next, 0), upper: layout.revisionsRange.upper)
+        unreadChanges = layout.revisions(after: floor)
         unrecountedRows = layout.currentRange
         let known = floor > .none ? reader.counter.known(layout.keysRange) : nil
         maintainedCount = known?.count

@@ -53,8 +53,7 @@ extension RecordReader {
     /// Whether a key has been expunged after a recent revision. It reads every change since.
     package func hasExpunge(after past: Revision) throws(RecordReadFailure) -> Bool {
         try read { shard throws(RecordStoreError) in
-            let cursor = try shard.tables.cursor(
-                RawRange(lower: layout.revisions(past.next, 0), upper: layout.revisionsRange.upper))
+            let cursor = try shard.tables.cursor(layout.revisions(after: past))
             while let row = cursor.key {
                 if try StoredChange(decoding: cursor.value, under: row).isExpunge { return true }
                 try cursor.advance()

@@ -226,15 +226,7 @@ extension KeyCounts.Survey {
     }
 
     private func isUnknown(_ row: Bytes) -> Bool {
-        var (low, high) = (0, unknown.count)
-        while low < high {
-            let middle = low + (high - low) / 2
-            if row.precedes(unknown[middle].upper) {
-                high = middle
-            } else {
-                low = middle + 1
-            }
-        }
+        let low = binarySearch(from: 0, to: unknown.count) { row.precedes(unknown[$0].upper) }
         return low < unknown.count && unknown[low].contains(row)
     }
 }
@@ -242,16 +234,7 @@ extension KeyCounts.Survey {
 extension [KeyCounts.Part] {
     /// - Parameter row: not below the first part.
     func place(of row: Bytes) -> Int {
-        var (low, high) = (1, count)
-        while low < high {
-            let middle = low + (high - low) / 2
-            if row.precedes(self[middle].lower) {
-                high = middle
-            } else {
-                low = middle + 1
-            }
-        }
-        return low - 1
+        binarySearch(from: 1, to: count) { row.precedes(self[$0].lower) } - 1
     }
 
     /// Brings counts to the present.

@@ -87,8 +87,7 @@ extension KeyCounts {
         else { return false }
         _ = learn(kept.parts, upTo: rows.upper, from: recent.end)
         let changes = try TableView(view: view, pending: nil).cursor(
-            RawRange(
-                lower: layout.revisions(kept.revision.next, 0), upper: layout.revisionsRange.upper))
+            layout.revisions(after: kept.revision))
         var changesLeft = limits.changesReadMax
         while let row = changes.key {
             guard changesLeft > 0 else { return false }

@@ -127,8 +127,7 @@ extension ShardView {
         guard since >= historyFloor, since <= revision,
             guards.allSatisfy({ skippedRevisions.resumption(after: $0.since) == nil })
         else { return false }
-        let cursor = try tables.cursor(
-            RawRange(lower: layout.revisions(since.next, 0), upper: layout.revisionsRange.upper))
+        let cursor = try tables.cursor(layout.revisions(after: since))
         let byPrefix = Dictionary(grouping: guards, by: \.keyPrefix)
         let lengths = Set(byPrefix.keys.map(\.count)).sorted()
         var work = 0

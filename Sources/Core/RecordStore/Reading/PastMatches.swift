@@ -22,8 +22,7 @@ enum PastMatches {
         #if PlantedBugs
             if PlantedBug.active == .queryForgetsWhatWasWrittenSince { return [] }
         #endif
-        let since = RawRange(
-            lower: shard.layout.revisions(past.next, 0), upper: shard.layout.revisionsRange.upper)
+        let since = shard.layout.revisions(after: past)
         let kept = query.limit + 1
         var found: [Match] = []
         var work = 0

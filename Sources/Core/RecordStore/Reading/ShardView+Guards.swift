@@ -12,8 +12,7 @@ extension ShardView {
         if guards.contains(where: { skippedRevisions.resumption(after: $0.since) != nil }) {
             return false
         }
-        let changes = RawRange(
-            lower: layout.revisions(max(since, .none).next, 0), upper: layout.revisionsRange.upper)
+        let changes = layout.revisions(after: max(since, .none))
         let cursor = try tables.cursor(changes)
         let lookout = GuardLookout(guards)
         var work = 0

@@ -155,15 +155,12 @@ struct ShardView {
     private func count(_ range: KeyRange, at past: Revision) throws(RecordStoreError) -> Int? {
         var added = 0
         var changes = 0
-        let cursor = try tables.cursor(
-            RawRange(lower: layout.revisions(past.next, 0), upper: layout.revisionsRange.upper))
+        let cursor = try tables.cursor(layout.revisions(after: past))
         while let row = cursor.key {
             guard changes < counter.changesTakenBack else { return nil }
             changes += 1
             let change = try StoredChange(decoding: cursor.value, under: row)
-            if range.contains(change.key) {
-                added += (change.isDeletion ? 0 : 1) - (change.previousRevision > .none ? 1 : 0)
-            }
+            if range.contains(change.key) { added += change.keysAdded }
             try cursor.advance()
         }
         let rows = layout.current(in: range)

@@ -179,6 +179,11 @@ struct KeyLayout: Hashable, Sendable {
         return raw
     }
 
+    /// The rows of all changes after a revision.
+    func revisions(after revision: Revision) -> RawRange {
+        RawRange(lower: revisions(revision.next, 0), upper: revisionsRange.upper)
+    }
+
     func parse(
         revisions raw: Bytes
     ) throws(RecordStoreError) -> (revision: Revision, subRevision: UInt32) {

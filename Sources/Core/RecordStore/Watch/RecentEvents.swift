@@ -42,11 +42,7 @@ struct RecentEvents {
     func events(from revision: Revision) -> [WatchEvent] {
         precondition(
             revision > after, "events from \(revision) are gone: all after \(after) are kept")
-        var (low, high) = (head, events.count)
-        while low < high {
-            let middle = low + (high - low) / 2
-            if event(middle).revision < revision { low = middle + 1 } else { high = middle }
-        }
+        let low = binarySearch(from: head, to: events.count) { event($0).revision >= revision }
         return events[low...].compactMap(\.self)
     }
 

@@ -128,15 +128,16 @@ final class PendingWrites {
 extension [Bytes] {
     /// The first position whose element is not below `key`, in an array in order.
     func lowerBound(_ key: Bytes) -> Int {
-        var (low, high) = (0, count)
-        while low < high {
-            let middle = low + (high - low) / 2
-            if self[middle].precedes(key) {
-                low = middle + 1
-            } else {
-                high = middle
-            }
-        }
-        return low
+        binarySearch(from: 0, to: count) { !self[$0].precedes(key) }
     }
+}
+
+/// The first index in `start..<end` that matches, or `end`. All indices after a match must match too.
+func binarySearch(from start: Int, to end: Int, where matches: (Int) -> Bool) -> Int {
+    var (low, high) = (start, end)
+    while low < high {
+        let middle = low + (high - low) / 2
+        if matches(middle) { high = middle } else { low = middle + 1 }
+    }
+    return low
 }

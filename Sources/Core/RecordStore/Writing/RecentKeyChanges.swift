@@ -78,15 +78,6 @@ struct RecentKeyChanges: Sendable {
     /// been forgotten.
     func first(after index: LogIndex) -> Int? {
         guard index >= floor else { return nil }
-        var (low, high) = (start, end)
-        while low < high {
-            let middle = low + (high - low) / 2
-            if self[middle].index <= index {
-                low = middle + 1
-            } else {
-                high = middle
-            }
-        }
-        return low
+        return binarySearch(from: start, to: end) { self[$0].index > index }
     }
 }
