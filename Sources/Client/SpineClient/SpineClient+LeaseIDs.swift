@@ -43,7 +43,7 @@ extension SpineClient {
         return response.ttl > 0 ? response.ttl : nil
     }
 
-    package func put(
+    package func putLeased(
         _ key: [UInt8], _ value: [UInt8], leaseID: Int64, returningPrevious: Bool
     ) async throws(SpineError) -> PutResult {
         var request = Etcdserverpb_PutRequest()

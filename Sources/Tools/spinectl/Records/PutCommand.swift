@@ -32,7 +32,7 @@ struct PutCommand: AsyncParsableCommand {
         try await connection.run { client in
             let result =
                 if let lease {
-                    try await client.put(
+                    try await client.putLeased(
                         Array(key.utf8), bytes, leaseID: lease.value, returningPrevious: prevKv)
                 } else {
                     try await client.put(Array(key.utf8), bytes, returningPrevious: prevKv)
