@@ -6,7 +6,7 @@ import sys
 import time
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "Cluster"))
+sys.path[:0] = [str(Path(__file__).resolve().parents[1] / folder) for folder in ("Cluster", "Tests")]
 from suites import results, stores  # noqa: E402
 from lib import processes  # noqa: E402
 from lib.cluster import ClusterError  # noqa: E402

@@ -30,7 +30,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "Cluster"))
 from lib import processes  # noqa: E402
-from lib.checks import timing  # noqa: E402
+from lib.timing import timing  # noqa: E402
 from lib.cluster import LocalCluster, http_get  # noqa: E402
 
 REAL_GROUPS = 3

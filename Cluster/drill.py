@@ -15,9 +15,10 @@ from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
 from lib import auth, backups, fhir, patients, processes, s3
-from lib.backups import Spinectl, endpoints, now
+from lib.backups import endpoints, now, wait_archived
 from lib.cluster import ClusterError
 from lib.secured import SecuredCluster
+from lib.spinectl import Spinectl
 
 BUCKET, PREFIX = "spine-backups", "production"
 IMPORTED_SEEDS = 1_000_000
@@ -194,7 +195,7 @@ class Story:
         self.trust = ["--identity", self.folder / "identity.txt", "--signer", status["signer"]]
         audit = self.team.json("audit", "status", *endpoints(cluster))
         self.audit_trust = ["--identity", self.folder / "identity.txt", "--signer", audit["signer"], "--checkpoint", audit["checkpoint"]]
-        self.team.wait_archived(cluster)
+        wait_archived(self.team, cluster)
         say(f"1. Three encrypted nodes authenticate their clients, audit writes and archive to {self.repository}. "
             "The recovery team keeps the identity and the signers.")
         return cluster
@@ -224,7 +225,7 @@ class Story:
         say(f"3. With a stolen password, an attacker encrypts {len(damage) // 2} resources and deletes {len(damage) - len(damage) // 2 + deleted}.")
         if "permission denied" not in cluster.ctl(self.stolen).fails("backup", "disable", *endpoints(cluster)):
             raise ClusterError("the attacker's `backup disable` failed, but not for lack of a permission")
-        self.team.wait_archived(cluster)
+        wait_archived(self.team, cluster)
         self.wait_audit_copied()
         cluster.kill()
         cluster.delete()

@@ -19,7 +19,7 @@ install_tools() {
 
 # Prints the files that match the conditions for find(1) and are not exempt.
 files() {
-    find .ci Benchmarks Cluster Sources Tests -type f \( "$@" \) | grep -vxFf Cluster/lint-exempt.txt | sort
+    find .ci conftest.py Benchmarks Cluster Sources Tests -type f \( "$@" \) | grep -vxFf Cluster/lint-exempt.txt | sort
 }
 
 install_tools || exit 1

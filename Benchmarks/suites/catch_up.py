@@ -8,8 +8,9 @@ import time
 import grpc
 
 from lib import etcd, processes
-from lib.cluster import ClusterError, free_base_port
-from lib.growing import GrowingCluster
+from lib.cluster import ClusterError
+from Harness import membership
+from Harness.cluster import Cluster
 
 from . import load, stores
 from .head_to_head import told
@@ -48,14 +49,14 @@ def run(options, results):
     keys = {COPIED: min(records, WRITTEN_KEYS), LED: LED_KEYS}
     folder = options.dir / "catch-up"
     shutil.rmtree(folder, ignore_errors=True)
-    cluster = GrowingCluster(folder, options.bin / "spined", free_base_port(4), flags=options.flags.split())
+    cluster = Cluster(folder, options.bin, flags=options.flags.split())
     cluster.start()
     phases = {}
     try:
-        cluster.wait_started()
+        membership.wait_started(cluster)
         leader = leader_of(cluster, COPIED)
         away = next(node for node in cluster.nodes if node is not leader)
-        member = int(cluster.id_of(away), 16)
+        member = int(membership.id_of(cluster, away), 16)
         fill(options, leader, "load", keyspace=LED, keys=LED_KEYS, value_bytes=load.VALUE_BYTES)
         cluster.kill([away])
         print(f"Loading {records:,} records while {away.name} is away", flush=True)
@@ -72,7 +73,7 @@ def run(options, results):
             raise ClusterError(f"{away.name} has lost the lead of keyspace {LED}, which it was to have throughout")
         stores.cpu_at_rest(cluster.nodes, "the cluster")
         learner = cluster.new_node()
-        cluster.add(learner, "--learner")
+        cluster.add_with_etcdctl(learner, "--learner")
         cluster.start([learner])
         phases[LEARNER] = until_caught_up(options, cluster, learner, keys)
         phases["all caught up, again"] = steady(options, cluster, keys, len(phases[LEARNER]))

@@ -11,8 +11,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 from lib import backups, etcd, processes
-from lib.backups import Spinectl, endpoints
+from lib.backups import endpoints, wait_archived
 from lib.cluster import ClusterError
+from lib.spinectl import Spinectl
 
 from . import load, stores
 from .results import Results, print_bars, table
@@ -155,7 +156,7 @@ def measure_archive(options: argparse.Namespace, folder: Path, recipient: str) -
         if is_on:
             spinectl.ok("backup", "enable", *endpoints(store.cluster), "--repository", folder / f"archive-{number}",
                         "--recipient", recipient, "--archive-interval", f"{ARCHIVE_SECONDS}s")
-            spinectl.wait_archived(store.cluster)
+            wait_archived(spinectl, store.cluster)
         else:
             spinectl.ok("backup", "disable", *endpoints(store.cluster))
         store.cpu_at_rest()
@@ -164,7 +165,7 @@ def measure_archive(options: argparse.Namespace, folder: Path, recipient: str) -
     repository = folder / "archive-lost"
     spinectl.ok("backup", "enable", *endpoints(store.cluster), "--repository", repository, "--recipient", recipient,
                 "--archive-interval", f"{ARCHIVE_SECONDS}s")
-    spinectl.wait_archived(store.cluster)
+    wait_archived(spinectl, store.cluster)
     writer = load.start(load.words(options.tools, [store.leader().endpoint], "put", 16, keys=1_000_000,
                                    value_bytes=VALUE_BYTES, seconds=3600))
     time.sleep(options.seconds)

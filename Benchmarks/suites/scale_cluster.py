@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 
 from lib import etcd, processes
-from lib.backups import Spinectl
 from lib.cluster import ClusterError, LocalCluster, Node, free_base_port
+from lib.spinectl import Spinectl
 
 from . import load, stores
 from .histogram import Histogram

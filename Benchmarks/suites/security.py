@@ -9,8 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from lib import auth, fhir, processes
-from lib.backups import Spinectl, endpoints
+from lib.backups import endpoints
 from lib.cluster import ClusterError
+from lib.spinectl import Spinectl
 
 from . import load, stores
 from .fhir import h2load

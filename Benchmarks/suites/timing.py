@@ -1,6 +1,6 @@
 """Limits on elapsed time, rates and CPU share in the test scenarios. Needs an otherwise idle machine.
 
-Runs the scripts that call `lib.checks.timing`, one at a time. Fails when a figure misses its limit or a
+Runs the scripts that call `lib.timing`, one at a time. Fails when a figure misses its limit or a
 script fails.
 """
 

@@ -5,8 +5,8 @@ from pathlib import Path
 from typing import Any
 
 from . import etcd, records
-from .backups import Spinectl
 from .cluster import LocalCluster
+from .spinectl import Spinectl
 
 _NAME: dict[int, tuple[str, str]] = {1: ("name", "bytes")}
 _ROLE: dict[int, tuple[str, str]] = {1: ("role", "bytes")}

@@ -1,7 +1,6 @@
-"""What the drill, the recovery tests and the benchmark share: keys, `spinectl` and waiting for the archive."""
+"""What the drill, the recovery tests and the benchmark share: keys, and waiting for the archive."""
 
 import json
-import os
 import subprocess
 from datetime import UTC, datetime
 from pathlib import Path
@@ -9,6 +8,7 @@ from typing import Any
 
 from . import processes
 from .cluster import ClusterError, LocalCluster
+from .spinectl import Spinectl
 
 
 def now() -> str:
@@ -34,46 +34,19 @@ def endpoints(cluster: LocalCluster) -> list[str]:
     return ["--endpoints", ",".join(cluster.endpoints)]
 
 
-class Spinectl:
-    def __init__(self, binaries: Path, environment: dict[str, str] | None = None) -> None:
-        self.program = binaries / "spinectl"
-        self.environment = environment or {}
+def wait_archived(ctl: Spinectl, cluster: LocalCluster, seconds: float = 180) -> Any:
+    """Until the repository has every write acknowledged so far. Returns the status."""
+    moment = now()
+    last: list[Any] = [None]
 
-    def run(self, *words: object) -> subprocess.CompletedProcess[str]:
-        return subprocess.run([self.program, *map(str, words)], capture_output=True, text=True, timeout=3600,
-                              stdin=subprocess.DEVNULL, env=os.environ | self.environment, check=False)
+    def is_archived() -> bool:
+        result = ctl.run("backup", "status", *endpoints(cluster), "--output", "json")
+        last[0] = status = json.loads(result.stdout) if result.returncode == 0 else {"error": result.stderr}
+        # A member that is not the archiver knows the time to within a second.
+        return "alarm" not in status and seconds_between(moment, status.get("archived_through", moment)) > 1
 
-    def ok(self, *words: object) -> subprocess.CompletedProcess[str]:
-        result = self.run(*words)
-        if result.returncode:
-            raise ClusterError(f"spinectl {' '.join(map(str, words))} exited with {result.returncode}: "
-                               f"{result.stdout[-1500:]}{result.stderr[-1500:]}")
-        return result
-
-    def json(self, *words: object) -> Any:
-        return json.loads(self.ok(*words, "--output", "json").stdout)
-
-    def fails(self, *words: object) -> str:
-        """All that a command prints which must fail in an orderly way."""
-        result = self.run(*words)
-        if result.returncode not in (1, 64):
-            raise ClusterError(f"spinectl {' '.join(map(str, words))} should fail, and exited with "
-                               f"{result.returncode}: {result.stdout[-800:]}{result.stderr[-800:]}")
-        return result.stdout + result.stderr
-
-    def wait_archived(self, cluster: LocalCluster, seconds: float = 180) -> Any:
-        """Until the repository has every write acknowledged so far. Returns the status."""
-        moment = now()
-        last: list[Any] = [None]
-
-        def is_archived() -> bool:
-            result = self.run("backup", "status", *endpoints(cluster), "--output", "json")
-            last[0] = status = json.loads(result.stdout) if result.returncode == 0 else {"error": result.stderr}
-            # A member that is not the archiver knows the time to within a second.
-            return "alarm" not in status and seconds_between(moment, status.get("archived_through", moment)) > 1
-
-        try:
-            processes.wait_until("the archive", is_archived, seconds, pause=0.3)
-        except TimeoutError:
-            raise ClusterError(f"the archive has not reached {moment} after {seconds} s: {last[0]}") from None
-        return last[0]
+    try:
+        processes.wait_until("the archive", is_archived, seconds, pause=0.3)
+    except TimeoutError:
+        raise ClusterError(f"the archive has not reached {moment} after {seconds} s: {last[0]}") from None
+    return last[0]

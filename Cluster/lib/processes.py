@@ -28,7 +28,7 @@ def start_owned(argv, log, env=None, last_signal=signal.SIGKILL):
         process = subprocess.Popen(
             ["setpriv", "--pdeathsig", last_signal.name, "--", *map(str, argv)],
             stdin=subprocess.DEVNULL, stdout=out, stderr=out, env=env)
-    _owned.append((process, last_signal))
+    _owned.append((process, last_signal, log.resolve()))
     return process
 
 
@@ -59,16 +59,23 @@ def end(process, sig=signal.SIGTERM, patience=20):
 
 
 @atexit.register
-def end_all():
-    for process, last_signal in reversed(_owned):
+def end_all(within: Path = Path("/")) -> None:
+    """Ends the owned processes whose logs are in the directory `within`."""
+    chosen = [entry for entry in _owned if entry[2].is_relative_to(within)]
+    for process, last_signal, _ in reversed(chosen):
         if process.poll() is None:
             process.send_signal(last_signal)
-    for process, _ in _owned:
+    for process, _, _ in chosen:
         try:
             process.wait(10)
         except subprocess.TimeoutExpired:
             process.kill()
-    _owned.clear()
+    _owned[:] = [entry for entry in _owned if entry not in chosen]
+
+
+def logs() -> set[Path]:
+    """Of the owned processes, including those that have exited."""
+    return {log for _, _, log in _owned}
 
 
 @contextmanager

@@ -9,8 +9,9 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
-from .backups import Spinectl, endpoints, make_signing_key
+from .backups import endpoints, make_signing_key
 from .cluster import LocalCluster, Node
+from .spinectl import Spinectl
 
 KEYSPACES = ("default", "fhir")
 # The role `records` may read and write both keyspaces. The others are built in.

@@ -2,8 +2,8 @@
 
 import json
 
-from daemon_support import addresses, curl, main, run, serving
-from flags_test import NEVER, refusal
+from Clients.daemon_support import addresses, curl, main, run, serving
+from Clients.flags_test import NEVER, refusal
 
 # The keys and values of etcd's etcd.conf.yml.sample.
 SAMPLE = """

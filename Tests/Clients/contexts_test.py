@@ -12,10 +12,11 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
 from lib import processes
-from lib.backups import Spinectl, endpoints
+from lib.backups import endpoints
 from lib.checks import Checks
 from lib.cluster import LocalCluster
 from lib.secured import SecuredCluster, write_secret
+from lib.spinectl import Spinectl
 
 UNSET = dict.fromkeys(("SPINE_CREDENTIALS_FILE", "SPINE_USER", "SPINE_PASSWORD", "SPINE_FHIR_TOKEN"), "")
 

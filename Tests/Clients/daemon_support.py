@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
-from flags_test import environment
+from Clients.flags_test import environment
 from lib import processes
 from lib.checks import Checks
 from lib.cluster import HOST, SERVING_SECONDS, free_base_port

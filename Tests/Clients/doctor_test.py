@@ -14,14 +14,15 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / "Cluster"), str(ROOT / "Tests/Durability")]
-from clock_test import ShiftedCluster
+from Durability.clock_test import ShiftedCluster
+from Durability.stall_test import SYNCS, delayed, leader
 from lib import processes
-from lib.backups import Spinectl, endpoints, make_identity
+from lib.backups import endpoints, make_identity
 from lib.certificates import Authority
 from lib.checks import Checks
 from lib.cluster import LocalCluster
 from lib.secured import SecuredCluster, write_secret
-from stall_test import SYNCS, delayed, leader
+from lib.spinectl import Spinectl
 
 PATIENCE = 90
 # These depend on the machine's own disk.

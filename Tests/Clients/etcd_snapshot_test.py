@@ -22,7 +22,7 @@ import grpc
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 sys.path[:0] = [str(ROOT / "Cluster"), str(ROOT / "Tests" / "Differential")]
-import references  # noqa: E402
+from Differential import references  # noqa: E402
 from lib import processes  # noqa: E402
 from lib.checks import Checks  # noqa: E402
 from lib.cluster import HOST, LocalCluster  # noqa: E402

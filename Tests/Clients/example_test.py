@@ -6,14 +6,15 @@ import os
 import sys
 from pathlib import Path
 
-from example_support import PACKAGE, can_hide_rocksdb, ok, run, staged, swift, without_rocksdb
+from Clients.example_support import PACKAGE, can_hide_rocksdb, ok, run, staged, swift, without_rocksdb
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "Cluster"))
 from lib import processes
-from lib.backups import Spinectl, endpoints
+from lib.backups import endpoints
 from lib.checks import Checks
 from lib.cluster import LocalCluster
+from lib.spinectl import Spinectl
 
 EXAMPLE = ROOT / "docs/examples/allergies"
 

@@ -18,7 +18,8 @@ import grpc
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
 from lib import etcd, processes
-from lib.checks import Checks, timing
+from lib.checks import Checks
+from lib.timing import timing
 from lib.cluster import HOST, LocalCluster
 
 SECONDS = 60

@@ -4,8 +4,8 @@ import socket
 import stat
 import subprocess
 
-from daemon_support import HOST, addresses, as_flags, curl, free_base_port, main, run, serving
-from flags_test import refusal
+from Clients.daemon_support import HOST, addresses, as_flags, curl, free_base_port, main, run, serving
+from Clients.flags_test import refusal
 
 PATIENT = ["--json", '{"resourceType": "Patient", "name": [{"family": "Socket"}]}']
 HOSTS_FILES = {"only IPv4": "127.0.0.1 localhost\n", "IPv6 first": "::1 localhost\n127.0.0.1 localhost\n"}

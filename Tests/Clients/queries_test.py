@@ -16,11 +16,12 @@ import grpc
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
 from lib import etcd, processes, records  # noqa: E402
-from lib.checks import Checks, timing  # noqa: E402
+from lib.checks import Checks  # noqa: E402
+from lib.timing import timing  # noqa: E402
 from lib.cluster import LocalCluster, signal_node  # noqa: E402
 from lib.records import clause, put  # noqa: E402
 
-import retention_checks  # noqa: E402
+from Clients import retention_checks  # noqa: E402
 
 KEYS, TERMS = 1, 2
 OUT_OF_RANGE, INVALID = grpc.StatusCode.OUT_OF_RANGE, grpc.StatusCode.INVALID_ARGUMENT

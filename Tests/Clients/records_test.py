@@ -18,7 +18,7 @@ from lib.checks import Checks  # noqa: E402
 from lib.cluster import LocalCluster  # noqa: E402
 from lib.records import put, token  # noqa: E402
 
-import pipeline_checks  # noqa: E402
+from Clients import pipeline_checks  # noqa: E402
 
 WRITERS = 4
 PATIENCE = 60  # seconds until a request that is repeated all the time must have been answered

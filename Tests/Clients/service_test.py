@@ -6,8 +6,18 @@ import signal
 import socket
 from datetime import UTC, datetime
 
-from daemon_support import SERVING_SECONDS, addresses, as_flags, curl, main, processes, run, serving, wait_for_line
-from flags_test import NEVER, environment, refusal
+from Clients.daemon_support import (
+    SERVING_SECONDS,
+    addresses,
+    as_flags,
+    curl,
+    main,
+    processes,
+    run,
+    serving,
+    wait_for_line,
+)
+from Clients.flags_test import NEVER, environment, refusal
 from lib.cluster import LocalCluster
 
 

@@ -3,11 +3,11 @@
 import socket
 import ssl
 
-import tls_certificate_checks
+from Clients import tls_certificate_checks
+from Harness.revocation import make_list, replace
 from lib import processes
 from lib.certificates import Authority
 from lib.cluster import HOST, LocalCluster, free_base_port
-from lib.revocation import make_list, replace
 
 V12, V13 = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3
 BOM = b"\xef\xbb\xbf"

@@ -15,8 +15,8 @@ import time
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-import tls_certificate_checks  # noqa: E402
-import tls_policy_checks  # noqa: E402
+from Clients import tls_certificate_checks  # noqa: E402
+from Clients import tls_policy_checks  # noqa: E402
 from lib import processes  # noqa: E402
 from lib.certificates import Authority  # noqa: E402
 from lib.checks import Checks  # noqa: E402

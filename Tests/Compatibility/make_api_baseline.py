@@ -11,7 +11,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-import swift_api
+from Compatibility import swift_api
 
 CORE = ("Primitives", "Consensus", "MultiRaft", "RecordModel", "StorageEngine", "RecordStore", "WireProtocol",
         "TransportSecurity")

@@ -17,12 +17,12 @@ import time
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
+from Compatibility.service_writer import USERS, ServiceWriter
+from Compatibility.stored_data import FIXTURES, SECONDS, Json, read_contents, session_write
+from Compatibility.stored_services import read_audit_log, read_services, restore_offline
 from lib import auth, backups, fhir, processes, records, recovery
 from lib.cluster import LocalCluster, Node
 from lib.secured import SecuredCluster
-from service_writer import USERS, ServiceWriter
-from stored_data import FIXTURES, SECONDS, Json, read_contents, session_write
-from stored_services import read_audit_log, read_services, restore_offline
 
 YEAR_SECONDS = 365 * 86400
 

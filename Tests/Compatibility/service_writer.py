@@ -8,12 +8,23 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "NHS"))
-import people
-import pointers
+from Compatibility.stored_data import SECONDS, Json
+from Compatibility.stored_services import (
+    BASE,
+    CREATED,
+    NRL,
+    ORGANISATION,
+    PDS,
+    SHARDED,
+    base_server,
+    ctl_json,
+    log_in,
+    national,
+)
 from lib import auth, records, reindexing
+from lib.backups import wait_archived
 from lib.secured import SecuredCluster
-from stored_data import SECONDS, Json
-from stored_services import BASE, CREATED, NRL, ORGANISATION, PDS, SHARDED, base_server, ctl_json, log_in, national
+from NHS import people, pointers
 
 USERS = {"service": ["records"], "auditor": ["auditor"]}
 
@@ -87,7 +98,7 @@ class ServiceWriter:
         self.register("Okafor", "1931-02-03")
         self.ctl("backup", "enable", "--repository", self.repository, "--recipient", self.recipient,
                  "--archive-interval", "1s", "--keep", "3660d")
-        self.cluster.ctl("root").wait_archived(self.cluster)
+        wait_archived(self.cluster.ctl("root"), self.cluster)
 
     def write_logged(self) -> None:
         for keyspace, key, ward in ((CREATED, "letter/1", b"west"), (CREATED, "letter/3", None),
@@ -99,7 +110,7 @@ class ServiceWriter:
 
     def finish(self) -> Json:
         """Disables backups, so that a node that opens the directory writes to no repository. Returns the plan."""
-        self.cluster.ctl("root").wait_archived(self.cluster)
+        wait_archived(self.cluster.ctl("root"), self.cluster)
         signer = ctl_json(self.cluster, "backup", "status")["signer"]
         self.ctl("backup", "disable")
         return self.plan | {"backup signer": signer}

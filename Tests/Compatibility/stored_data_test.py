@@ -13,12 +13,20 @@ import time
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
+from Compatibility.stored_data import FIXTURES, SECONDS, fhir_get, outcome, read_contents, session_write, sort_matches
+from Compatibility.stored_services import (
+    audit_entries,
+    ctl_json,
+    log_in,
+    national,
+    national_get,
+    read_services,
+    restore_offline,
+)
 from lib import auth, fhir, processes, records, recovery, reindexing
 from lib.checks import Checks
 from lib.cluster import LocalCluster
 from lib.secured import SecuredCluster
-from stored_data import FIXTURES, SECONDS, fhir_get, outcome, read_contents, session_write, sort_matches
-from stored_services import audit_entries, ctl_json, log_in, national, national_get, read_services, restore_offline
 
 # A recovery point does not carry these, and a restore skips revisions (docs/formats/recovery-point.md).
 NOT_RESTORED = ("identity", "revisions", "leases", "retention and holds", "logins")

@@ -10,9 +10,9 @@ from typing import Any
 import grpc
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
+from Compatibility.stored_data import EVERYTHING, SECONDS, Json, fhir_get, outcome, sort_matches
 from lib import auth, fhir, records, reindexing
 from lib.secured import SecuredCluster
-from stored_data import EVERYTHING, SECONDS, Json, fhir_get, outcome, sort_matches
 
 CREATED, SHARDED, BASE = "letters", "people", "fhir-eps"
 ORGANISATION = "Y05868"

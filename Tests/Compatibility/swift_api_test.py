@@ -10,7 +10,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-import swift_api
+from Compatibility import swift_api
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
 from lib.checks import Checks

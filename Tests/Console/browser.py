@@ -4,7 +4,7 @@ import json
 import shutil
 from urllib.parse import urlsplit
 
-import harness
+from Console import harness
 from selenium import webdriver
 from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.common.by import By

@@ -7,14 +7,15 @@ import sys
 from pathlib import Path
 from urllib.parse import urlsplit
 
-import harness
-from browser import Browser, Keys
-from harness import patient, request, write
+from Console import harness
+from Console.browser import Browser, Keys
+from Console.harness import patient, request, write
 
 # isort: split
 from lib import auth, backups, processes
-from lib.backups import endpoints
+from lib.backups import endpoints, wait_archived
 from lib.cluster import LocalCluster
+from lib.spinectl import Spinectl
 
 MARKUP = '<img src=x onerror="document.title=1"><script>document.title=1</script>'
 NAME = "<b>n2</b><script>alert(1)</script>"
@@ -32,7 +33,7 @@ def put_keys(node, count):
 
 def overview(checks, browser, cluster, binaries):
     first, second, _ = cluster.nodes
-    ctl = backups.Spinectl(binaries)
+    ctl = Spinectl(binaries)
     with checks.check("every member shows all zones and members, their lag and the leaders, with names as text"):
         for node in reversed(cluster.nodes):
             browser.open(node)
@@ -70,7 +71,7 @@ def overview(checks, browser, cluster, binaries):
         browser.wait("#backups", "Backups are off")
         repository = cluster.folder / "repository"
         ctl.ok("backup", "enable", *endpoints(cluster), "--repository", repository, "--recipient", backups.make_identity(cluster.folder / "identity"))
-        signer = ctl.wait_archived(cluster)["signer"]
+        signer = wait_archived(ctl, cluster)["signer"]
         put_keys(first, 3)
         ctl.ok("backup", "now", *endpoints(cluster))
         processes.wait_until("two sizes", lambda: sum(row.endswith("B") for row in browser.texts("#backups tbody tr")) == 2, 90)
@@ -166,7 +167,7 @@ def losses(checks, browser, cluster, binaries):
         cluster.start([third])
         browser.wait(".member", "n3", "Up", "Lag, default 0")
     with checks.check("a keyspace without a majority is shown by a member that has no replica of it"):
-        ctl = backups.Spinectl(binaries)
+        ctl = Spinectl(binaries)
         name = ctl.json("keyspace", "create", "notes", "--replicas", 1, *endpoints(cluster))["replicas"][0]["name"]
         browser.open(next(node for node in (first, third) if node.name != name))
         browser.wait("#keyspaces tr", "notes", "No replica here")

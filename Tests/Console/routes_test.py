@@ -4,8 +4,8 @@ import json
 import re
 import subprocess
 
-import harness
-from harness import ROOT, patient, request, write
+from Console import harness
+from Console.harness import ROOT, patient, request, write
 
 # isort: split
 from lib import auth, processes

@@ -7,7 +7,7 @@ import urllib.request
 from pathlib import Path
 
 import grpc
-from tools import PATIENCE, ROOT, begin, processes, refusal, wait
+from Deployment.tools import PATIENCE, ROOT, begin, processes, refusal, wait
 
 # isort: split
 from lib import etcd, fhir

@@ -3,10 +3,10 @@
 import json
 from pathlib import Path
 
-from tools import CHARTS, KUBERNETES, ROOT, attempt, begin, processes, refusal, run
+from Deployment.tools import CHARTS, KUBERNETES, ROOT, attempt, begin, processes, refusal, run
 
 # isort: split
-from control_plane import IMAGE, ControlPlane, render
+from Deployment.control_plane import IMAGE, ControlPlane, render
 
 PEERS = [{"namespaceSelector": {"matchLabels": {"team": "clinical"}}}]
 EGRESS = [{"to": [{"ipBlock": {"cidr": "10.0.0.0/8"}}], "ports": [{"port": 443}]}]

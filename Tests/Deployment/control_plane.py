@@ -9,7 +9,7 @@ import urllib.error
 import urllib.request
 
 import yaml
-from tools import CHARTS, processes, run, wait
+from Deployment.tools import CHARTS, processes, run, wait
 
 CONTROLLERS = ("statefulset,deployment,replicaset,job,cronjob,disruption,serviceaccount,garbagecollector,"
                "persistentvolume-binder,pvc-protection,pv-protection,ephemeral-volume,root-ca-cert-publisher")

@@ -5,8 +5,8 @@ import shutil
 import threading
 import time
 
-from pods import BRIDGE, Pod
-from tools import IMAGES, run
+from Deployment.pods import BRIDGE, Pod
+from Deployment.tools import IMAGES, run
 
 ZONE = "topology.kubernetes.io/zone"
 NODES = {f"node-{zone}{number}": f"eu-west-2{zone}" for zone in "abc" for number in (1, 2, 3)}

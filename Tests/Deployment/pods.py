@@ -17,7 +17,7 @@ import urllib.request
 from contextlib import suppress
 from pathlib import Path
 
-from tools import run
+from Deployment.tools import run
 
 BRIDGE = "10.244.0.1"
 # Stand in for the image. The Swift runtime of a development build is under /opt or /usr.

@@ -6,13 +6,13 @@ import socket
 import ssl
 from pathlib import Path
 
-from tools import refusal, run, s3, wait
+from Deployment.tools import refusal, run, s3, wait
 
 # isort: split
+from Deployment.pods import BRIDGE
+from Deployment.release import CORE, NAMESPACE, STATEFULSET, host
+from Deployment.story import Story, play
 from lib import backups
-from pods import BRIDGE
-from release import CORE, NAMESPACE, STATEFULSET, host
-from story import Story, play
 
 
 class Life(Story):

@@ -8,8 +8,8 @@ import ssl
 import threading
 import time
 
-from control_plane import render
-from tools import attempt, run, wait
+from Deployment.control_plane import render
+from Deployment.tools import attempt, run, wait
 
 NAMESPACE = "records"
 CORE = f"/api/v1/namespaces/{NAMESPACE}"

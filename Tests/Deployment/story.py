@@ -7,13 +7,13 @@ client certificates, authentication and encryption are on, and a client writes t
 import signal
 from pathlib import Path
 
-from tools import KUBERNETES, begin, processes, run, wait
+from Deployment.tools import KUBERNETES, begin, processes, run, wait
 
 # isort: split
-from control_plane import ControlPlane
-from kubelet import NODES, Kubelet, create_network
-from pods import BRIDGE
-from release import NAMESPACE, Release, Writer
+from Deployment.control_plane import ControlPlane
+from Deployment.kubelet import NODES, Kubelet, create_network
+from Deployment.pods import BRIDGE
+from Deployment.release import NAMESPACE, Release, Writer
 
 VALUES = {
     "tls": {"requireClientCertificates": True}, "encryption": {"secret": "spine-key"}, "minReadySeconds": 0,

@@ -5,10 +5,10 @@ import os
 import shutil
 from pathlib import Path
 
-from tools import ROOT, TERRAFORM, attempt, begin, processes, run
+from Deployment.tools import ROOT, TERRAFORM, attempt, begin, processes, run
 
 # isort: split
-from user_data import check_user_data
+from Deployment.user_data import check_user_data
 
 SHARED_END = "# End of the settings that the Python test shares."
 # Every input that the instances depend on has a new value.

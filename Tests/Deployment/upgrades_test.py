@@ -4,13 +4,13 @@ import base64
 import time
 from pathlib import Path
 
-from tools import run, wait
+from Deployment.tools import run, wait
 
 # isort: split
-from control_plane import IMAGE
-from kubelet import NODES
-from release import APPS, CORE, NAMESPACE
-from story import VALUES, Story, play
+from Deployment.control_plane import IMAGE
+from Deployment.kubelet import NODES
+from Deployment.release import APPS, CORE, NAMESPACE
+from Deployment.story import VALUES, Story, play
 
 # Cluster/kubernetes/spine at commit 960c5a2.
 RELEASED_CHART = Path(__file__).resolve().parent / "chart-0.2.0.tgz"

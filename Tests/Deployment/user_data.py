@@ -13,7 +13,7 @@ import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from tools import IMAGES, ROOT, attempt, processes, refusal, run, wait
+from Deployment.tools import IMAGES, ROOT, attempt, processes, refusal, run, wait
 
 GATEWAY = "10.80.3.1"
 ADDRESSES = {"n1": "10.80.0.10", "n2": "10.80.1.10", "n3": "10.80.2.10", "s1": "10.80.3.4"}

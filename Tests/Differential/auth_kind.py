@@ -14,8 +14,8 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from typing import ClassVar
 
-from space import prefix_end
-from stream import Stream
+from Differential.space import prefix_end
+from Differential.stream import Stream
 
 # isort: split
 from lib import auth

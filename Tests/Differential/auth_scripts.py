@@ -1,6 +1,6 @@
 """Fixed programs of the `auth` kind."""
 
-from auth_kind import ENABLE, NOBODY, STALE, WRONG, grant, role, user
+from Differential.auth_kind import ENABLE, NOBODY, STALE, WRONG, grant, role, user
 
 # isort: split
 from lib.auth import READ, READWRITE, WRITE

@@ -6,7 +6,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
 from lib import etcd  # noqa: E402
-from space import INT64_MAX, INT64_MIN  # noqa: E402
+from Differential.space import INT64_MAX, INT64_MIN  # noqa: E402
 
 REQUEST_BYTES_MAX = 3 * 512 * 1024  # etcd's --max-request-bytes
 OPERATIONS_MAX = 128  # etcd's --max-txn-ops

@@ -16,20 +16,20 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"
 from lib import processes  # noqa: E402
 from lib.checks import Checks  # noqa: E402
 
-import divergences  # noqa: E402
-import program as programs  # noqa: E402
-import references  # noqa: E402
-from auth_kind import Auth  # noqa: E402
-from auth_scripts import AUTH_SCRIPTS  # noqa: E402
-from bad_kind import Bad  # noqa: E402
-from kv_kind import KV  # noqa: E402
-from lease_kind import Lease  # noqa: E402
-from pair import Pair  # noqa: E402
-from plants import PLANTS  # noqa: E402
-from scripts import SCRIPTS  # noqa: E402
-from shrink import Shrinker  # noqa: E402
-from status_kind import Status  # noqa: E402
-from watch_kind import Watch  # noqa: E402
+from Differential import divergences  # noqa: E402
+from Differential import program as programs  # noqa: E402
+from Differential import references  # noqa: E402
+from Differential.auth_kind import Auth  # noqa: E402
+from Differential.auth_scripts import AUTH_SCRIPTS  # noqa: E402
+from Differential.bad_kind import Bad  # noqa: E402
+from Differential.kv_kind import KV  # noqa: E402
+from Differential.lease_kind import Lease  # noqa: E402
+from Differential.pair import Pair  # noqa: E402
+from Differential.plants import PLANTS  # noqa: E402
+from Differential.scripts import SCRIPTS  # noqa: E402
+from Differential.shrink import Shrinker  # noqa: E402
+from Differential.status_kind import Status  # noqa: E402
+from Differential.watch_kind import Watch  # noqa: E402
 
 # What is served, and so compared when nothing else is said; --kinds switches others on.
 SERVED = "kv,lease,watch,bad,status,auth"

@@ -10,8 +10,8 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
 from lib import etcd  # noqa: E402
-from auth_divergences import AUTH_KNOWN  # noqa: E402
-from ties import only_ties_differ  # noqa: E402
+from Differential.auth_divergences import AUTH_KNOWN  # noqa: E402
+from Differential.ties import only_ties_differ  # noqa: E402
 
 DOCUMENT = Path(__file__).resolve().parent.parent.parent / "docs" / "divergence.md"
 

@@ -1,9 +1,9 @@
 """Leases: grants with ids given or chosen, revocations, keep-alives, questions. None of them expires
 while a program runs: when a lease expires is timing."""
 
-from session import Ready
-from space import INT64_MAX, INT64_MIN
-from stream import Stream
+from Differential.session import Ready
+from Differential.space import INT64_MAX, INT64_MIN
+from Differential.stream import Stream
 
 TTL_MAX = 9_000_000_000  # etcd's, in seconds
 ANSWER_SECONDS = 20

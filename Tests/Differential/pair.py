@@ -11,9 +11,9 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"
 from lib import etcd, processes  # noqa: E402
 from lib.cluster import LocalCluster  # noqa: E402
 
-import divergences  # noqa: E402
-from comparison import canonical, difference  # noqa: E402
-from session import Session  # noqa: E402
+from Differential import divergences  # noqa: E402
+from Differential.comparison import canonical, difference  # noqa: E402
+from Differential.session import Session  # noqa: E402
 
 CONNECT_SECONDS = 60  # the longest that it takes on a machine that does much else
 CRASH_SECONDS = 2  # how long a process that crashes may take to be gone

@@ -3,7 +3,7 @@
 import ast
 import random
 
-from space import Space
+from Differential.space import Space
 
 
 def draw(seed, count, kinds):

@@ -7,7 +7,7 @@ import sys
 import zipfile
 from pathlib import Path
 
-from divergences import NEW, OLD
+from Differential.divergences import NEW, OLD
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 DEBIAN = Path("/usr/bin/etcd")

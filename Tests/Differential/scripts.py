@@ -1,6 +1,6 @@
 """Programs written out: what chance seldom meets, and what once differed."""
 
-from bad_kind import raw
+from Differential.bad_kind import raw
 
 PUTS = [("Put", {"key": b"a", "value": b"1"}), ("Put", {"key": b"b", "value": b"2"})]
 

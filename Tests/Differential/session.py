@@ -7,7 +7,7 @@ import grpc
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
 from lib import etcd  # noqa: E402
-from space import is_symbol  # noqa: E402
+from Differential.space import is_symbol  # noqa: E402
 
 CALL_SECONDS = 20  # the longest that a call may take before it counts as unanswered
 

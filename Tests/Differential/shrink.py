@@ -2,7 +2,7 @@
 
 import time
 
-from space import is_symbol
+from Differential.space import is_symbol
 
 
 # Fields that an operation cannot be run without.

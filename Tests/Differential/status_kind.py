@@ -1,6 +1,6 @@
 """What operators ask of a member, as far as it is answered the same by any server."""
 
-from session import Ready
+from Differential.session import Ready
 
 NOSPACE, CORRUPT = 1, 2
 GET, ACTIVATE, DEACTIVATE = 0, 1, 2

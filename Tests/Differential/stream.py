@@ -6,7 +6,7 @@ import time
 
 import grpc
 
-from session import refusal
+from Differential.session import refusal
 
 
 class Stream:

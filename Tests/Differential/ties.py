@@ -2,7 +2,7 @@
 unstable above twelve keys. What is determined then is the sequence of what was sorted by, and,
 when no limit cut among equals, which keys there are."""
 
-from comparison import difference
+from Differential.comparison import difference
 
 FIELDS = {1: "version", 2: "create_revision", 3: "mod_revision", 4: "value"}
 SIDES = ("failure", "success")

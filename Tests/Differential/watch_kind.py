@@ -7,8 +7,8 @@ so that everything before it has. Before a compaction that is a must: a watcher 
 up yet is cancelled by one, and whether it had is timing.
 """
 
-from session import Ready
-from stream import Stream
+from Differential.session import Ready
+from Differential.stream import Stream
 
 EVENT_SECONDS = 20  # how long an event or an answer may take before it counts as lost
 STREAMS = 2

@@ -10,7 +10,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-import reference
+from Docs import reference
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "Cluster"))

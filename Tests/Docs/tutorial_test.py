@@ -7,7 +7,7 @@ import sys
 import textwrap
 from pathlib import Path
 
-from docs_test import ROOT, Checks, check_script, shell_script
+from Docs.docs_test import ROOT, Checks, check_script, shell_script
 
 PAGE = ROOT / "docs/tutorial.md"
 SERVICE = ROOT / "docs/examples/allergies/Sources/allergies/Allergies.swift"

@@ -14,7 +14,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
 from lib import etcd, processes
 from lib.checks import Checks
 from lib.cluster import LocalCluster
-from snapshot_test import INSTALLED, KEPT, metric, segments
+from Durability.snapshot_test import INSTALLED, KEPT, metric, segments
 
 WAIT_SECONDS = 180
 FLAGS = ["--log-bytes-kept", str(KEPT), "--disk-reserve-bytes", str(4 << 20)]

@@ -13,7 +13,8 @@ import grpc
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
 from lib import etcd, processes  # noqa: E402
-from lib.checks import Checks, timing  # noqa: E402
+from lib.checks import Checks  # noqa: E402
+from lib.timing import timing  # noqa: E402
 from lib.cluster import LocalCluster  # noqa: E402
 
 # Of the default settings: another leader is there within two of them (docs/client/leases.md).

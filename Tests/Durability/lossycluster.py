@@ -2,7 +2,7 @@
 
 import signal
 
-import lossyfs
+from Durability import lossyfs
 from lib.cluster import LocalCluster
 
 SYNC_DELAY_US = 300  # about that of a good solid-state disk

@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
-import lossyfs  # noqa: E402
+from Durability import lossyfs  # noqa: E402
 from lib import processes  # noqa: E402
 from lib.checks import Checks  # noqa: E402
 

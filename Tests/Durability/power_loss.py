@@ -30,11 +30,11 @@ from pathlib import Path
 import grpc
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
-import lossyfs  # noqa: E402
+from Durability import lossyfs  # noqa: E402
 from lib import etcd, fhir, processes  # noqa: E402
 from lib.checks import Checks  # noqa: E402
 from lib.cluster import ClusterError  # noqa: E402
-from lossycluster import LossyCluster  # noqa: E402
+from Durability.lossycluster import LossyCluster  # noqa: E402
 
 WRITERS = 8
 BULK_WRITERS = 1  # of them; its values fill memtables and log segments

@@ -19,7 +19,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"
 from lib import etcd, processes  # noqa: E402
 from lib.checks import Checks  # noqa: E402
 from lib.cluster import LocalCluster, http_get  # noqa: E402
-from sync_order import why_unusable  # noqa: E402
+from Durability.sync_order import why_unusable  # noqa: E402
 
 KEPT = 8 << 20  # bytes of log, the least that spined takes
 VALUE = 60_000

@@ -5,9 +5,9 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
 from lib.checks import Checks
-from soak.check_history import check_histories
-from soak.check_restore import Manifest, Restore, check_restore
-from soak.model import NEVER, REVERTER, Change, History, Outcome, Read, Revert, Version, Write, format_time
+from Soak.check_history import check_histories
+from Soak.check_restore import Manifest, Restore, check_restore
+from Soak.model import NEVER, REVERTER, Change, History, Outcome, Read, Revert, Version, Write, format_time
 
 SECOND = 1_000_000
 A, B = "p0/a", "p0/b"

@@ -17,15 +17,15 @@ import time
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
-import lossyfs  # noqa: E402
+from Durability import lossyfs  # noqa: E402
 from lib import processes  # noqa: E402
 from lib.cluster import ClusterError, LocalCluster  # noqa: E402
-from lossycluster import LossyCluster  # noqa: E402
-from snapshot_test import INSTALLED, KEPT, metric  # noqa: E402
-from torture_faults import Faults  # noqa: E402
+from Durability.lossycluster import LossyCluster  # noqa: E402
+from Durability.snapshot_test import INSTALLED, KEPT, metric  # noqa: E402
+from Durability.torture_faults import Faults  # noqa: E402
 from lib.history import ACKNOWLEDGED, UNKNOWN, History  # noqa: E402
-from torture_load import LEASE_SECONDS, Load  # noqa: E402
-from torture_members import Failure, Members  # noqa: E402
+from Durability.torture_load import LEASE_SECONDS, Load  # noqa: E402
+from Durability.torture_members import Failure, Members  # noqa: E402
 
 # From the last blow until every member serves, and again until clients go on. A few seconds are
 # usual; the tally says how long it took.

@@ -11,13 +11,13 @@ from pathlib import Path
 from unittest import mock
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
-import lossyfs  # noqa: E402
+from Durability import lossyfs  # noqa: E402
 from lib import processes  # noqa: E402
 from lib.checks import Checks  # noqa: E402
 from lib.cluster import ClusterError  # noqa: E402
-from torture import WAITS_MAX, Torture, run  # noqa: E402
+from Durability.torture import WAITS_MAX, Torture, run  # noqa: E402
 from lib.history import ACKNOWLEDGED, History  # noqa: E402
-from torture_members import Failure  # noqa: E402
+from Durability.torture_members import Failure  # noqa: E402
 
 KILLS, POWER_LOSSES = 25, 2  # half a minute's
 WRITES_LOST = 20  # acknowledged, at least, in each run that must find a loss

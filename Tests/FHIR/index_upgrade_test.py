@@ -10,11 +10,12 @@ import sys
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
+from FHIR.reindex_test import SECONDS, load, patient, search
 from lib import fhir, processes, reindexing
-from lib.backups import Spinectl, endpoints
+from lib.backups import endpoints
 from lib.checks import Checks
 from lib.cluster import LocalCluster
-from reindex_test import SECONDS, load, patient, search
+from lib.spinectl import Spinectl
 
 # More patients are loaded than a search examines without the index, and record terms cannot serve `name`.
 BY_START, BY_WORD = "Patient?name=carreno", "Patient?name=quinones"

@@ -4,8 +4,8 @@ import secrets
 import subprocess
 from pathlib import Path
 
-import support
-from support import PATIENCE, Watch, eventually, failure
+from Keyspaces import support
+from Keyspaces.support import PATIENCE, Watch, eventually, failure
 
 # isort: split
 from lib import auth, backups, records  # noqa: F401 (auth defines its messages)

@@ -8,8 +8,8 @@ import time
 from collections import Counter
 from contextlib import contextmanager
 
-import support
-from support import eventually, failure, log
+from Keyspaces import support
+from Keyspaces.support import eventually, failure, log
 
 # isort: split
 from lib import processes

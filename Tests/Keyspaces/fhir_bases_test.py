@@ -10,8 +10,9 @@ import sys
 import time
 from pathlib import Path
 
-import support
-from support import PATIENCE, eventually, failure
+from Keyspaces import support
+from Keyspaces.support import PATIENCE, eventually, failure
+from lib.backups import wait_archived
 
 # isort: split
 from lib import backups, fhir
@@ -19,7 +20,7 @@ from lib.cluster import HOST, LocalCluster
 from lib.secured import write_secret
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "FHIR"))
-from subscriptions_test import Receiver, subscribe, wait_for_delivery
+from FHIR.subscriptions_test import Receiver, subscribe, wait_for_delivery
 
 EPS, ERS = "fhir-eps", "fhir-ers"
 PROFILE = "https://example.org/StructureDefinition/born"
@@ -263,7 +264,7 @@ def recovery(checks, site, storage, receiver):
     repository, identity = site.folder / "repository", ["--identity", site.folder / "identity.txt"]
     server = at(site.voters[0], EPS)
     site.ok("backup", "enable", "--repository", repository, "--recipient", backups.make_identity(identity[1]), "--archive-interval", "1s")
-    site.spinectl.wait_archived(site)
+    wait_archived(site.spinectl, site)
     with checks.check("revert writes a new FHIR version in a base on a storage member"):
         assert holder(site, EPS) is storage
         start = backups.now()
@@ -271,11 +272,11 @@ def recovery(checks, site, storage, receiver):
         expect(204, server.request("DELETE", "Patient/p00"))
         time.sleep(0.05)
         revert = ["backup", "revert", "--from", start, "--to", backups.now(), *identity]
-        site.spinectl.wait_archived(site)
+        wait_archived(site.spinectl, site)
         assert site.json(*revert, "--plan", site.json(*revert, "--dry-run")["plan"])["restored"] == 2
         assert (family(server, "ada"), family(server, "p00")) == (EPS, "Okafor") and server.get("Patient/ada").headers["etag"] != damaged
         assert search(server, "Patient?family=ransom") == [] and family(at(storage, "fhir"), "ada") == "fhir"
-    site.spinectl.wait_archived(site)
+    wait_archived(site.spinectl, site)
     with checks.check("a drill checks the resources and searches of each base"):
         site.spinectl.ok("drill", "run", "--repository", repository, *identity, "--report-dir", site.folder / "report")
         report = json.loads((site.folder / "report" / "report.json").read_text())["content"]

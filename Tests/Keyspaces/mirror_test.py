@@ -8,8 +8,9 @@ import time
 import urllib.error
 import urllib.request
 
-import support
-from support import PATIENCE, Site, eventually, failure
+from Keyspaces import support
+from Keyspaces.support import PATIENCE, Site, eventually, failure
+from lib.backups import wait_archived
 
 # isort: split
 import grpc
@@ -106,7 +107,7 @@ def cutovers(checks, old, new):
     with checks.check("a cluster with a fenced keyspace can be backed up"):
         recipient = backups.make_identity(old.folder / "identity.txt")
         old.ok("backup", "enable", "--repository", old.folder / "repository", "--recipient", recipient, "--archive-interval", "1s")
-        old.spinectl.wait_archived(old, PATIENCE)
+        wait_archived(old.spinectl, old, PATIENCE)
         old.ok("snapshot", "create", old.folder / "point")
     with checks.check("the target has the source's revisions, history, terms, leases and retention"):
         assert stored(target, revision=report["revision"]) == stored(source, serializable=1)
@@ -134,7 +135,7 @@ def cutovers(checks, old, new):
     with checks.check("no acknowledged write was lost or applied twice"):
         ledger.finish()
     with checks.check("the archive went on while its cluster followed"):
-        old.spinectl.wait_archived(old, PATIENCE)
+        wait_archived(old.spinectl, old, PATIENCE)
         old.spinectl.ok("snapshot", "verify", old.folder / "repository", "--identity", old.folder / "identity.txt")
         old.ok("backup", "disable")
 

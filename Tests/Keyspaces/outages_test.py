@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import grpc
-import support
-from support import Watch, eventually, failure
+from Keyspaces import support
+from Keyspaces.support import Watch, eventually, failure
 
 # isort: split
 from lib import auth, fhir, processes, records

@@ -9,8 +9,8 @@ import time
 import urllib.error
 import urllib.request
 
-import support
-from support import PATIENCE, Watch, eventually, failure
+from Keyspaces import support
+from Keyspaces.support import PATIENCE, Watch, eventually, failure
 
 # isort: split
 from lib import etcd, records

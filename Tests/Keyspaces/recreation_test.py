@@ -4,16 +4,17 @@ import sys
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-import support
-from fhir_bases_test import at, expect, patient, search, served, write
-from mirror_test import Mirror, stored
-from support import Site, Watch, eventually, failure
+from Keyspaces import support
+from Keyspaces.fhir_bases_test import at, expect, patient, search, served, write
+from Keyspaces.mirror_test import Mirror, stored
+from Keyspaces.support import Site, Watch, eventually, failure
+from lib.backups import wait_archived
 
 # isort: split
 from lib import backups, etcd, records
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "FHIR"))
-from subscriptions_test import Receiver, subscribe, wait_for_delivery
+from FHIR.subscriptions_test import Receiver, subscribe, wait_for_delivery
 
 RECEIVER = Receiver()
 
@@ -177,12 +178,12 @@ def restores(checks, site):
     client = site.client(site.nodes[1], "notes")
     site.ok("backup", "enable", "--repository", repository, "--recipient", backups.make_identity(identity),
             "--archive-interval", "1s")
-    site.spinectl.wait_archived(site)
+    wait_archived(site.spinectl, site)
     old = fill(client, 1)
     recreate(site, "notes")
-    site.spinectl.wait_archived(site)
+    wait_archived(site.spinectl, site)
     fill(client, 3)
-    site.spinectl.wait_archived(site)
+    wait_archived(site.spinectl, site)
     with other_cluster(site, "restored") as target:
         with checks.check("the archive holds the jump, and a restore rejects the old revisions too"):
             assert "valid" in site.spinectl.ok("snapshot", "verify", repository, "--identity", identity).stdout

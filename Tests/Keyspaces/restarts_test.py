@@ -4,8 +4,8 @@ import os
 import urllib.error
 
 import grpc
-import support
-from support import eventually, log
+from Keyspaces import support
+from Keyspaces.support import eventually, log
 
 WAITS = "cannot rebuild the damaged state yet"
 

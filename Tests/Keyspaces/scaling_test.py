@@ -7,8 +7,8 @@ import threading
 import time
 from collections import Counter
 
-import support
-from support import JOINING, PATIENCE, Feed, Watch, eventually, log
+from Keyspaces import support
+from Keyspaces.support import JOINING, PATIENCE, Feed, Watch, eventually, log
 
 # isort: split
 import grpc

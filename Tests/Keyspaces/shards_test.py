@@ -5,8 +5,8 @@ import queue
 import random
 import re
 
-import support
-from support import Feed, Watch, eventually, failure, log
+from Keyspaces import support
+from Keyspaces.support import Feed, Watch, eventually, failure, log
 
 # isort: split
 from lib import auth, etcd, records

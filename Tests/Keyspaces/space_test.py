@@ -3,8 +3,8 @@
 import os
 from contextlib import suppress
 
-import support
-from support import eventually, log
+from Keyspaces import support
+from Keyspaces.support import eventually, log
 
 # isort: split
 import grpc

@@ -12,9 +12,9 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
 import grpc
 from lib import etcd, processes, records
-from lib.backups import Spinectl
 from lib.checks import Checks
 from lib.cluster import LocalCluster, Node, free_base_port
+from lib.spinectl import Spinectl
 
 PATIENCE = 90
 MEMBERS_MAX = 9

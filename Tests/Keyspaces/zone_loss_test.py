@@ -3,8 +3,8 @@
 import shlex
 import threading
 
-import support
-from support import JOINING, SERVING, eventually
+from Keyspaces import support
+from Keyspaces.support import JOINING, SERVING, eventually
 
 # isort: split
 import grpc

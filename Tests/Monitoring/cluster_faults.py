@@ -9,17 +9,17 @@ import subprocess
 import sys
 import time
 
-from monitoring import PATIENCE, ROOT
-from on_call import USERS
+from Monitoring.monitoring import PATIENCE, ROOT
+from Monitoring.on_call import USERS
 
 # isort: split
 sys.path.insert(0, str(ROOT / "Tests" / "Durability"))
-import integrity_test
+from Durability import integrity_test
+from Durability.stall_test import SYNCS, delayed
 from lib import etcd, fhir, processes
 from lib.cluster import LocalCluster, free_base_port
 from lib.growing import GrowingCluster
 from lib.secured import SecuredCluster
-from stall_test import SYNCS, delayed
 
 
 def members(on_call):

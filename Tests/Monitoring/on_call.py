@@ -5,12 +5,13 @@ import re
 import subprocess
 from contextlib import contextmanager
 
-from monitoring import PATIENCE, Prometheus, runbook
+from Monitoring.monitoring import PATIENCE, Prometheus, runbook
 
 # isort: split
 from lib import processes
-from lib.backups import Spinectl, endpoints
+from lib.backups import endpoints
 from lib.secured import SecuredCluster
+from lib.spinectl import Spinectl
 
 # The roles that the runbook's sections name.
 USERS = {"operator": ["operator"], "auditor": ["auditor"], "backup": ["backup"], "recovery": ["recovery", "auditor"]}

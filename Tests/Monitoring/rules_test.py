@@ -4,8 +4,8 @@ import json
 import re
 from pathlib import Path
 
-from monitoring import FILES, RUNBOOK, begin, processes, promtool, rules, runbook
-from rule_cases import CASES
+from Monitoring.monitoring import FILES, RUNBOOK, begin, processes, promtool, rules, runbook
+from Monitoring.rule_cases import CASES
 
 
 def selector(name, labels):

@@ -6,13 +6,12 @@ SPINE_TRANSCRIPT=1 prints their output. SPINE_FAULTS=members,corruption runs onl
 import os
 from pathlib import Path
 
-from monitoring import Prometheus, begin, processes, runbook
+from Monitoring.monitoring import Prometheus, begin, processes, runbook
 
 # isort: split
-import cluster_faults
-import service_faults
 from lib.cluster import LocalCluster
-from on_call import OnCall
+from Monitoring import cluster_faults, service_faults
+from Monitoring.on_call import OnCall
 
 
 def no_targets(on_call):

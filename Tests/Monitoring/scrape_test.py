@@ -11,7 +11,18 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-from monitoring import FILES, PATIENCE, ROOT, Prometheus, begin, promtool, renew_peer_certificate, rules, sample, scrape
+from Monitoring.monitoring import (
+    FILES,
+    PATIENCE,
+    ROOT,
+    Prometheus,
+    begin,
+    promtool,
+    renew_peer_certificate,
+    rules,
+    sample,
+    scrape,
+)
 
 # isort: split
 from lib import processes

@@ -10,14 +10,15 @@ import threading
 import time
 from contextlib import contextmanager, suppress
 
-from monitoring import PATIENCE, renew_peer_certificate, sample
-from on_call import USERS
+from Monitoring.monitoring import PATIENCE, renew_peer_certificate, sample
+from Monitoring.on_call import USERS
 
 # isort: split
 from lib import etcd, fhir, processes
-from lib.backups import Spinectl, endpoints, make_identity
+from lib.backups import endpoints, make_identity, wait_archived
 from lib.cluster import LocalCluster
 from lib.secured import SecuredCluster
+from lib.spinectl import Spinectl
 
 MIB = 1 << 20
 
@@ -62,7 +63,7 @@ def backups_and_security(on_call):
             on_call.follow("SpineBackupsNotEnabled", r"(?s)disabled.*backups +enabled", user="recovery", variables=settings)
             on_call.ctl("backup", "enable", "--repository", repository, "--recipient", settings["RECIPIENT"],
                         "--full-every", "5s", "--archive-interval", "1s")
-            cluster.ctl("root").wait_archived(cluster)
+            wait_archived(cluster.ctl("root"), cluster)
             repository.rename(cluster.folder / "unmounted")
             repository.touch()
 

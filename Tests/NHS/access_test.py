@@ -1,17 +1,14 @@
 """PDS and the NRL with authentication on: access modes, limits, audit events and metrics (docs/reference/nhs-access.md)."""
 
-import conformance
-import harness
 import jwt
-import pds_create
-import pds_read
-import people as p
-import pointers as n
-from clients import FHIR, NRL, PDS
 from lib import processes
-from lib.backups import Spinectl
 from lib.secured import SecuredCluster
-from pointers import about, pointer
+from lib.spinectl import Spinectl
+from NHS import conformance, harness, pds_create, pds_read
+from NHS import people as p
+from NHS import pointers as n
+from NHS.clients import FHIR, NRL, PDS
+from NHS.pointers import about, pointer
 
 WORKER, APPLICATION, PATIENT = "spine/pds.worker", "spine/pds.application", "spine/pds.patient"
 PRODUCER, CONSUMER = f"spine/nrl.producer:{n.OURS}", f"spine/nrl.consumer:{n.OURS}"

@@ -2,8 +2,7 @@
 
 import copy
 
-import clients
-import descriptions
+from NHS import clients, descriptions
 
 # docs/reference/nrl.md: "A search that finds nothing returns an empty bundle, never 404."
 NEVER_RETURNED = {("producer", "searchDocumentReference", 404, "RESOURCE_NOT_FOUND"),

@@ -9,7 +9,7 @@ import json
 import re
 from datetime import datetime
 
-from harness import ROOT
+from NHS.harness import ROOT
 
 try:
     import jsonschema

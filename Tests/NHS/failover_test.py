@@ -5,17 +5,14 @@ import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
-import conformance
-import harness
-import nrl_writes
-import pds_create
-import pds_read
-import people as p
-import pointers as n
-from clients import FHIR, NRL, PDS, new_id
-from harness import together
 from lib import etcd, processes
-from lib.backups import Spinectl, endpoints
+from lib.backups import endpoints
+from lib.spinectl import Spinectl
+from NHS import conformance, harness, nrl_writes, pds_create, pds_read
+from NHS import people as p
+from NHS import pointers as n
+from NHS.clients import FHIR, NRL, PDS, new_id
+from NHS.harness import together
 
 ALIAS = [p.add("/name/-", p.name("Irwin", use="temp"))]
 

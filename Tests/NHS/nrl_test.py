@@ -1,14 +1,10 @@
 """The NRL on one node without authentication, against the published descriptions and docs/reference/nrl.md."""
 
-import bodies
-import conformance
-import descriptions
-import harness
-import nrl_writes
-import people as p
-import pointers as n
-from clients import FHIR, NRL, new_id
-from pointers import SNOMED, about, pointer
+from NHS import bodies, conformance, descriptions, harness, nrl_writes
+from NHS import people as p
+from NHS import pointers as n
+from NHS.clients import FHIR, NRL, new_id
+from NHS.pointers import SNOMED, about, pointer
 
 
 def check_reads(checks, ours, theirs, consumer, fhir):

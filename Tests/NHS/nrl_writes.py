@@ -1,10 +1,10 @@
 """NRL: create, update, delete and supersede, and who may do them."""
 
-import people as p
-import pointers as n
-from clients import new_id
-from harness import together
-from pointers import about, pointer
+from NHS import people as p
+from NHS import pointers as n
+from NHS.clients import new_id
+from NHS.harness import together
+from NHS.pointers import about, pointer
 
 MALFORMED, UNPROCESSABLE = (400, "MESSAGE_NOT_WELL_FORMED"), (422, "UNPROCESSABLE_ENTITY")
 # (a path in a valid pointer, its new value or None to remove it, the error)

@@ -1,7 +1,7 @@
 """PDS: blocks of NHS numbers, and create."""
 
-import people as p
-from clients import new_id
+from NHS import people as p
+from NHS.clients import new_id
 
 BLOCK = "9992000000-9992099999"
 

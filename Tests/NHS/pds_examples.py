@@ -1,7 +1,7 @@
 """PDS: the published example requests."""
 
-import descriptions
-import people as p
+from NHS import descriptions
+from NHS import people as p
 
 FOLDER = "pds-openapi/components/examples/requests"
 PERIOD = {"start": "2020-01-01", "end": "2021-12-31"}

@@ -1,7 +1,7 @@
 """PDS: restricted, very restricted, invalidated and superseded patients. Nothing hidden is disclosed or matchable."""
 
-import people as p
-from clients import new_id
+from NHS import people as p
+from NHS.clients import new_id
 
 # Where people.full_patient and people.relative can be found.
 LOCATIONS = ("Mill Lane", "LS1 6AE", "01632960", "ada@example", "Y12345", "FA123", "Whitby", "YO21")

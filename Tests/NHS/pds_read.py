@@ -1,6 +1,6 @@
 """PDS: read, related people, and the headers that every operation checks."""
 
-import people as p
+from NHS import people as p
 
 
 def operations(pds, number):

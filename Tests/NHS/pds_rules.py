@@ -1,7 +1,7 @@
 """PDS: the business rules of an update, in the order of the description."""
 
-import people as p
-from people import add, day, remove, replace, test
+from NHS import people as p
+from NHS.people import add, day, remove, replace, test
 
 DIED = "2020-03-04T10:00:00+00:00"
 ANY = (400, None)

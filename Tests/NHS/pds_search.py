@@ -1,6 +1,6 @@
 """PDS: search."""
 
-import people as p
+from NHS import people as p
 
 BORN = "birthdate=eq2010-10-22"
 FUZZY = "_fuzzy-match=true"

@@ -1,18 +1,20 @@
 """PDS on one node without authentication, against the published description and docs/reference/pds.md."""
 
-import bodies
-import conformance
-import harness
-import pds_create
-import pds_examples
-import pds_hidden
-import pds_read
-import pds_rules
-import pds_search
-import pds_update
-import people as p
-from clients import FHIR, PDS
-from lib.backups import Spinectl
+from lib.spinectl import Spinectl
+from NHS import (
+    bodies,
+    conformance,
+    harness,
+    pds_create,
+    pds_examples,
+    pds_hidden,
+    pds_read,
+    pds_rules,
+    pds_search,
+    pds_update,
+)
+from NHS import people as p
+from NHS.clients import FHIR, PDS
 
 
 def run(checks, folder, binaries):

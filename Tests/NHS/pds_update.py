@@ -1,8 +1,8 @@
 """PDS: versions, JSON Patch, atomicity and repetition of updates. The business rules are in pds_rules.py."""
 
-import people as p
-from clients import new_id
-from harness import together
+from NHS import people as p
+from NHS.clients import new_id
+from NHS.harness import together
 
 MALE = [p.replace("/gender", "male")]
 

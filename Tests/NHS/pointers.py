@@ -1,6 +1,6 @@
 """NRL pointers to invented documents, as the producer description gives them."""
 
-from people import NHS_NUMBER, ODS
+from NHS.people import NHS_NUMBER, ODS
 
 SNOMED = "http://snomed.info/sct"
 ENGLAND = "https://fhir.nhs.uk/England"

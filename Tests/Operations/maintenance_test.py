@@ -3,8 +3,8 @@
 import shutil
 import time
 
-import operated
-from operated import Checks, etcd, eventually, get, log, metric
+from Operations import operated
+from Operations.operated import Checks, etcd, eventually, get, log, metric
 
 
 def check_drains(checks, cluster):

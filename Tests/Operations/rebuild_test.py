@@ -6,8 +6,8 @@ import signal
 import time
 from pathlib import Path
 
-import operated
-from operated import Checks, etcd, eventually, get, log, metric, processes
+from Operations import operated
+from Operations.operated import Checks, etcd, eventually, get, log, metric, processes
 
 
 def write(cluster, at, prefix):

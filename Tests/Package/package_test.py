@@ -14,10 +14,10 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / "Cluster"), str(ROOT / "Tests/Docs")]
-from docs_test import session_script
+from Docs.docs_test import session_script
 from lib import processes
 from lib.checks import Checks
-from roots import Root, private_network, run
+from Package.roots import Root, private_network, run
 
 TOOLS = ("mmdebstrap", "lintian", "systemd-nspawn", "man", "zsh", "fish")
 INSTALL = "apt-get install -y --no-install-recommends"

@@ -10,12 +10,12 @@ import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-import support
-from support import client, content, manifests, records, values
+from Recovery import support
+from Recovery.support import client, content, manifests, records, values
 
 # isort: split
 from lib import etcd, fhir, processes
-from lib.backups import endpoints, now
+from lib.backups import endpoints, now, wait_archived
 from lib.cluster import http_get
 
 
@@ -43,13 +43,13 @@ def targets(checks, site, source, repository):
     kv.put(b"before", b"changed")
     enable = ["backup", "enable", *endpoints(source), "--repository", repository, "--recipient", site.recipient]
     site.ctl.ok(*enable, "--archive-interval", "1s")
-    site.ctl.wait_archived(source)
+    wait_archived(site.ctl, source)
 
     kv.call("LeaseGrant", {"TTL": 3600, "ID": 5})
     kv.put(b"lock", b"held", lease=5)
     site.ctl.ok("hold", "set", *endpoints(source), "--for", "1d", "feed")
     server.put("Patient/a", patient("a", "First"))
-    site.ctl.wait_archived(source)
+    wait_archived(site.ctl, source)
     revision = kv.txn(success=[{"request_put": {"key": b"t/%d" % n, "value": b"1"}} for n in range(3)])["header"]["revision"]
     middle, at_middle = moment(), (records(source), records(source, "fhir"))
     server.put("Patient/a", patient("a", "Second"))
@@ -62,7 +62,7 @@ def targets(checks, site, source, repository):
         others = [node for node in source.nodes if node is not archiver]
         source.wait_serving(others)
         site.ctl.ok("put", *endpoints(source), "after", "the fail-over")
-        site.ctl.wait_archived(source)
+        wait_archived(site.ctl, source)
         source.start()
         source.wait_serving()
         listed = site.ctl.json("backup", "list", *endpoints(source))
@@ -130,7 +130,7 @@ def outages(checks, site, source, repository):
         kv.call("Compact", {"revision": kv.put(b"during", b"2")["header"]["revision"]})
         assert str(repository) in site.ctl.json("backup", "status", *endpoints(source))["alarm"]
         away.rename(repository)
-        site.ctl.wait_archived(source)
+        wait_archived(site.ctl, source)
         assert alarms() == [] and points() == 1
         with site.restored(repository, "--to-time", during) as target:
             assert values(target)[b"during"] == b"1"
@@ -143,13 +143,13 @@ def outages(checks, site, source, repository):
         kv.call("Compact", {"revision": kv.put(b"during", b"4")["header"]["revision"]})
         away.rename(repository)
         processes.wait_until("a new point", lambda: points() == 2, 90, pause=0.5)
-        site.ctl.wait_archived(source)
+        wait_archived(site.ctl, source)
         assert "gap in the archive" in site.ctl.ok("snapshot", "verify", repository, *site.identity).stderr
     with checks.check("a manifest that vanishes starts a new point"):
-        site.ctl.wait_archived(source)
+        wait_archived(site.ctl, source)
         manifests(repository)[-2].unlink()
         processes.wait_until("a new point", lambda: points() == 3, 120, pause=0.5)
-        site.ctl.wait_archived(source)
+        wait_archived(site.ctl, source)
         with site.restored(repository, "--latest") as target:
             assert records(target) == records(source)
 
@@ -166,7 +166,7 @@ def undoing(checks, site, source, repository):
     server.put("Patient/b", patient("b", "Defaced"))
     end = moment()
     kv.put(b"script/00", b"corrected by hand")
-    site.ctl.wait_archived(source)
+    wait_archived(site.ctl, source)
     common = [*endpoints(source), *site.identity]
 
     with checks.check("the timeline flags the ciphertext and the deletion, and names the last clean moment"):
@@ -264,7 +264,7 @@ def release(checks, site):
         target = site.cluster(flags=flags)
         site.ctl.ok("backup", "enable", *endpoints(target), "--repository", later, "--recipient", site.recipient,
                     "--archive-interval", "1s")
-        site.ctl.wait_archived(target)
+        wait_archived(site.ctl, target)
         site.ctl.ok("snapshot", "restore", point, *endpoints(target))
         fhir.Server(target.nodes[0].fhir).put("Patient/c", patient("c", "Third"))
         time.sleep(3)
@@ -274,7 +274,7 @@ def release(checks, site):
         hook.phase = "released"
         site.ctl.ok("snapshot", "release", *endpoints(target))
         processes.wait_until("the notification", lambda: delivered == ["released"], 60)
-        site.ctl.wait_archived(target)
+        wait_archived(site.ctl, target)
         with site.restored(later, "--latest") as again:
             assert b"Patient/c" in values(again, "fhir")
         target.kill()

@@ -3,12 +3,12 @@
 import time
 from contextlib import closing, contextmanager
 
-import support
-from support import client, content
+from Recovery import support
+from Recovery.support import client, content
 
 # isort: split
 from lib import auth, fhir, processes
-from lib.backups import endpoints, now
+from lib.backups import endpoints, now, wait_archived
 
 PATIENCE = 90
 KEYS = [b"p/%c%d" % (letter, number) for letter in b"amt" for number in range(8)]
@@ -46,7 +46,7 @@ class Source:
         self.archived()
 
     def archived(self):
-        self.site.ctl.wait_archived(self.cluster, PATIENCE)
+        wait_archived(self.site.ctl, self.cluster, PATIENCE)
 
     def points(self):
         return len(self.site.ctl.json("backup", "list", "--repository", self.repository)["points"])
@@ -218,7 +218,7 @@ def leases(checks, site):
     users.client("root", keyspace="unrelated").put(KEYS[0], b"latex", 30)
     end = moment()
     processes.wait_until("the expiry", lambda: not root.get(KEYS[0], 30)["kvs"], PATIENCE, 0.3)
-    team.wait_archived(source.cluster, PATIENCE)
+    wait_archived(team, source.cluster, PATIENCE)
     with checks.check("the timeline blames the expired records on the user who attached the lease"):
         found = source.timeline("--actor", "thief")
         assert outliers(found) >= {("people", "records put under a lease"), ("people", "mass deletion")}, found
@@ -229,7 +229,7 @@ def leases(checks, site):
         assert (plan["restored"], plan["kept"]) == (len(KEYS), 0), plan
         lagging = site.copy(source.repository)
         root.call("LeaseRevoke", {"ID": revoked}, 30)
-        team.wait_archived(source.cluster, PATIENCE)
+        wait_archived(team, source.cluster, PATIENCE)
         assert team.json(*revert, "--dry-run")["plan"] == plan["plan"]
         assert team.json(*revert, "--repository", lagging, "--plan", plan["plan"])["restored"] == len(KEYS)
         assert [(kv["value"], kv["lease"]) for kv in root.all()] == [(b"penicillin", 0)] * len(KEYS)

@@ -3,12 +3,12 @@
 import os
 import shutil
 
-import support
-from support import client, content, manifests, records
+from Recovery import support
+from Recovery.support import client, content, manifests, records
 
 # isort: split
 from lib import processes
-from lib.backups import endpoints
+from lib.backups import endpoints, wait_archived
 
 PATIENCE = 90
 
@@ -35,7 +35,7 @@ def run(checks, site):
 
     def expect_restorable():
         write()
-        healthy = site.ctl.wait_archived(source, PATIENCE)
+        healthy = wait_archived(site.ctl, source, PATIENCE)
         with site.restored(repository, "--latest", "--signer", signer) as target:
             assert records(target) == records(source)
         return healthy
@@ -52,7 +52,7 @@ def run(checks, site):
         volume.rename(repository)
 
     write()
-    first = site.ctl.wait_archived(source, PATIENCE)
+    first = wait_archived(site.ctl, source, PATIENCE)
     with checks.check("an empty mount point raises the alarm and gets no second chain; the archive then has no gap"):
         restart_without_volume()
         try:
@@ -73,7 +73,7 @@ def run(checks, site):
         write()
         site.ctl.ok(*enable)
         await_point(before)
-        before = site.ctl.wait_archived(source, PATIENCE)
+        before = wait_archived(site.ctl, source, PATIENCE)
         source.stop()
         mount()
         source.start()
@@ -85,7 +85,7 @@ def run(checks, site):
         for kind in ("point", "segment"):
             with checks.check(f"a {kind}'s pack that {name} starts a new point"):
                 write()
-                before = site.ctl.wait_archived(source, PATIENCE)
+                before = wait_archived(site.ctl, source, PATIENCE)
                 packs = [pack for manifest in map(content, manifests(repository)) if manifest["kind"] == kind
                          for keyspace in manifest["keyspaces"] for pack in keyspace["packs"]]
                 damage(repository / "packs" / f"{packs[-1]['sha256']}.age")

@@ -7,11 +7,11 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import grpc
-import support
+from Recovery import support
 
 # isort: split
 from lib import processes, records
-from lib.backups import endpoints, now
+from lib.backups import endpoints, now, wait_archived
 
 KEYS = [b"a/1", b"m/1", b"t/1"]
 PATIENCE = 90
@@ -97,15 +97,15 @@ def make_backup(site, repository):
     write(source, "default", b"early")
     ctl("shard", "split", "people", "--at", "m/")
     ctl("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
-    site.ctl.wait_archived(source, PATIENCE)
+    wait_archived(site.ctl, source, PATIENCE)
     early = now(), state(site, source)
     time.sleep(0.05)
-    site.ctl.wait_archived(source, PATIENCE)
+    wait_archived(site.ctl, source, PATIENCE)
     ctl("keyspace", "create", "later", "--replicas", 1)
     ctl("shard", "split", "people", "--at", "t/")
     for keyspace in ("default", "later", "people"):
         write(source, keyspace, b"late")
-    site.ctl.wait_archived(source, PATIENCE)
+    wait_archived(site.ctl, source, PATIENCE)
     latest = state(site, source)
     source.kill()
     return *early, latest

@@ -7,12 +7,12 @@ import time
 from contextlib import closing, contextmanager
 
 import grpc
-import support
-from support import client, content, records, values
+from Recovery import support
+from Recovery.support import client, content, records, values
 
 # isort: split
 from lib import auth, etcd, processes
-from lib.backups import endpoints, now
+from lib.backups import endpoints, now, wait_archived
 from lib.cluster import LocalCluster, http_get
 
 ARCHIVE_HOLD = "spine/backup-archive"
@@ -311,13 +311,13 @@ def lifetimes(checks, site, source, repository):
     create()
     site.ctl.ok("retention", "set", "--revisions", 500, "--keyspace", "visits", *endpoints(source))
     fill(site, source, "visits")
-    site.ctl.wait_archived(source)
+    wait_archived(site.ctl, source)
     put(source, "notes", b"item/0", b"before the visit")
     revision = put(source, "visits", b"item/0", b"first")
     between_writes = mark()
     put(source, "visits", b"item/0", b"second")
     put(source, "notes", b"item/0", b"after the visit")
-    site.ctl.wait_archived(source)
+    wait_archived(site.ctl, source)
     before_deletion = mark()
     with checks.check("a keyspace that is created after the point is restored without a new point"):
         assert_unbroken(site, repository, points=1)
@@ -326,9 +326,9 @@ def lifetimes(checks, site, source, repository):
         assert_restores(site, between_writes[0], repository, "--to-revision", f"visits={revision}")
     delete()
     # The archive dates a deletion by the next segment. A target before that still has the keyspace.
-    site.ctl.wait_archived(source)
+    wait_archived(site.ctl, source)
     after_deletion = mark()
-    site.ctl.wait_archived(source)
+    wait_archived(site.ctl, source)
     with checks.check("--latest after a deletion leaves the keyspace out, and names a time that restores it"):
         with empty_cluster(site) as target:
             warnings = site.ctl.ok("snapshot", "restore", repository, *site.identity, "--latest", *endpoints(target)).stderr
@@ -339,12 +339,12 @@ def lifetimes(checks, site, source, repository):
 
     create()
     put(source, "visits", b"item/1", b"of the second keyspace")
-    site.ctl.wait_archived(source)
+    wait_archived(site.ctl, source)
     delete()
     create()
     put(source, "visits", b"item/2", b"of the third keyspace")
     recreated = mark()
-    site.ctl.wait_archived(source)
+    wait_archived(site.ctl, source)
     for name, taken in (("before a keyspace's creation leaves it out", before_creation),
                         ("between two writes has only the first", between_writes),
                         ("before a deletion has the deleted keyspace, although its name is in use again", before_deletion),
@@ -368,7 +368,7 @@ def disruptions(checks, site, source, storage, repository):
             site.ctl.ok("put", "--keyspace", keyspace, "item/1", value, *endpoints(source))
 
     def assert_archived():
-        site.ctl.wait_archived(source, PATIENCE)
+        wait_archived(site.ctl, source, PATIENCE)
         assert_unbroken(site, repository, points=2)
 
     def alarm():
@@ -416,13 +416,13 @@ def undoing(checks, site, source, repository):
     puts = [{"request_put": {"key": b"rx/%02d" % number, "value": b"one tablet"}} for number in range(20)]
     for keyspace in ("scripts", "notes"):
         call(source, keyspace, "Txn", success=puts)
-    site.ctl.wait_archived(source)
+    wait_archived(site.ctl, source)
     start, clean = moment(), {name: values(source, name) for name in ("scripts", "notes")}
     call(source, "notes", "DeleteRange", key=b"rx/05", range_end=b"rx0")
     put(source, "notes", b"rx/ransom", b"pay")
     put(source, "scripts", b"rx/00", b"ten tablets")
     end = moment()
-    site.ctl.wait_archived(source)
+    wait_archived(site.ctl, source)
     common = [*endpoints(source), *site.identity]
     timeline = ["backup", "timeline", "--from", start, "--interval", "1s", *common]
     diff = ["backup", "diff", start, end, *common]
@@ -496,21 +496,21 @@ def within_one_interval(checks, site):
     with empty_cluster(site) as source:
         site.ctl.ok("keyspace", "create", "doomed", "--replicas", 1, *endpoints(source))
         site.ctl.ok("backup", "enable", *endpoints(source), "--repository", repository, "--recipient", site.recipient)
-        site.ctl.wait_archived(source, PATIENCE)
+        wait_archived(site.ctl, source, PATIENCE)
         with checks.check("--to-time just before a deletion has the last acknowledged write"):
             put(source, "doomed", b"last", b"write")
             written = moment()
             site.ctl.ok("keyspace", "delete", "doomed", "--confirm", "doomed", *endpoints(source))
-            site.ctl.wait_archived(source, PATIENCE)
+            wait_archived(site.ctl, source, PATIENCE)
             with site.restored(repository, "--to-time", written) as target:
                 found = values(target, "doomed")
                 assert found == {b"last": b"write"}, f"the restored keyspace has {found}"
         with checks.check("compaction of a keyspace before its first segment does not break the chain"):
-            site.ctl.wait_archived(source, PATIENCE)
+            wait_archived(site.ctl, source, PATIENCE)
             site.ctl.ok("keyspace", "create", "young", "--replicas", 1, *endpoints(source))
             put(source, "young", b"key", b"first")
             call(source, "young", "Compact", revision=put(source, "young", b"key", b"second"))
-            site.ctl.wait_archived(source, PATIENCE)
+            wait_archived(site.ctl, source, PATIENCE)
             assert_unbroken(site, repository, points=1)
 
 
@@ -531,14 +531,14 @@ def incomplete_backups(checks, site):
                 repository = site.path("repository")
                 site.ctl.ok("backup", "enable", *endpoints(source), "--repository", repository, "--recipient", site.recipient,
                             "--archive-interval", "15s")
-                site.ctl.wait_archived(source, PATIENCE)
+                wait_archived(site.ctl, source, PATIENCE)
                 site.ctl.ok("keyspace", "create", "brief", "--replicas", 1, *endpoints(source))
-                site.ctl.wait_archived(source, PATIENCE)
+                wait_archived(site.ctl, source, PATIENCE)
                 put(source, "brief", b"last", b"write")
                 written = moment()
                 deletion = site.ctl.ok("keyspace", "delete", "brief", "--confirm", "brief", "--timeout", 30, *endpoints(source))
                 assert re.search(r"writes to it after (\S+) may be in no backup", deletion.stderr)[1] < written, deletion.stderr
-                site.ctl.wait_archived(source, PATIENCE)
+                wait_archived(site.ctl, source, PATIENCE)
                 warnings = site.ctl.ok(*restore(repository, "--to-time", written)).stderr
                 assert re.findall(r"keyspace (\S+) was deleted before it was archived again", warnings) == ["brief"], warnings
             with checks.check("--latest refuses a newer point that lacks a keyspace, and --point warns of it"):
@@ -563,7 +563,7 @@ def run(checks, site):
     repository = site.path("repository")
     site.ctl.ok("backup", "enable", *endpoints(source), "--repository", repository, "--recipient", site.recipient,
                 "--archive-interval", "1s")
-    site.ctl.wait_archived(source, PATIENCE)
+    wait_archived(site.ctl, source, PATIENCE)
     lifetimes(checks, site, source, repository)
     disruptions(checks, site, source, storage, repository)
     undoing(checks, site, source, repository)

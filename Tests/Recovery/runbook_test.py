@@ -7,11 +7,11 @@ import subprocess
 import sys
 from pathlib import Path
 
-import support
+from Recovery import support
 
 # isort: split
 from lib import auth
-from lib.backups import endpoints, now
+from lib.backups import endpoints, now, wait_archived
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/operations/recovery.md"
 RESTORE = ("Offline", "Release")
@@ -66,12 +66,12 @@ def incident(checks, site):
                        ("root.password", "a-new-password-for-root"), ("root.credentials", "root:a-new-password-for-root")):
         (folder / name).touch(0o600)
         (folder / name).write_text(line + "\n")
-    team.wait_archived(cluster)
+    wait_archived(team, cluster)
     break_in = now()
-    team.wait_archived(cluster)
+    wait_archived(team, cluster)
     service.delete(b"allergy/", 30, range_end=b"allergy0")
     values = {"REPOSITORY": repository, "NEW_REPOSITORY": site.path("repository"), "OLD": cluster.endpoints[0], "END": now()}
-    team.wait_archived(cluster)
+    wait_archived(team, cluster)
     damaged = site.copy(repository)
 
     with checks.check("in a cluster that is still trusted, the page's commands revert the damage"):

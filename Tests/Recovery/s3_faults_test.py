@@ -8,13 +8,14 @@ import time
 from datetime import UTC, datetime, timedelta
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-import support
-from support import client, records
+from Recovery import support
+from Recovery.support import client, records
 
 # isort: split
 from lib import processes, s3
-from lib.backups import Spinectl, endpoints, now
+from lib.backups import endpoints, now, wait_archived
 from lib.cluster import HOST, free_base_port
+from lib.spinectl import Spinectl
 
 BUCKET = "locked"
 # Longer than the retries of a segment, and than the time between two refreshes of credentials.
@@ -94,7 +95,7 @@ def schedule(checks, site, server, proxy, source):
         assert "AccessDenied" in site.ctl.fails(*enable, proxy.url("another"))
         assert not status()["enabled"]
     site.ctl.ok(*enable, url)
-    site.ctl.wait_archived(source)
+    wait_archived(site.ctl, source)
     with checks.check("a point outlasts SlowDown"):
         proxy.throttle("PUT")
         take_point()
@@ -102,10 +103,10 @@ def schedule(checks, site, server, proxy, source):
     with checks.check("a pack that is deleted from the bucket starts a new point"):
         site.ctl.ok(*enable, url, "--object-lock", "none")
         take_point()
-        before, newest = site.ctl.wait_archived(source), max(keys(server, "live/packs/"), key=lambda pack: pack["LastModified"])
+        before, newest = wait_archived(site.ctl, source), max(keys(server, "live/packs/"), key=lambda pack: pack["LastModified"])
         server.client().delete_object(Bucket=BUCKET, Key=newest["Key"], VersionId=newest["VersionId"])
         processes.wait_until("a new point", lambda: status()["last_point"] > before["last_point"], 120, 0.5)
-        site.ctl.wait_archived(source)
+        wait_archived(site.ctl, source)
     site.ctl.ok("backup", "disable", *endpoints(source))
     with checks.check("every write is one conditional PUT, as the members' policy demands"):
         assert {(method, "?" in path, condition) for method, path, condition in proxy.writes} == {("PUT", False, "*")}

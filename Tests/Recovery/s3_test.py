@@ -7,12 +7,13 @@ import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-import support
-from support import client, records
+from Recovery import support
+from Recovery.support import client, records
 
 # isort: split
 from lib import processes, s3
-from lib.backups import Spinectl, endpoints, now
+from lib.backups import endpoints, now, wait_archived
+from lib.spinectl import Spinectl
 
 BUCKET = "locked"
 
@@ -168,12 +169,12 @@ def outage(checks, site, server):
     with checks.check("the archive outlasts a restart of the S3 server, and its locks cover what depends on them"):
         site.ctl.ok("backup", "enable", *endpoints(source), "--repository", url, "--recipient", site.recipient,
                     "--archive-interval", "1s", "--full-every", "1h", "--keep", "1h")
-        site.ctl.wait_archived(source)
+        wait_archived(site.ctl, source)
         server.stop()
         client(source).put(b"during", b"the outage")
         processes.wait_until("the alarm", lambda: "alarm" in site.ctl.json("backup", "status", *endpoints(source)), 90, pause=0.5)
         server.start()
-        site.ctl.wait_archived(source)
+        wait_archived(site.ctl, source)
         site.ctl.ok("backup", "now", *endpoints(source))
         processes.wait_until("the point", lambda: len(team.json("backup", "list", "--repository", url)["points"]) == 2, 90, pause=0.5)
         team.ok("backup", "audit", "--repository", url)

@@ -6,8 +6,8 @@ import os
 import subprocess
 import time
 
-import support
-from support import client, content, manifests, records, values
+from Recovery import support
+from Recovery.support import client, content, manifests, records, values
 
 # isort: split
 from lib import backups, fhir, processes

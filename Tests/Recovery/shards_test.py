@@ -3,12 +3,12 @@
 import time
 from contextlib import closing
 
-import support
-from support import content
+from Recovery import support
+from Recovery.support import content
 
 # isort: split
 from lib import processes, records
-from lib.backups import endpoints, now
+from lib.backups import endpoints, now, wait_archived
 
 NAME = "people"
 KEYS = [b"%c/%d" % (letter, number) for letter in b"agmt" for number in range(3)]
@@ -47,23 +47,23 @@ def run(checks, site):
 
     def await_point(count):
         processes.wait_until("a new point", lambda: len(site.ctl.json("backup", "list", "--repository", repository)["points"]) >= count, PATIENCE, 0.5)
-        site.ctl.wait_archived(source, PATIENCE)
+        wait_archived(site.ctl, source, PATIENCE)
 
     ctl("keyspace", "create", NAME, "--sharded", "--partition-segments", 1)
     ctl("retention", "set", "--all", "--keyspace", NAME)
     write(source, b"first")
     ctl("shard", "split", NAME, "--at", "m/")
     ctl("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
-    site.ctl.wait_archived(source, PATIENCE)
+    wait_archived(site.ctl, source, PATIENCE)
     write(source, b"second")
     before_split, two = moment(), state(site, source)
-    site.ctl.wait_archived(source, PATIENCE)
+    wait_archived(site.ctl, source, PATIENCE)
 
     with checks.check("a split starts a new point, and times on both sides of it restore their own shards"):
         ctl("shard", "split", NAME, "--at", "t/")
         await_point(2)
         write(source, b"third")
-        site.ctl.wait_archived(source, PATIENCE)
+        wait_archived(site.ctl, source, PATIENCE)
         for words, expected in ((["--to-time", before_split], two), (["--latest"], state(site, source))):
             with site.restored(repository, *words) as restored:
                 assert state(site, restored) == expected
@@ -72,7 +72,7 @@ def run(checks, site):
         ctl("shard", "merge", NAME, "--shard", state(site, source)["shards"][0][0])
         await_point(3)
         write(source, b"fifth", KEYS[::2])
-        site.ctl.wait_archived(source, PATIENCE)
+        wait_archived(site.ctl, source, PATIENCE)
         expected, target = state(site, source), site.cluster(3)
         site.ctl.ok("snapshot", "restore", repository, *site.identity, "--latest", *endpoints(target))
         assert state(site, target) == expected
@@ -89,13 +89,13 @@ def run(checks, site):
         expected, start = state(site, source), moment()
         write(source, b"damage")
         end = moment()
-        site.ctl.wait_archived(source, PATIENCE)
+        wait_archived(site.ctl, source, PATIENCE)
         revert = ["backup", "revert", "--from", start, "--to", end, *site.identity, "--keyspace", NAME,
                   *endpoints(source)]
         site.ctl.ok(*revert, "--plan", site.ctl.json(*revert, "--dry-run")["plan"])
         assert [record["value"] for record in state(site, source)["records"]] == [record["value"] for record in expected["records"]]
     with checks.check("the repository verifies, and a drill passes"):
-        site.ctl.wait_archived(source, PATIENCE)
+        wait_archived(site.ctl, source, PATIENCE)
         site.ctl.ok("snapshot", "verify", repository, *site.identity)
         folder = site.path("report")
         site.ctl.ok("drill", "run", "--repository", repository, *site.identity, "--report-dir", folder)

@@ -11,6 +11,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"
 from lib import backups, etcd, processes
 from lib.checks import Checks
 from lib.cluster import LocalCluster
+from lib.spinectl import Spinectl
 
 
 class Site:
@@ -18,7 +19,7 @@ class Site:
 
     def __init__(self, folder, binaries):
         self.folder, self.binaries, self.count = folder, binaries, 0
-        self.ctl = backups.Spinectl(binaries)
+        self.ctl = Spinectl(binaries)
         self.identity_file = folder / "identity.txt"
         self.recipient = backups.make_identity(self.identity_file)
         self.identity = ["--identity", self.identity_file]

@@ -6,13 +6,14 @@ import subprocess
 import time
 
 import grpc
-import harness
-from harness import failure, http
+from Security import harness
+from Security.harness import failure, http
 
 # isort: split
 from lib import auth, etcd, processes, records
-from lib.backups import Spinectl, endpoints
+from lib.backups import endpoints
 from lib.cluster import http_get, signal_node
+from lib.spinectl import Spinectl
 
 DENIED = ("PERMISSION_DENIED", "etcdserver: permission denied")
 INVALID = ("UNAUTHENTICATED", "etcdserver: invalid auth token")

@@ -6,12 +6,13 @@ import subprocess
 import threading
 import time
 
-import harness
-from harness import failure, http
+from Security import harness
+from Security.harness import failure, http
 
 # isort: split
 from lib import auth, backups, processes
-from lib.backups import Spinectl, endpoints
+from lib.backups import endpoints
+from lib.spinectl import Spinectl
 
 CONTENT = "penicillin-allergy"
 

@@ -20,9 +20,9 @@ import grpc
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
 from lib import etcd, processes
-from lib.backups import Spinectl
 from lib.checks import Checks
 from lib.cluster import LocalCluster, http_get
+from lib.spinectl import Spinectl
 
 SECONDS = 120
 FLAGS = ["--log-bytes-kept", str(8 << 20), "--disk-reserve-bytes", str(1 << 20), "--election-timeout", "3000"]

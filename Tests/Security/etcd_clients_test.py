@@ -10,8 +10,8 @@ import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-import harness
-from harness import failure
+from Security import harness
+from Security.harness import failure
 
 # isort: split
 from lib import processes

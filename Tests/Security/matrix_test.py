@@ -7,8 +7,8 @@ import base64
 import re
 
 import grpc
-import harness
-from harness import ROOT, http
+from Security import harness
+from Security.harness import ROOT, http
 
 # isort: split
 from lib import auth, etcd, records

@@ -7,10 +7,10 @@ import json
 import secrets
 import uuid
 
-import harness
-from fhir_access_test import Web
 from lib import auth, fhir, processes
 from lib.backups import endpoints
+from Security import harness
+from Security.fhir_access_test import Web
 
 SECONDS = 60
 NHS, NUMBER = "https://fhir.nhs.uk/Id/nhs-number", "9990000018"

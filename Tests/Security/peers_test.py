@@ -15,11 +15,11 @@ import sys
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
+from Harness.revocation import make_list, replace
 from lib import processes
 from lib.certificates import Authority
 from lib.checks import Checks
 from lib.cluster import HOST, LocalCluster
-from lib.revocation import make_list, replace
 
 V12, V13 = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3
 HELLO, MEMBERSHIP, PROTOCOL_VERSION = 1, 16, 10

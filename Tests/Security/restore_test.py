@@ -6,14 +6,15 @@ import shutil
 import subprocess
 import threading
 
-import harness
-from harness import failure, http
+from Security import harness
+from Security.harness import failure, http
 
 # isort: split
 import grpc
 from lib import auth, backups, etcd, processes
-from lib.backups import Spinectl, endpoints, now
+from lib.backups import endpoints, now, wait_archived
 from lib.secured import SecuredCluster
+from lib.spinectl import Spinectl
 
 USERS = {"service": ["records"], "thief": ["records"], "team": ["recovery"], "reverter": ["recovery", "records"],
          "viewer": ["recovery"]}
@@ -95,9 +96,9 @@ def archive(checks, site):
         assert fhir(source, "PUT", f"Observation/{name}", resource)[0] == 201
     with checks.check("the role recovery enables backups and takes a point"):
         site.team.ok("backup", "enable", *site.at, "--repository", site.repository, *site.recipient, "--archive-interval", "1s")
-        site.team.wait_archived(source)
+        wait_archived(site.team, source)
         site.team.ok("backup", "now", *site.at)
-        site.team.wait_archived(source)
+        wait_archived(site.team, source)
         site.team.ok("backup", "list", *site.at)
     clean = now()
     source.make_password("backdoor")
@@ -107,7 +108,7 @@ def archive(checks, site):
     service.put(b"a/3", b"newer")
     end = now()
     assert fhir(source, "POST", "Observation/misfiled/$expunge")[0] == 200
-    site.team.wait_archived(source)
+    wait_archived(site.team, source)
 
     with checks.check("only changed users are repeated in a segment, and none is in clear text"):
         texts = [file.read_text() for file in sorted((site.repository / "manifests").glob("*.json"))]
@@ -132,10 +133,10 @@ def archive(checks, site):
         start = now()
         assert http("DELETE", f"{source.nodes[0].fhir}/Observation/kept", token=source.login("thief"))[0] in (200, 204)
         stop = now()
-        site.team.wait_archived(source)
+        wait_archived(site.team, source)
         assert source.ctl("reverter").json("backup", "revert", *site.at, *site.archive, "--from", start, "--to", stop)["restored"] == 1
         assert fhir(source, "GET", "Observation/kept")[0] == 200
-        site.team.wait_archived(source)
+        wait_archived(site.team, source)
     revert_resources(checks, site)
     return clean, end
 
@@ -166,7 +167,7 @@ def revert_resources(checks, site):
     site.root.ok("role", "add", "reader", *site.at)
     site.root.ok("role", "grant-permission", "reader", "read", "", "--prefix", "--keyspace", "fhir", *site.at)
     site.root.ok("user", "grant-role", "viewer", "reader", *site.at)
-    site.team.wait_archived(source)
+    wait_archived(site.team, source)
     with checks.check("read permission reverts no FHIR resource, and the dry run says so"):
         for words in ([], ["--dry-run"]):
             said = viewer.fails(*revert, "--prefix", "Observation/moved", *words)
@@ -190,7 +191,7 @@ def revert_resources(checks, site):
         wanted = {"ada": ["Observation/moved"], "bo": ["Observation/moved"], "cy": ["Observation/planted"]}
         processes.wait_until("the audit entries", lambda: {patient: reverted(patient) for patient in wanted} == wanted, 30, 0.3)
     site.root.ok("role", "delete", "reader", *site.at)
-    site.team.wait_archived(source)
+    wait_archived(site.team, source)
 
 
 def offline(checks, site, clean, end):

@@ -12,7 +12,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "Cluster"))
-from lib.checks import Checks, timing  # noqa: E402
+from lib.checks import Checks  # noqa: E402
+from lib.timing import timing  # noqa: E402
 
 LIMIT_SECONDS = 500
 RUNS_MIN = 20

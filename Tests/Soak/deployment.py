@@ -2,23 +2,20 @@
 
 import json
 import shlex
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from random import Random
 
-from lib.backups import Spinectl
+from Durability import lossyfs
 from lib.cluster import Node, free_base_port, http_get
 from lib.secured import SecuredCluster
+from lib.spinectl import Spinectl
 
 from .connections import Unavailable
 from .timing import ELECTION_MILLISECONDS, HEARTBEAT_MILLISECONDS, REQUEST_SECONDS
 from .waiting import Failure, eventually
-
-sys.path.append(str(Path(__file__).resolve().parents[2] / "Tests" / "Durability"))
-import lossyfs
 
 VOTERS = 3
 # A short log makes members that were away fetch snapshots. The clients log in only once.

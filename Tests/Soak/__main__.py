@@ -10,18 +10,17 @@ import tempfile
 import traceback
 from pathlib import Path
 
-sys.path[0] = str(Path(__file__).resolve().parents[1])
+sys.path[:1] = [str(Path(__file__).resolve().parents[2] / folder) for folder in ("Tests", "Cluster")]
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 from lib import processes
-from lib.checks import Checks
 from lib.cluster import ClusterError
 
-from soak.administration import ADMINISTRATION
-from soak.connections import Unexpected
-from soak.faults import FAULTS
-from soak.scenario import Limits, Scenario
-from soak.waiting import Failure
-from soak.world import World
+from Soak.administration import ADMINISTRATION
+from Soak.connections import Unexpected
+from Soak.faults import FAULTS
+from Soak.scenario import Limits, Scenario
+from Soak.waiting import Failure
+from Soak.world import World
 
 PROBLEMS_SHOWN = 10
 
@@ -60,12 +59,12 @@ def keep_histories(world: World) -> None:
             file.writelines(f"  {item}\n" for item in (*history.writes, *history.reads, *history.reverts, *history.changes))
 
 
-def run_seed(checks: Checks, arguments: argparse.Namespace, seed: int) -> None:
+def run_seed(arguments: argparse.Namespace, seed: int) -> bool:
     folder = Path(tempfile.mkdtemp(prefix=f"soak-{seed}-", dir=arguments.dir)).resolve()
     print(f"seed {seed}, commit {commit()}, in {folder}", flush=True)
     world = World(folder, arguments.bin.resolve(), seed)
     if reason := world.deployment.no_power_loss:
-        checks.skip("power loss, for which kill -9 stands in", reason)
+        print(f"skipped power loss, for which kill -9 stands in: {reason}", flush=True)
     scenario = Scenario(world, seed, Limits(arguments.seconds, arguments.steps, arguments.restores, arguments.only))
     try:
         scenario.run()
@@ -76,14 +75,15 @@ def run_seed(checks: Checks, arguments: argparse.Namespace, seed: int) -> None:
     finally:
         world.shut_down()
     if not world.problems:
-        checks.ok(f"seed {seed}: {scenario.steps} steps")
+        print(f"ok      seed {seed}: {scenario.steps} steps", flush=True)
         shutil.rmtree(folder)
-        return
+        return True
     keep_histories(world)
-    checks.fail(f"seed {seed}", "\n".join([
-        *list(dict.fromkeys(world.problems))[:PROBLEMS_SHOWN], f"logs and data: {folder}",
+    print("\n        ".join([
+        f"FAILED  seed {seed}", *list(dict.fromkeys(world.problems))[:PROBLEMS_SHOWN], f"logs and data: {folder}",
         f"repeat with: Cluster/run soak --seed {seed} --steps {max(1, scenario.steps)} --restores {arguments.restores}"
-        + "".join(f" --only {name}" for name in arguments.only)]))
+        + "".join(f" --only {name}" for name in arguments.only)]), flush=True)
+    return False
 
 
 def main() -> None:
@@ -92,10 +92,9 @@ def main() -> None:
     if arguments.dir:
         arguments.dir.mkdir(parents=True, exist_ok=True)
     first = secrets.randbelow(1 << 31) if arguments.seed is None else arguments.seed
-    checks = Checks("Soak test")
-    for seed in range(first, first + arguments.seeds):
-        run_seed(checks, arguments, seed)
-    checks.finish()
+    passed = sum(run_seed(arguments, seed) for seed in range(first, first + arguments.seeds))
+    print(f"Soak test: {passed} passed, {arguments.seeds - passed} failed")
+    sys.exit(passed < arguments.seeds)
 
 
 if __name__ == "__main__":

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from functools import partial
 from random import Random
 
-from lib.backups import Spinectl
 from lib.secured import SecuredCluster
+from lib.spinectl import Spinectl
 
 from .apis import FHIR, KeyValues, is_fhir
 from .check_restore import Contents, Manifest, Restore, check_restore
