@@ -1,139 +1,144 @@
 # shellcheck shell=bash
 # The areas of `Cluster/run test`. Sourced by run and test.sh.
 #
-# Columns: name; `test` if every run includes it, `full` if only --full does; stage; the script, if it is one.
-# Stages `first` and `second` run side by side, because scripts mostly wait for their servers. Scripts that depend
-# on election and lease timeouts are all in `second`. Stage `last` follows them, because a busy machine starves its
+# Columns: the name, and other names after commas; what makes it wait for --full (root, a browser, another build), or
+# `-`; the stage; the pytest file.
+# Stages `apart` and `online` run a few at a time, because tests mostly wait for their servers. Each `apart` area has
+# a network of its own; `online` ones download something. Stage `last` follows, because a busy machine starves its
 # backups. Stage `alone` needs every core, and ends the run.
 AREAS="
-lint             test  lint
-unit             test  unit
-consensus        test  alone
-seeds            test  alone
-simulator        full  alone
-planted-bugs     full  alone
-idle-groups      full  alone
-differential     full  first   Tests/Differential/differential_test.py
-etcdctl          test  first   Tests/Clients/etcdctl_test.py
-grpc             test  first   Tests/Clients/grpc_test.py
-records          test  first   Tests/Clients/records_test.py
-client           test  first   Tests/Clients/client_test.py
-fhir-keys        test  first   Tests/Clients/fhir_keys_test.py
-fhir-cases       test  first   Tests/FHIR/cases_test.py
-fhir-http        test  first   Tests/FHIR/http_test.py
-fhir-clients     test  first   Tests/FHIR/clients_test.py
-fhir-cli         test  second  Tests/FHIR/cli_test.py
-pds              test  first   Tests/NHS/pds_test.py
-nrl              test  first   Tests/NHS/nrl_test.py
-sealed           test  first   Tests/Recovery/sealed_test.py
-s3               test  first   Tests/Recovery/s3_test.py
-archive          test  second  Tests/Recovery/archive_test.py
-drill            test  second  Cluster/drill.py --short
-roles            test  first   Tests/Security/matrix_test.py
-console-routes   test  first   Tests/Console/routes_test.py
-fhir-access      test  first   Tests/Security/fhir_access_test.py
-encryption       test  first   Tests/Security/encryption_test.py
-access           test  second  Tests/Security/access_test.py
-audit            test  second  Tests/Security/audit_test.py
-patient-record   test  first   Tests/Security/patient_record_test.py
-docs             test  second  Tests/Docs/docs_test.py
-stored-data      test  second  Tests/Compatibility/stored_data_test.py
-swift-api        test  second  Tests/Compatibility/swift_api_test.py
-spinectl         test  second  Tests/Clients/spinectl_test.py
-power-loss       test  second  Tests/Durability/power_loss.py
-demo             test  second  Cluster/demo.py --generated-only
-lab-history      test  first   Tests/Durability/lab_history_test.py
-soak-model       test  first   Tests/Durability/soak_model_test.py
-soak             test  last    Cluster/soak/__main__.py --seed 761 --steps 4 --restores 1
-up               full  first   Tests/Clients/up_test.py
-flags            full  first   Tests/Clients/flags_test.py
-options          full  first   Tests/Clients/options_test.py
-config-file      full  first   Tests/Clients/config_file_test.py
-listeners        full  first   Tests/Clients/listeners_test.py
-service          full  first   Tests/Clients/service_test.py
-package          full  first   Tests/Package/package_test.py
-queries          full  first   Tests/Clients/queries_test.py
-python-etcd3     full  first   Tests/Clients/python_etcd3_test.py
-gateway          full  first   Tests/Clients/gateway_test.py
-etcd-snapshot    full  first   Tests/Clients/etcd_snapshot_test.py
-tls              full  first   Tests/Clients/tls_test.py
-peers            full  first   Tests/Security/peers_test.py
-etcd-auth        full  first   Tests/Security/etcd_clients_test.py
-restore          full  first   Tests/Clients/restore_test.py
-damaged-scans    full  first   Tests/Durability/damaged_scan_test.py
-data-directory   full  first   Tests/Durability/data_directory_test.py
-limits           full  first   Tests/Clients/limits_test.py
-upgrades         full  first   Tests/Durability/upgrade_test.py
-clocks           full  first   Tests/Durability/clock_test.py
-contexts         full  first   Tests/Clients/contexts_test.py
-example          full  first   Tests/Clients/example_test.py
-prescriptions    full  first   Tests/Clients/prescriptions_test.py
-shutdown         full  first   Tests/Clients/shutdown_test.py
-dns              full  first   Tests/Clients/dns_test.py
-messages         full  first   Tests/Clients/messages_test.py
-scripts          full  first   Tests/Clients/scripts_test.py
-benchmarks       full  first   Tests/Clients/bench_test.py
-bench-spine      full  first   Tests/Clients/bench_spine_test.py
-bench-scale      full  first   Tests/Clients/bench_scale_test.py
-watches          full  first   Tests/Clients/watch_test.py
-fhir-export      full  first   Tests/FHIR/export_test.py
-fhir-reindex     full  first   Tests/FHIR/reindex_test.py
-fhir-upgrade     full  first   Tests/FHIR/index_upgrade_test.py
-fhir-hooks       full  second  Tests/FHIR/subscriptions_test.py
-nhs-access       full  first   Tests/NHS/access_test.py
-nhs-failover     full  second  Tests/NHS/failover_test.py
-console          full  second  Tests/Console/browser_test.py
-secure-restore   full  second  Tests/Security/restore_test.py
-alert-rules      full  first   Tests/Monitoring/rules_test.py
-monitoring       full  second  Tests/Monitoring/scrape_test.py
-alert-runbook    full  second  Tests/Monitoring/runbook_test.py
-members          full  second  Tests/Clients/member_test.py
-replacement      full  second  Tests/Durability/replacement_test.py
-keyspaces        test  second  Tests/Keyspaces/placement_test.py
-recreation       full  first   Tests/Keyspaces/recreation_test.py
-keyspace-access  full  first   Tests/Keyspaces/access_test.py
-keyspace-backups full  second  Tests/Recovery/keyspaces_test.py
-fhir-bases       full  first   Tests/Keyspaces/fhir_bases_test.py
-scaling          full  second  Tests/Keyspaces/scaling_test.py
-capacity         full  second  Tests/Keyspaces/capacity_test.py
-shards           full  first   Tests/Keyspaces/shards_test.py
-outages          full  second  Tests/Keyspaces/outages_test.py
-replica-restarts full  second  Tests/Keyspaces/restarts_test.py
-damage           full  second  Tests/Recovery/damage_test.py
-tutorial         full  second  Tests/Docs/tutorial_test.py
-recovery-runbook full  second  Tests/Recovery/runbook_test.py
-move-zone-loss   full  first   Tests/Keyspaces/zone_loss_test.py
-replica-space    full  second  Tests/Keyspaces/space_test.py
-shard-backups    full  second  Tests/Recovery/shards_test.py
-backup-health    full  second  Tests/Recovery/health_test.py
-s3-faults        full  first   Tests/Recovery/s3_faults_test.py
-restore-kills    full  first   Tests/Recovery/interrupted_test.py
-mirror           full  first   Tests/Keyspaces/mirror_test.py
-maintenance      full  second  Tests/Operations/maintenance_test.py
-self-rebuild     full  second  Tests/Operations/rebuild_test.py
-failures         full  second  Tests/Durability/failures_test.py
-integrity        full  second  Tests/Durability/integrity_test.py
-integrity-enc    full  second  Tests/Durability/integrity_test.py --encrypted
-power-loss-enc   full  second  Tests/Durability/power_loss.py --encrypted
-leases           full  second  Tests/Durability/lease_test.py
-stalls           full  second  Tests/Durability/stall_test.py
-doctor           full  second  Tests/Clients/doctor_test.py
-space            full  second  Tests/Durability/space_test.py
-group-snapshots  full  second  Tests/Durability/snapshot_test.py
-lossyfs          full  second  Tests/Durability/lossyfs_test.py
-torture          full  second  Tests/Durability/torture_test.py
-soak-long        full  last    Cluster/soak/__main__.py --seeds 2 --seconds 180
-lab              full  second  Tests/Durability/lab_test.py
-charts           full  first   Tests/Deployment/charts_test.py
-terraform        full  first   Tests/Deployment/terraform_test.py
-kubernetes       full  second  Tests/Deployment/rehearsal_test.py
-helm-upgrades    full  second  Tests/Deployment/upgrades_test.py
-load-balancer    full  second  Tests/Deployment/balancer_test.py
-sync-order       full  second  Tests/Durability/sync_order.py
+lint                      -       lint
+unit                      -       unit
+consensus                 -       alone
+bench-scale               -       apart  Tests/Clients/bench_scale_test.py
+bench-spine               -       apart  Tests/Clients/bench_spine_test.py
+benchmarks                -       apart  Tests/Clients/bench_test.py
+client                    -       apart  Tests/Clients/client_test.py
+config-file               -       apart  Tests/Clients/config_file_test.py
+contexts                  -       apart  Tests/Clients/contexts_test.py
+dns                       -       apart  Tests/Clients/dns_test.py
+doctor                    -       apart  Tests/Clients/doctor_test.py
+etcd-snapshot             -       apart  Tests/Clients/etcd_snapshot_test.py
+etcdctl                   -       apart  Tests/Clients/etcdctl_test.py
+example                   build   online Tests/Clients/example_test.py
+fhir-keys                 -       apart  Tests/Clients/fhir_keys_test.py
+flags                     -       apart  Tests/Clients/flags_test.py
+gateway                   -       apart  Tests/Clients/gateway_test.py
+grpc                      -       apart  Tests/Clients/grpc_test.py
+limits                    -       apart  Tests/Clients/limits_test.py
+listeners                 -       apart  Tests/Clients/listeners_test.py
+members                   -       apart  Tests/Clients/member_test.py
+messages                  -       apart  Tests/Clients/messages_test.py
+options                   -       apart  Tests/Clients/options_test.py
+prescriptions             build   online Tests/Clients/prescriptions_test.py
+python-etcd3              -       apart  Tests/Clients/python_etcd3_test.py
+queries                   -       apart  Tests/Clients/queries_test.py
+records                   -       apart  Tests/Clients/records_test.py
+restore                   -       apart  Tests/Clients/restore_test.py
+scripts                   -       apart  Tests/Clients/scripts_test.py
+service                   -       apart  Tests/Clients/service_test.py
+shutdown                  -       apart  Tests/Clients/shutdown_test.py
+spinectl                  -       apart  Tests/Clients/spinectl_test.py
+tls                       -       apart  Tests/Clients/tls_test.py
+up                        -       apart  Tests/Clients/up_test.py
+watches                   -       apart  Tests/Clients/watch_test.py
+stored-data               -       apart  Tests/Compatibility/stored_data_test.py
+swift-api                 -       apart  Tests/Compatibility/swift_api_test.py
+console                   browser apart  Tests/Console/browser_test.py
+console-routes            -       apart  Tests/Console/routes_test.py
+load-balancer             -       apart  Tests/Deployment/balancer_test.py
+charts                    -       apart  Tests/Deployment/charts_test.py
+kubernetes                root    apart  Tests/Deployment/rehearsal_test.py
+terraform                 -       online Tests/Deployment/terraform_test.py
+helm-upgrades             root    apart  Tests/Deployment/upgrades_test.py
+differential              -       apart  Tests/Differential/differential_test.py
+docs                      -       apart  Tests/Docs/docs_test.py
+tutorial                  -       apart  Tests/Docs/tutorial_test.py
+clocks                    -       apart  Tests/Durability/clock_test.py
+damaged-scans             -       apart  Tests/Durability/damaged_scan_test.py
+data-directory            -       apart  Tests/Durability/data_directory_test.py
+failures                  -       apart  Tests/Durability/failures_test.py
+integrity,integrity-enc   -       apart  Tests/Durability/integrity_test.py
+lab-history               -       apart  Tests/Durability/lab_history_test.py
+lab                       root    apart  Tests/Durability/lab_test.py
+leases                    -       apart  Tests/Durability/lease_test.py
+lossyfs                   -       apart  Tests/Durability/lossyfs_test.py
+power-loss,power-loss-enc -       apart  Tests/Durability/power_loss_test.py
+replacement               -       apart  Tests/Durability/replacement_test.py
+group-snapshots           -       apart  Tests/Durability/snapshot_test.py
+space                     -       apart  Tests/Durability/space_test.py
+stalls                    -       apart  Tests/Durability/stall_test.py
+sync-order                -       apart  Tests/Durability/sync_order_test.py
+torture                   -       apart  Tests/Durability/torture_test.py
+upgrades                  -       apart  Tests/Durability/upgrade_test.py
+fhir-cases                -       apart  Tests/FHIR/cases_test.py
+fhir-cli                  -       apart  Tests/FHIR/cli_test.py
+fhir-clients              -       online Tests/FHIR/clients_test.py
+fhir-export               -       apart  Tests/FHIR/export_test.py
+fhir-http                 -       apart  Tests/FHIR/http_test.py
+fhir-upgrade              -       apart  Tests/FHIR/index_upgrade_test.py
+fhir-reindex              -       apart  Tests/FHIR/reindex_test.py
+fhir-hooks                -       apart  Tests/FHIR/subscriptions_test.py
+keyspace-access           -       apart  Tests/Keyspaces/access_test.py
+capacity                  -       apart  Tests/Keyspaces/capacity_test.py
+fhir-bases                -       apart  Tests/Keyspaces/fhir_bases_test.py
+mirror                    -       apart  Tests/Keyspaces/mirror_test.py
+outages                   -       apart  Tests/Keyspaces/outages_test.py
+keyspaces                 -       apart  Tests/Keyspaces/placement_test.py
+recreation                -       apart  Tests/Keyspaces/recreation_test.py
+replica-restarts          -       apart  Tests/Keyspaces/restarts_test.py
+scaling                   -       apart  Tests/Keyspaces/scaling_test.py
+shards                    -       apart  Tests/Keyspaces/shards_test.py
+replica-space             -       apart  Tests/Keyspaces/space_test.py
+move-zone-loss            -       apart  Tests/Keyspaces/zone_loss_test.py
+alert-rules               -       apart  Tests/Monitoring/rules_test.py
+alert-runbook             -       apart  Tests/Monitoring/runbook_test.py
+monitoring                -       apart  Tests/Monitoring/scrape_test.py
+nhs-access                -       apart  Tests/NHS/access_test.py
+nhs-failover              -       apart  Tests/NHS/failover_test.py
+nrl                       -       apart  Tests/NHS/nrl_test.py
+pds                       -       apart  Tests/NHS/pds_test.py
+demo,drill                -       apart  Tests/Operations/demo_test.py
+idle-groups               -       alone  Tests/Operations/idle_groups_test.py
+maintenance               -       apart  Tests/Operations/maintenance_test.py
+self-rebuild              -       apart  Tests/Operations/rebuild_test.py
+package                   root    online Tests/Package/package_test.py
+archive                   -       apart  Tests/Recovery/archive_test.py
+damage                    -       apart  Tests/Recovery/damage_test.py
+backup-health             -       apart  Tests/Recovery/health_test.py
+restore-kills             -       apart  Tests/Recovery/interrupted_test.py
+keyspace-backups          -       apart  Tests/Recovery/keyspaces_test.py
+recovery-runbook          -       apart  Tests/Recovery/runbook_test.py
+s3-faults                 -       apart  Tests/Recovery/s3_faults_test.py
+s3                        -       apart  Tests/Recovery/s3_test.py
+sealed                    -       apart  Tests/Recovery/sealed_test.py
+shard-backups             -       apart  Tests/Recovery/shards_test.py
+access                    -       apart  Tests/Security/access_test.py
+audit                     -       apart  Tests/Security/audit_test.py
+encryption                -       apart  Tests/Security/encryption_test.py
+etcd-auth                 -       apart  Tests/Security/etcd_clients_test.py
+fhir-access               -       apart  Tests/Security/fhir_access_test.py
+roles                     -       apart  Tests/Security/matrix_test.py
+patient-record            -       apart  Tests/Security/patient_record_test.py
+peers                     -       apart  Tests/Security/peers_test.py
+secure-restore            -       apart  Tests/Security/restore_test.py
+planted-bugs              build   alone  Tests/Simulation/planted_test.py
+simulator,seeds           -       alone  Tests/Simulation/simulate_test.py
+soak-model                -       apart  Tests/Soak/model_test.py
+soak,soak-long            -       last   Tests/Soak/soak_test.py
 "
 
-# Prints the rows that the arguments of `Cluster/run test` select: the named areas, all with --full, or the default.
+# Prints the rows that the arguments of `Cluster/run test` select: areas by name, a file or FILE::TEST, all with
+# --full, and by default those that wait for nothing.
 select_areas() {
-    awk -v words=" $* " -v count=$# \
-        'NF && (count == 0 ? $2 == "test" : index(words, " --full ") || index(words, " " $1 " "))' <<<"$AREAS"
+    awk -v words="$*" '
+        BEGIN { count = split(words, word, " ") }
+        NF {
+            is_selected = count == 0 && $2 == "-"
+            for (i = 1; i <= count; i++) {
+                if (word[i] == "--full" || word[i] == $4 || index("," $1 ",", "," word[i] ",")) is_selected = 1
+                if (index(word[i], $4 "::") == 1) print $1, $2, $3, word[i]
+            }
+            if (is_selected) print
+        }' <<<"$AREAS"
 }

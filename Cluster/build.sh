@@ -55,7 +55,7 @@ build_binaries() {
     mkdir -p "$ROOT/.build"
     touch "$stamp.begun"
     log="$ROOT/.build/build-$configuration.log"
-    SPINE_PART=programs build_product "$log" "spined and spinectl" "${options[@]}" || return 1
+    SPINE_PART=programs BUILD_PRODUCTS="$BIN" build_product "$log" "spined and spinectl" "${options[@]}" || return 1
     mv "$stamp.begun" "$stamp"
 }
 

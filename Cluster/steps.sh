@@ -3,7 +3,7 @@
 
 # Limits in seconds, for machines three times slower than two ordinary cores.
 UNIT_LIMIT=2000
-SCRIPT_LIMIT=1200
+SCRIPT_LIMIT=2400
 
 scratch="$(mktemp -d)"
 export SPINE_TALLY="$scratch/tally"
@@ -14,6 +14,9 @@ steps="$scratch/steps"
 # The titles of the steps that failed, and the failed checks of scripts, for the summary at the end.
 export SPINE_FAILURES="$scratch/failures"
 : >"$SPINE_FAILURES"
+# What did not run, and why.
+export SPINE_SKIPS="$scratch/skips"
+: >"$SPINE_SKIPS"
 child=
 # Processes of the functions that run beside this one, by name.
 declare -A lanes=()
@@ -29,7 +32,6 @@ trap cleanup EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM HUP
 
-failures() { awk '{ failed += $2 } END { print failed + 0 }' "$SPINE_TALLY"; }
 tally() {
     echo "$1 $2 $3" >>"$SPINE_TALLY"
     [ "$2" -eq 0 ] || echo "FAILED  ${title:-preparation}" >>"$SPINE_FAILURES"
@@ -52,16 +54,17 @@ bounded() {
     return "$code"
 }
 
-# A script that keeps its own tally; ending badly without having counted a failure is one.
+# A command that keeps its own tally; ending badly without having counted a failure is one.
 script() {
-    local title="$1" before code
+    local title="$1" own="$scratch/tally.$BASHPID" code
     shift
     echo
     echo "== $title"
-    before="$(failures)"
-    bounded "$SCRIPT_LIMIT" "$@"
+    : >"$own"
+    SPINE_TALLY="$own" bounded "$SCRIPT_LIMIT" "$@"
     code=$?
-    if [ "$code" -ne 0 ] && [ "$(failures)" -eq "$before" ]; then
+    cat "$own" >>"$SPINE_TALLY"
+    if [ "$code" -ne 0 ] && awk '$2 > 0 { exit 1 }' "$own"; then
         echo "FAILED  $title ended with $code"
         tally 0 1 0
     fi
@@ -85,11 +88,26 @@ single() {
 
 # Runs a function beside what follows; `joined` waits for its end, and shows what it printed.
 beside() {
-    (
-        trap '[ -z "$child" ] || { kill -TERM "$child"; wait "$child"; }; exit 143' TERM
-        "$1"
-    ) >"$scratch/$1.log" 2>&1 &
+    stoppable "$1" >"$scratch/$1.log" 2>&1 &
     lanes[$1]=$!
+}
+
+stoppable() {
+    trap '[ -z "$child" ] || { kill -TERM "$child"; wait "$child"; }; exit 143' TERM
+    "$1"
+}
+
+# together COUNT FUNCTION: runs the function that many times at once, and waits for all.
+together() {
+    local i
+    for ((i = 0; i < $1; i++)); do
+        stoppable "$2" &
+        lanes[$i]=$!
+    done
+    for ((i = 0; i < $1; i++)); do
+        wait "${lanes[$i]}"
+        unset "lanes[$i]"
+    done
 }
 
 joined() {
@@ -105,6 +123,12 @@ finish() {
     echo
     echo "== the longest steps, in seconds (some went beside others)"
     sort -rn "$steps" | head -n 20
+    awk '{ long += $4 } END { if (long) print "skipped " long " long tests: they run with --full" }' "$SPINE_TALLY" >>"$SPINE_SKIPS"
+    if [ -s "$SPINE_SKIPS" ]; then
+        echo
+        echo "== not run"
+        cat "$SPINE_SKIPS"
+    fi
     if [ -s "$SPINE_FAILURES" ]; then
         echo
         echo "== failures"
@@ -127,7 +151,8 @@ unit_tests() {
     passed=$(grep -E '^[^ ]+ Test .* passed after ' "$log" | grep -vc ' Test run with ')
     failed=$(grep -E '^[^ ]+ Test .* failed after ' "$log" | grep -vc ' Test run with ')
     skipped=$(grep -cE '^[^ ]+ Test .* skipped' "$log")
-    grep -E '^[^ ]+ Test .* skipped|recorded an issue|^[^ ]+ Test .* failed after |^[^ ]+ Test run with ' \
+    sed -nE 's/^[^ ]+ Test (.*) skipped(.*)/skipped \1\2/p' "$log" >>"$SPINE_SKIPS"
+    grep -E 'recorded an issue|^[^ ]+ Test .* failed after |^[^ ]+ Test run with ' \
         "$log"
     if [ "$code" -ne 0 ] && [ "$failed" -eq 0 ] || [ "$((passed + failed))" -eq 0 ]; then
         echo "FAILED  the unit test run ended with $code; what stopped it, and its last lines:"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `Cluster/run test [--full | AREA...]`: builds and runs the areas of areas.sh. The last line is the tally.
+# `Cluster/run test [--full | AREA... | FILE::TEST...]`: builds and runs the areas of areas.sh. The last line is the tally.
 set -uo pipefail
 
 ROOT="${ROOT:-$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)}"
@@ -9,6 +9,9 @@ cd "$ROOT" || exit 1
 CONFIGURATION="${SPINE_CONFIGURATION:-debug}"
 # Unit tests at a time. All at once, a client or a node waits for a thread longer than its own time limits.
 export SWT_EXPERIMENTAL_MAXIMUM_PARALLELIZATION_WIDTH="$((3 * $(nproc)))"
+
+# Areas at a time.
+LANES="${SPINE_TEST_LANES:-$(($(nproc) + 1))}"
 
 # In seconds. A build that runs beside tests gets only the processor time that they leave.
 BUILD_LIMIT=2400
@@ -25,9 +28,17 @@ configured=(-c "$CONFIGURATION")
 selected="$(select_areas "$@")"
 # Whether one of these areas, or an area of one of these stages, is selected.
 wanted() {
-    awk -v words=" $* " 'index(words, " " $1 " ") || index(words, " " $3 " ") { found = 1 } END { exit !found }' \
-        <<<"$selected"
+    local IFS='|'
+    awk -v pattern=",($*)," '("," $1 "," $3 ",") ~ pattern { found = 1 } END { exit !found }' <<<"$selected"
 }
+
+# An area that is named runs whole.
+whole=(--full)
+if [ $# -eq 0 ]; then
+    whole=()
+    select_areas --full | awk '$2 != "-" { print "skipped the area " $1 ": it needs " ($2 == "root" ? "root" : \
+        $2 == "build" ? "another build" : "a " $2) ", and runs with --full" }' >>"$SPINE_SKIPS"
+fi
 
 # Fetched while packages are installed.
 dependencies() {
@@ -39,60 +50,62 @@ dependencies() {
 idle=(chrt --idle 0)
 "${idle[@]}" true 2>/dev/null || idle=(nice -n 19)
 
-computing_build() {
+optimised_builds() {
     single "build (what computes, optimised)" "$BESIDE_LIMIT" "${idle[@]}" \
-        env SPINE_PART=computing swift build "${RELEASE_OPTIONS[@]}" "${COMPUTING_OPTIONS[@]}" --build-tests --quiet
-}
-
-planted_build() {
-    single "build (simulator with planted bugs)" "$BESIDE_LIMIT" "${idle[@]}" \
+        env SPINE_PART=computing swift build "${RELEASE_OPTIONS[@]}" "${COMPUTING_OPTIONS[@]}" --build-tests --quiet || return
+    ! wanted planted-bugs || single "build (simulator with planted bugs)" "$BESIDE_LIMIT" "${idle[@]}" \
         swift build "${RELEASE_OPTIONS[@]}" --product simulate "${PLANTED_OPTIONS[@]}" --quiet
 }
 
-# lane STAGE PREFIX...: runs the selected scripts of a stage, each behind the prefix command.
-lane() {
-    local wanted_stage="$1" name stage file options arguments
-    shift
-    while read -r name _ stage file options; do
-        [ "$stage" = "$wanted_stage" ] || continue
-        read -r -a arguments <<<"$options"
-        arguments=(--bin "$BIN" "${arguments[@]}")
-        case "$name" in
-        scripts | lossyfs) arguments=() ;;
-        demo | drill)
-            single "$name" "$SCRIPT_LIMIT" "$@" "$PYTHON" "$file" "${arguments[@]}"
-            continue
-            ;;
-        esac
-        script "$name" "$@" "$PYTHON" "$file" "${arguments[@]}"
-    done <<<"$selected"
+# area NAME FILE PREFIX...: runs the tests of a file behind the prefix command.
+area() {
+    local name="$1" file="$2"
+    shift 2
+    script "$name" "$@" "$PYTHON" -m pytest --quiet --bin="$BIN" --simulator="$COMPUTING_PLACE/release/simulate" \
+        --planted="$PLANTED_PLACE/release/simulate" "${whole[@]}" "$file"
 }
 
-# Ports are drawn at random, so the second lane has a network of its own. Without one it follows the first.
-apart=(unshare --net sh -c 'ip link set lo up && exec "$@"' lane)
-second_lane() { lane second "${apart[@]}"; }
+# Takes areas from the queue until it is empty, and prints the output of each in one piece.
+lane() {
+    local name stage file prefix log="$scratch/area.$BASHPID"
+    while read -r name _ stage file < <(flock "$scratch" sed -i -e '1{w /dev/stdout' -e 'd}' "$scratch/queue"); do
+        prefix=()
+        [ "$stage" = online ] || prefix=("${apart[@]}")
+        area "$name" "$file" "${prefix[@]}" >"$log" 2>&1
+        flock "$scratch" cat "$log"
+    done
+}
+
+# stage STAGE: runs its areas one at a time.
+stage() {
+    local name file
+    while read -r name _ _ file; do
+        [ -z "$file" ] || area "$name" "$file"
+    done < <(awk -v stage="$1" '$3 == stage' <<<"$selected")
+}
+
+# Without these, the tests that need them are skipped and say why.
+tools() {
+    # In CI nobody would notice that.
+    install_packages "${TEST_PACKAGES[@]}" || [ -z "${SPINE_CI:-}" ] || tally 0 1 0
+    ! wanted lab || install_packages "${LAB_PACKAGES[@]}"
+    ! wanted pds nrl nhs-access nhs-failover || install_packages "${NHS_PACKAGES[@]}"
+    ! wanted package || install_packages "${PACKAGE_TEST_PACKAGES[@]}"
+    ! wanted charts kubernetes helm-upgrades terraform || install_packages python3-yaml shellcheck
+    ! wanted load-balancer || install_haproxy
+    ! wanted charts kubernetes helm-upgrades || install_conda kubernetes "${KUBERNETES_TOOLS[@]}"
+    ! wanted terraform || { install_packages awscli e2fsprogs && install_conda terraform "${TERRAFORM_TOOLS[@]}"; }
+    ! wanted s3 s3-faults drill kubernetes || install_minio
+    ! wanted console || install_packages "${CONSOLE_PACKAGES[@]}"
+    ! wanted alert-rules monitoring alert-runbook || install_prometheus
+    ! wanted lint || single "lint" 600 bash Cluster/lint.sh
+}
 
 beside dependencies
 install_packages "${BUILD_PACKAGES[@]}" || exit 1
-# Without these the tests that need them say that they are skipped. In CI nobody would notice.
-install_packages "${TEST_PACKAGES[@]}" || [ -z "${SPINE_CI:-}" ] || tally 0 1 0
-
-! wanted lab || install_packages "${LAB_PACKAGES[@]}" || echo "The lab's tools could not be installed; its test is skipped"
-! wanted pds nrl nhs-access nhs-failover || install_packages "${NHS_PACKAGES[@]}" ||
-    echo "The schema validator could not be installed; PDS and NRL responses are not validated"
-! wanted package || install_packages "${PACKAGE_TEST_PACKAGES[@]}" || true
-! wanted charts kubernetes helm-upgrades terraform || install_packages python3-yaml shellcheck || true
-! wanted load-balancer || install_haproxy || echo "HAProxy could not be installed; its test is skipped"
-! wanted charts kubernetes helm-upgrades || install_conda kubernetes "${KUBERNETES_TOOLS[@]}" || true
-! wanted terraform || { install_packages awscli e2fsprogs && install_conda terraform "${TERRAFORM_TOOLS[@]}"; } || true
-! wanted s3 s3-faults drill kubernetes || install_minio || echo "No S3 server could be installed; its tests are skipped"
-! wanted console || install_packages "${CONSOLE_PACKAGES[@]}" || echo "Chromium could not be installed; the console's test fails"
-! wanted alert-rules monitoring alert-runbook || install_prometheus ||
-    echo "Prometheus could not be installed; its tests are skipped"
-
-! wanted lint || single "lint" 600 bash Cluster/lint.sh
+beside tools
 joined dependencies
-if wanted unit first second last idle-groups planted-bugs; then
+if wanted unit apart online last simulator idle-groups planted-bugs; then
     mkdir -p .build
     touch ".build/built-$CONFIGURATION.begun"
     single "build ($CONFIGURATION, warnings are errors)" "$BUILD_LIMIT" \
@@ -101,8 +114,8 @@ if wanted unit first second last idle-groups planted-bugs; then
     mv ".build/built-$CONFIGURATION.begun" ".build/built-$CONFIGURATION"
     build_binaries "$CONFIGURATION" || { tally 0 1 0; finish; }
 fi
-! wanted consensus seeds simulator planted-bugs || beside computing_build
-! wanted planted-bugs || beside planted_build
+joined tools
+! wanted consensus simulator planted-bugs || beside optimised_builds
 
 if wanted unit; then
     # These run apart from the CPU-bound tests, beside which a node could wait for a thread until a lease expires.
@@ -112,35 +125,16 @@ if wanted unit; then
     unit_tests "clients and nodes ($CONFIGURATION)" "${rest[@]}" --filter "$TALKING"
 fi
 
-if "${apart[@]}" true 2>/dev/null; then beside second_lane; else apart=(); fi
-lane first
-if [ -n "${lanes[second_lane]:-}" ]; then joined second_lane; else second_lane; fi
-lane last
+# Some tests use fixed ports, so without networks of their own they run one at a time.
+apart=(unshare --net sh -c 'ip link set lo up && exec "$@"' lane)
+"${apart[@]}" true 2>/dev/null || { apart=(); LANES=1; }
+awk '$3 == "apart" || $3 == "online"' <<<"$selected" >"$scratch/queue"
+together "$LANES" lane
+stage last
 
-shipped="$COMPUTING_PLACE/release/simulate"
-if [ -n "${lanes[computing_build]:-}" ] && joined computing_build; then
+if [ -z "${lanes[optimised_builds]:-}" ] || joined optimised_builds; then
     ! wanted consensus || unit_tests "consensus and simulator (optimised)" \
         env SPINE_PART=computing swift test "${RELEASE_OPTIONS[@]}" "${COMPUTING_OPTIONS[@]}" --skip-build
-    # `simulator` includes the committed seeds.
-    if wanted simulator; then
-        script "simulator" "$PYTHON" Tests/Simulation/simulate_test.py --program "$shipped"
-    elif wanted seeds; then
-        script "seeds" "$PYTHON" Tests/Simulation/simulate_test.py --program "$shipped" --committed-only
-    fi
-fi
-planted="$PLANTED_PLACE/release/simulate"
-if wanted planted-bugs && joined planted_build; then
-    single "planted bugs are found (docs/internals/planted-bugs.md)" "$SCRIPT_LIMIT" \
-        "$planted" --planted --table docs/internals/planted-bugs.md
-    script "planted bugs do not ship" "$PYTHON" Tests/Simulation/planted_test.py --bin "$BIN" \
-        --simulate "$shipped" --planted "$planted"
-fi
-if wanted idle-groups; then
-    build=()
-    [ "$CONFIGURATION" != debug ] || build=(--debug-build)
-    single "300 idle groups elect leaders" "$SCRIPT_LIMIT" \
-        "$PYTHON" Benchmarks/idle-groups.py --bin "$BIN" --groups 300 --seconds 20 "${build[@]}"
-    single "10,000 idle groups sleep and wake" "$SCRIPT_LIMIT" \
-        "$PYTHON" Benchmarks/idle-groups.py --bin "$BIN" --slow-elections "${build[@]}"
+    stage alone
 fi
 finish

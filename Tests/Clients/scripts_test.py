@@ -5,11 +5,14 @@ import os
 import subprocess
 import sys
 import tempfile
+import time
 from pathlib import Path
 
-CLUSTER = Path(__file__).resolve().parents[2] / "Cluster"
-sys.path.insert(0, str(CLUSTER))
-from lib.checks import Checks
+import pytest
+from Harness import ROOT
+from Harness.checks import check
+
+CLUSTER = ROOT / "Cluster"
 
 MOCKS = {
     "id": "echo ${USER_ID:-0}",
@@ -57,65 +60,100 @@ def run(commands, **environment):
         return code, (root / "output").read_text(), calls
 
 
-def check_install(checks):
-    with checks.check("package lists are updated once, before the first installation"):
+def test_installing_packages():
+    with check("package lists are updated once, before the first installation"):
         code, output, calls = run("install_packages one present; install_packages two")
         assert (code, calls) == (0, ["update", "install", "install"]), (code, calls, output)
         assert "E:" not in output and "Installing one\n" in output, output
-    with checks.check("apt-get is not run when nothing is missing"):
+    with check("apt-get is not run when nothing is missing"):
         assert run("install_packages present") == (0, "", [])
-    with checks.check("a failed update does not prevent the installation"):
+    with check("a failed update does not prevent the installation"):
         code, output, _ = run("install_packages one", BROKEN_MIRROR="1")
         assert code == 0 and "E:" not in output and "update failed" in output, output
-    with checks.check("a failed installation shows apt-get's reason"):
+    with check("a failed installation shows apt-get's reason"):
         code, output, _ = run("install_packages unknown")
         assert code == 1 and "Unable to locate" in output and "Could not install" in output, output
-    with checks.check("without root, the suggested command updates the lists first"):
+    with check("without root, the suggested command updates the lists first"):
         code, output, calls = run("install_packages one", USER_ID="1000")
         assert (code, calls) == (1, []) and "sudo apt-get update && sudo apt-get install" in output, output
 
 
-def check_build(checks):
+def test_building():
     for command, builds in [("build_binaries release", ["-c release -debug-info-format none part=programs"]),
                             ("build_simulator", ["--product simulate"]),
                             ("build_benchmarks", [f"--product {name}" for name in ("loadgenerator", "floor", "microbench")])]:
-        with checks.check(f"{command} shows progress without a terminal"):
+        with check(f"{command} shows progress without a terminal"):
             code, output, _ = run(command)
             assert code == 0, output
             for build in builds:
                 assert f"[7/9] Compiling build {build}" in output, output
-    with checks.check("a failed build shows the compiler's error"):
+    with check("a failed build shows the compiler's error"):
         code, output, _ = run("build_binaries release", BROKEN_SOURCE="1")
         assert code == 1 and "no such module" in output and "build of spined and spinectl failed" in output, output
 
 
 def python(source):
-    return subprocess.run([sys.executable, "-c", source], cwd=CLUSTER, capture_output=True, text=True,
-                          env={**os.environ, "SPINE_TALLY": os.devnull, "SPINE_FAILURES": os.devnull}, timeout=120, check=False)
+    return subprocess.run([sys.executable, "-c", source], cwd=CLUSTER, capture_output=True, text=True, timeout=120, check=False)
 
 
-def check_limits(checks):
-    with checks.check("a check that hangs fails with a stack trace, and the next one runs"):
-        result = python("""
+def run_tests(folder, binaries, source):
+    """pytest's result for a file of tests, and what it gives `Cluster/run test`."""
+    (folder / "Tests").mkdir()
+    for name in ("pytest.ini", "conftest.py", "Cluster", "Tests/Harness"):
+        (folder / name).symlink_to(ROOT / name)
+    (folder / "Tests/sample_test.py").write_text(f"import pytest\nfrom Harness import checks\n{source}")
+    files = {name: folder / name for name in ("SPINE_TALLY", "SPINE_FAILURES", "SPINE_SKIPS")}
+    environment = {name: value for name, value in os.environ.items() if name != "SPINE_TEST_LARGE"}
+    result = subprocess.run(
+        [sys.executable, "-m", "pytest", f"--bin={binaries}", "Tests"],
+        cwd=folder, env=environment | files, capture_output=True, text=True, timeout=300, check=False)
+    return result, *(file.read_text() for file in files.values())
+
+
+def test_a_failure_shows_values_and_logs_and_skips_are_listed(folder, binaries):
+    result, tally, failures, skips = run_tests(folder, binaries, """
+def test_wrong(single):
+    with checks.check("the first step"):
+        single.ok("put", "a", "1")
+    checks.skip_check("a step", "no tool")
+    with checks.check("the second step"):
+        assert single.client().get(b"a")["count"] == 2
+def test_skipped():
+    pytest.skip("no data")
+@pytest.mark.full
+def test_long():
+    assert False
+def test_crash(clusters):
+    process = clusters.serving(nodes=1).nodes[0].process
+    process.send_signal(14)
+    process.wait()
+""")
+    assert result.returncode == 1 and tally == "2 2 2 1\n", result.stdout
+    assert "assert 1 == 2" in result.stdout and "n1/log" in result.stdout and "role changed" in result.stdout
+    assert "test_wrong in the check: the second step" in failures and "n1 ended with signal 14" in failures
+    assert "test_wrong: a step: no tool" in skips and "test_skipped: no data" in skips
+
+
+def test_time_limits(folder, binaries):
+    with check("a check that hangs fails with a stack trace, and the next one runs"):
+        result, tally, failures, _ = run_tests(folder, binaries, """
 import threading
-from lib import checks
-checks.CHECK_SECONDS = 0.2
 def stuck_here():
     while True:
         try:
             threading.Event().wait()
         except Exception:
             pass
-tally = checks.Checks("limits")
-with tally.check("first"):
-    stuck_here()
-checks.CHECK_SECONDS = 100
-with tally.check("second"):
+def test_first(monkeypatch):
+    monkeypatch.setattr(checks, "CHECK_SECONDS", 0.2)
+    with checks.check("first"):
+        stuck_here()
+def test_second():
     pass
-tally.finish()""")
-        assert result.returncode == 1 and "1 passed, 1 failed" in result.stdout, result
-        assert "not finished within 0.2 s" in result.stdout and "stuck_here" in result.stderr, result
-    with checks.check("a script whose clean-up hangs too is ended"):
+""")
+        assert result.returncode == 1 and tally == "1 1 0 0\n", result
+        assert "not finished within 0.2 s" in failures and "stuck_here" in result.stdout, result
+    with check("a script whose clean-up hangs too is ended"):
         result = python("""
 import threading
 from lib import watchdog
@@ -127,26 +165,52 @@ with watchdog.limit(0.2, exit_after=0.2):
         assert result.returncode == 1 and "Timeout" in result.stderr, result
 
 
-def check_timing(checks: Checks) -> None:
-    with checks.check("a timing figure beyond its limit is recorded and fails no test"):
+def test_timing_figures():
+    with check("a timing figure beyond its limit is recorded and fails no test"):
         result = python("""
 import os
-from lib import checks
+from lib.timing import timing
 os.environ["SPINE_TIMINGS"] = "/dev/stderr"
-checks.timing("slow, s", 3, "<", 3)
-checks.timing("fast, s", 3, "<=", 3)""")
+timing("slow, s", 3, "<", 3)
+timing("fast, s", 3, "<=", 3)""")
         assert result.returncode == 0 and result.stdout.count("not met") == 1, result
         assert [json.loads(line)["met"] for line in result.stderr.splitlines()] == [False, True], result
 
 
-def main():
-    checks = Checks("scripts")
-    check_install(checks)
-    check_build(checks)
-    check_limits(checks)
-    check_timing(checks)
-    checks.finish()
+def select(*words):
+    command = ["bash", "-c", '. "$0/areas.sh"; select_areas "$@"', CLUSTER, *words]
+    return [line.split() for line in subprocess.run(command, capture_output=True, text=True, check=True).stdout.splitlines()]
 
 
-if __name__ == "__main__":
-    main()
+def test_every_file_of_tests_is_in_an_area():
+    files = sorted(str(path.relative_to(ROOT)) for path in ROOT.glob("Tests/*/*_test.py"))
+    assert sorted(row[3] for row in select("--full") if row[3:]) == files
+    default = select()
+    assert {row[1] for row in select("--full") if row not in default} == {"root", "browser", "build"}
+
+
+@pytest.mark.parametrize(("word", "files"), [
+    ("s3", ["Tests/Recovery/s3_test.py"]), ("drill", ["Tests/Operations/demo_test.py"]), ("s", []),
+    ("Tests/Recovery/s3_test.py::test_one", ["Tests/Recovery/s3_test.py::test_one"])])
+def test_a_word_selects_an_area_or_a_test(word, files):
+    assert [row[3] for row in select(word)] == files
+
+
+def test_the_progress_line_estimates_the_time_left(folder):
+    (folder / "A.build").mkdir()
+    sources = [folder / f"with space {number}.swift" for number in range(5)]
+    for source in sources:
+        source.write_text("x" * 1000)
+        os.utime(source, (1, 1))
+    (folder / "A.build/sources").write_text("\n".join(f"'{source}'" for source in sources))
+
+    def estimate():
+        command = [sys.executable, CLUSTER / "time_left.py", folder, str(time.time() - 610)]
+        return subprocess.run(command, capture_output=True, text=True, check=True).stdout
+
+    assert estimate() == ""
+    # One is from an earlier build, one has taken ten minutes, and three are left.
+    for source in sources[:2]:
+        (folder / f"A.build/{source.name}.o").touch()
+    os.utime(folder / f"A.build/{sources[0].name}.o", (2, 2))
+    assert estimate() in ("about 31 min left\n", "about 32 min left\n")
