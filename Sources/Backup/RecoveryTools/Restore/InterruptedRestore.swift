@@ -2,6 +2,7 @@ import Primitives
 import RecordModel
 import SpineClient
 import SwiftProtobuf
+import Transfers
 import WireProtocol
 
 /// The state that online restores have left in a cluster's keyspaces and shards.
@@ -44,17 +45,12 @@ package struct InterruptedRestore {
         Set(parts.filter { !$0.isBuiltIn }.map(\.keyspace)).sorted()
     }
 
-    /// Once one keyspace serves a restore's data, that restore can only be finished.
     func requireNoneServes(of abandoned: [Part]) throws(SpineError) {
-        let ids = Set(abandoned.map(\.state.restoreID))
-        guard
-            let serving = parts.first(where: {
-                $0.state.phase == "active" && ids.contains($0.state.restoreID)
-            })
-        else { return }
+        let (ids, states) = (abandoned.map(\.state.restoreID), parts.map(\.state.progress))
+        guard let index = OnlineRestorePlan.firstServing(ids, in: states) else { return }
         throw SpineError(
             code: .refused,
-            message: "keyspace \(serving.name) already serves the restored data; run the same "
+            message: "keyspace \(parts[index].name) already serves the restored data; run the same "
                 + "`snapshot restore` again to finish; nothing was done")
     }
 
@@ -105,5 +101,17 @@ package struct InterruptedRestore {
             try await Task.sleep(for: .milliseconds(100))
         }
         workspace.note("keyspace \(keyspace) of the interrupted restore deleted")
+    }
+}
+
+extension RestoreState {
+    /// For `OnlineRestorePlan`, which does not use the digest.
+    var progress: RestoreProgress {
+        let phases: [String: RestoreProgress.Phase] = [
+            "none": .none, "verified": .verified, "active": .active,
+        ]
+        return RestoreProgress(
+            phase: phases[phase] ?? .loading,
+            restoreID: restoreID, nextSequence: nextSequence, rowCount: rowCount, digest: .init())
     }
 }

@@ -4,6 +4,7 @@ import ObjectStorage
 import Primitives
 import RecordModel
 import SpineClient
+import Transfers
 import WireProtocol
 
 /// Restores into a running, empty cluster through `spine.v1.Recovery`.
@@ -49,10 +50,6 @@ package final class OnlineRestore {
         try await requireRevisionJump(within: timeout)
         shardMaps = try source.shardMaps()
         try await discardOtherRestores(within: timeout)
-        var pending: [(keyspace: RestoredKeyspace, state: RestoreState)] = []
-        // The keyspaces that serve now, and must serve again if the restore is refused.
-        var untouched: Set<KeyspaceID> = []
-        var isServing = true
         if source.keyspaces.contains(where: \.id.isPlaced) {
             let listed = try await client.keyspaces()?.filter { !$0.deleting } ?? []
             let existing = listed + listed.flatMap(\.shards)
@@ -74,46 +71,33 @@ package final class OnlineRestore {
                 }
             }
         }
+        var states: [RestoreState] = []
         for keyspace in source.keyspaces {
-            let state =
+            states.append(
                 absent.contains(keyspace.id)
-                ? .none : try await client.restoreState(keyspace: keyspace.id.name)
-            if state.phase == "none" { untouched.insert(keyspace.id) }
-            isServing = isServing && state.restoreID == id && state.phase == "active"
-            if state.restoreID == id, ["verified", "active"].contains(state.phase) { continue }
-            pending.append((keyspace, state))
+                    ? .none : try await client.restoreState(keyspace: keyspace.id.name))
         }
-        // An interrupted restore leaves at least one keyspace that does not serve yet.
-        guard !isServing else {
+        guard let plan = OnlineRestorePlan(id: id, states: states.map(\.progress)) else {
             throw SpineError(
                 code: .refused,
                 message:
                     "this cluster was restored from \(name) already and is not empty; nothing was done"
             )
         }
-        try await load(pending, untouched: untouched, isSecured: isSecured)
-        var restored: [RestoreState] = []
-        for keyspace in source.keyspaces {
-            do {
-                // With leases, the activation reads every record.
-                restored.append(
-                    try await patiently(keyspace, isPatient: !keyspace.metadata.leases.isEmpty) {
-                        try await client.activateRestore(
-                            keyspace: keyspace.id.name, restoreID: id, metadata: keyspace.metadata)
-                    })
-            } catch {
-                // Once a keyspace serves the restored data, the only way is forward.
-                if (error as? SpineError)?.code == .refused,
-                    untouched.count == source.keyspaces.count, restored.isEmpty
-                {
-                    await rollBack(pending.map(\.keyspace.id))
+        for step in plan.steps {
+            do { try await perform(step, &states, isSecured: isSecured) } catch {
+                let code = error is BackupProblem ? .refused : (error as? SpineError)?.code
+                let failure: OnlineRestorePlan.Failure =
+                    code == .refused ? .refused : code == .outcomeUnknown ? .outcomeUnknown : .other
+                if let aborted = plan.rollback(after: failure, of: step) {
+                    await rollBack(aborted.map { source.keyspaces[$0].id })
                 } else {
                     workspace.note(Self.howToContinue)
                 }
                 throw error
             }
         }
-        return restored
+        return states
     }
 
     /// Removes what interrupted restores of other backups have left where this one would not replace it.
@@ -219,47 +203,35 @@ package final class OnlineRestore {
         }
     }
 
-    /// Begins, loads and verifies the keyspaces. None of them serves afterwards.
-    private func load(
-        _ pending: [(keyspace: RestoredKeyspace, state: RestoreState)], untouched: Set<KeyspaceID>,
-        isSecured: Bool
-    ) async throws {
-        var begun: [KeyspaceID] = []
-        var hasBegunAll = false
-        do {
-            // All begin before any takes rows: from here on none of them serves.
-            for (keyspace, state) in pending where state.restoreID != id {
-                do throws(SpineError) {
-                    try await begin(keyspace)
-                    begun.append(keyspace.id)
-                } catch {
-                    if error.code == .outcomeUnknown { begun.append(keyspace.id) }
-                    throw error
-                }
+    private func perform(
+        _ step: OnlineRestorePlan.Step, _ states: inout [RestoreState], isSecured: Bool
+    )
+        async throws
+    {
+        switch step {
+        case .begin(let index): try await begin(source.keyspaces[index])
+        case .restorePolicy: try await restorePolicy(isSecured: isSecured)
+        case .send(let index, let resumes):
+            let keyspace = source.keyspaces[index]
+            if try await send(keyspace, resuming: resumes ? states[index] : nil) { return }
+            try await begin(keyspace)
+            _ = try await send(keyspace, resuming: nil)
+        case .finish(let index):
+            let keyspace = source.keyspaces[index]
+            _ = try await patiently(keyspace) {
+                try await client.finishRestore(
+                    keyspace: keyspace.id.name, restoreID: id, rowCount: keyspace.rowCount,
+                    digest: keyspace.digest.bytes)
             }
-            hasBegunAll = true
-            try await restorePolicy(isSecured: isSecured)
-            for (keyspace, state) in pending {
-                if state.restoreID == id, try await send(keyspace, resuming: state) { continue }
-                if state.restoreID == id { try await begin(keyspace) }
-                _ = try await send(keyspace, resuming: nil)
+        case .activate(let index):
+            let keyspace = source.keyspaces[index]
+            // With leases, the activation reads every record.
+            states[index] = try await patiently(
+                keyspace, isPatient: !keyspace.metadata.leases.isEmpty
+            ) {
+                try await client.activateRestore(
+                    keyspace: keyspace.id.name, restoreID: id, metadata: keyspace.metadata)
             }
-            for (keyspace, _) in pending {
-                _ = try await patiently(keyspace) {
-                    try await client.finishRestore(
-                        keyspace: keyspace.id.name, restoreID: id, rowCount: keyspace.rowCount,
-                        digest: keyspace.digest.bytes)
-                }
-            }
-        } catch {
-            // After an outage of the cluster or the repository, the cluster stays out of service, so that clients do not
-            // mistake it for a restored one.
-            if hasBegunAll, (error as? SpineError)?.code != .refused, !(error is BackupProblem) {
-                workspace.note(Self.howToContinue)
-            } else {
-                await rollBack(begun.filter(untouched.contains))
-            }
-            throw error
         }
     }
 

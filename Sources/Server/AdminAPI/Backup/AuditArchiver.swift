@@ -11,6 +11,7 @@ import RecordStore
 import StoreAPI
 import Synchronization
 import Threading
+import Transfers
 
 /// While this member leads the `system` keyspace, copies the audit log to the backup repository and trims it to the
 /// policy's size. While backups are enabled, a block is trimmed only after it has been copied.
@@ -77,12 +78,11 @@ package final class AuditArchiver: Sendable {
     private func step(nextCopy: inout ContinuousClock.Instant) async throws -> Bool {
         let records = try await AuditRecords.read(.serializable, from: store)
         guard let head = records.head else { return true }
-        var copied = head.sequence
-        if let settings = try await BackupRecords.read(.serializable, store, .system).settings {
-            copied =
-                records.copied.flatMap { $0.repository == settings.repository ? $0.sequence : nil }
-                ?? 0
-            copied = max(copied, records.floor?.sequence ?? 0)
+        let settings = try await BackupRecords.read(.serializable, store, .system).settings
+        var copied = AuditRetention.copied(
+            to: settings?.repository, noted: records.copied, floor: records.floor?.sequence ?? 0,
+            head: head.sequence)
+        if let settings {
             uncopied.store(head.sequence - min(copied, head.sequence), ordering: .relaxed)
             if copied < head.sequence, nextCopy <= .now {
                 nextCopy = .now + .seconds(settings.archiveIntervalSeconds)
@@ -122,8 +122,6 @@ package final class AuditArchiver: Sendable {
         return page.lastSequence
     }
 
-    /// Trims to seven eighths of the size, so that it happens in few steps.
-    ///
     /// - Returns: true if it has trimmed something.
     private func trim(through limit: UInt64) async throws -> Bool {
         let kept = access.policy.auditBytesKept
@@ -132,13 +130,11 @@ package final class AuditArchiver: Sendable {
         else { return false }
         let page = try await AuditRecords.page(
             .serializable, after: 0, blocksMax: 1_000, bytesMax: 8 << 20, from: store)
-        let candidates = try page.blocks.map { try AuditCheckpoint(prefixOf: $0) }.filter {
-            $0.sequence <= limit
-        }
-        guard
-            let last = candidates.first(where: { $0.storedBytes + kept / 8 * 7 >= head.storedBytes }
-            ) ?? candidates.last
-        else { return false }
+        let blocks = try page.blocks.map { try AuditCheckpoint(prefixOf: $0) }
+        let index = AuditRetention.lastToTrim(
+            of: blocks.map { ($0.sequence, $0.storedBytes) }, copied: limit, end: head.storedBytes,
+            kept: kept)
+        guard let last = index.map({ blocks[$0] }) else { return false }
         // Recorded first: a verifier accepts a floor only if the signed log vouches for it.
         guard await access.audit.appendDurably(AuditEntry(trimmingThrough: last.sequence)) else {
             return false

@@ -9,11 +9,10 @@ import RecordModel
 extension MembershipManager {
     private static let retryInterval: Duration = .seconds(1)
 
-    /// Whether the cluster could replace this member. The other voters must be a majority by themselves.
+    /// Whether the cluster could replace this member.
     var mayRebuild: Bool {
-        let voters = roster.current.membership.voters
-        return configuration.rebuildsItself && levels.committed >= .two
-            && voters.count { $0.node != id } > voters.count / 2
+        configuration.rebuildsItself && levels.committed >= .two
+            && roster.current.membership.canRebuild(id)
     }
 
     private var isQuarantined: Bool { metrics.groupsQuarantined.value > 0 }
@@ -35,25 +34,21 @@ extension MembershipManager {
 
     /// For a member that is leaving: false once it knows that it is simply removed.
     var mayHaveSuccessor: Bool {
-        configuration.rebuildsItself && !hasNoSuccessor(roster.current.membership)
+        configuration.rebuildsItself && roster.current.membership.rebuildStep(of: id) != .stop
     }
 
-    private func hasNoSuccessor(_ membership: Membership) -> Bool {
-        !membership.staying.contains { $0.node == id || $0.node == Membership.rebuiltID(of: id) }
-    }
-
-    /// The identity under which this member rejoins, or nil if it is simply removed. Returns an identity only once
-    /// every group has committed the removal, which shows that the others hold its data.
+    /// The identity under which this member rejoins, or nil if it is simply removed.
     func rebuiltOrigin() async -> ClusterOrigin? {
         guard mayHaveSuccessor else { return nil }
         let successor = Membership.rebuiltID(of: id)
         while !context.isStopping {
             let rosters = await askForRosters()
             if let found = rosters.max(by: { $0.revision < $1.revision }) {
-                // If the successor has started, this directory is a stale copy.
                 let hasStarted = rosters.contains { $0.started.contains(successor) }
-                if hasNoSuccessor(found.membership) || hasStarted { return nil }
-                if found.membership.removed.contains(id) {
+                switch found.membership.rebuildStep(of: id, hasSuccessorStarted: hasStarted) {
+                case .wait: break
+                case .stop: return nil
+                case .rejoin:
                     return ClusterOrigin(joining: found, as: successor, name: configuration.name)
                 }
             } else if !isQuarantined {

@@ -32,22 +32,17 @@ final class SelfHealing: NodeComponent {
         let loop = LeaderLoop(every: Self.interval) { [board] in
             board.status(of: .system)?.ledTerm
         }
-        var nextWarning = ContinuousClock.now
-        // Silence is counted within one term: a member that was cut off itself has heard nobody.
-        await loop.run(remembering: [NodeID: ContinuousClock.Instant]()) { silentSince in
-            let requests = membership.keeper.takeRebuildRequests()
-            let (now, reachable) = (ContinuousClock.now, membership.reachable)
-            let silent = membership.roster.current.membership.staying.map(\.node)
-                .filter { !reachable.contains($0) }
-            silentSince = Dictionary(
-                uniqueKeysWithValues: silent.map { ($0, silentSince[$0] ?? now) })
-
+        let start = ContinuousClock.now
+        var nextWarning = Duration.zero
+        await loop.run(remembering: SilenceTracker()) { silence in
+            let (requests, now) = (membership.keeper.takeRebuildRequests(), .now - start)
+            let silentSeconds = silence.observe(
+                membership.roster.current.membership, reachable: membership.reachable, at: now)
             var waiting: [(member: NodeID, reason: String)] = []
             for node in requests {
                 if let reason = await rebuild(node) { waiting.append((node, reason)) }
             }
-            waiting += await replaceDead(
-                silentSeconds: silentSince.mapValues { UInt64((now - $0).components.seconds) })
+            waiting += await replaceDead(silentSeconds: silentSeconds)
             guard !waiting.isEmpty, now >= nextWarning else { return }
             nextWarning = now + Self.warningInterval
             for (member, reason) in waiting {

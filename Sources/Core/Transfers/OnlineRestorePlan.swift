@@ -1,0 +1,54 @@
+import RecordModel
+
+/// The steps of an online restore, from the observed state of the source's keyspaces. Each run makes a new plan.
+///
+/// Invariants:
+/// 1. Every keyspace is out of service before any takes rows, and verified before any is activated.
+/// 2. Once a keyspace may serve the restored data, nothing is rolled back.
+package struct OnlineRestorePlan: Sendable {
+    /// Keyspaces are named by their index in `states`.
+    package enum Step: Hashable, Sendable {
+        case begin(Int)
+        case restorePolicy
+        /// If the rows of a resumed keyspace are not the source's first, begin it again and send all.
+        case send(Int, resumes: Bool)
+        case finish(Int)
+        case activate(Int)
+    }
+
+    /// `refused` includes a damaged source.
+    package enum Failure: Sendable { case refused, outcomeUnknown, other }
+
+    package let steps: [Step]
+    /// The keyspaces that serve now, and must serve again if the restore is refused.
+    private let untouched: [Int]
+
+    /// nil if the restore is complete: an interrupted one leaves a keyspace that does not serve yet.
+    package init?(id: String, states: [RestoreProgress]) {
+        let own = states.map { $0.restoreID == id ? $0.phase : .none }
+        if own.allSatisfy({ $0 == .active }) { return nil }
+        let pending = own.indices.filter { own[$0] == .none || own[$0] == .loading }
+        var steps = pending.filter { own[$0] == .none }.map(Step.begin) + [.restorePolicy]
+        steps += pending.map { .send($0, resumes: own[$0] == .loading) }
+        self.steps = steps + pending.map(Step.finish) + own.indices.map(Step.activate)
+        untouched = states.indices.filter { states[$0].phase == .none }
+    }
+
+    /// The keyspaces to abort. nil after an outage: the cluster stays out of service, so that clients do not mistake
+    /// it for a restored one.
+    package func rollback(after failure: Failure, of step: Step) -> [Int]? {
+        switch step {
+        case .begin(let index):
+            untouched.filter { $0 < index || ($0 == index && failure == .outcomeUnknown) }
+        case .restorePolicy, .send, .finish: failure == .refused ? untouched : nil
+        case .activate(let index):
+            failure == .refused && index == 0 && steps.last == .activate(untouched.count - 1)
+                ? untouched : nil
+        }
+    }
+
+    /// A keyspace that serves the data of one of these restores, which can then only be finished.
+    package static func firstServing(_ ids: [String], in states: [RestoreProgress]) -> Int? {
+        states.firstIndex { $0.phase == .active && ids.contains($0.restoreID) }
+    }
+}
