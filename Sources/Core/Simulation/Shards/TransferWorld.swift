@@ -28,7 +28,7 @@ package final class TransferWorld {
     var chance: Chance
     var counts = Counts()
     /// The first one. A coordinator must not swallow it.
-    private var violation: Violation?
+    var violation: Violation?
     var shardMap: ShardMap
     var groups: [UInt32: TransferGroup] = [:]
     var workload = TransferWorkload()
@@ -36,8 +36,8 @@ package final class TransferWorld {
     let isMirror: Bool
     /// Compactions and expunges, after which a feed would have gaps.
     let erasesHistory: Bool
-    private var late: [(group: TransferGroup, request: TransferRequest)] = []
-    private var faultRate = 0
+    var late: [(group: TransferGroup, request: TransferRequest)] = []
+    var faultRate = 0
     private var depth = 0
     private var mirrors = 0
     private var abortedMirrors: Set<String> = []
@@ -51,7 +51,7 @@ package final class TransferWorld {
         return world.counts
     }
 
-    private init(seed: UInt64) throws {
+    init(seed: UInt64) throws {
         chance = Chance(seed: seed, stream: 0x5A4D)
         (isMirror, erasesHistory) = (chance.below(3) == 0, chance.below(2) == 0)
         shardMap = ShardMap(
@@ -134,7 +134,7 @@ package final class TransferWorld {
         }
     }
 
-    private func deliverLate(_ index: Int) throws {
+    func deliverLate(_ index: Int) throws {
         let (group, request) = late.remove(at: index)
         counts.lateCommands += 1
         _ = try? noting { try group.serve(request, at: 0) }
@@ -162,7 +162,7 @@ package final class TransferWorld {
         if let violation { throw violation }
     }
 
-    private func propose() throws {
+    func propose() throws {
         let key = [UInt8(chance.below(TransferWorkload.partitions))]
         let next =
             chance.below(5) < 3

@@ -1,0 +1,62 @@
+import Testing
+
+/// A failed check of a controller's model.
+struct ControllerViolation: Error, CustomStringConvertible {
+    let description: String
+
+    static func unless(_ holds: Bool, _ text: @autoclosure () -> String) throws {
+        if !holds { throw ControllerViolation(description: text()) }
+    }
+}
+
+/// Seeded runs of the controllers' decisions (docs/internals/simulator.md, "Controllers").
+@Suite struct ControllerTests {
+    /// - Parameter expected: events that some run must reach, so that no check passes for lack of cases.
+    private func run(
+        seeds: Range<UInt64>, reaching expected: Set<String>, _ body: (UInt64) throws -> Set<String>
+    ) {
+        var reached: Set<String> = []
+        for seed in seeds {
+            do { reached.formUnion(try body(seed)) } catch {
+                Issue.record("seed \(seed): \(error)")
+                return
+            }
+        }
+        #expect(expected.subtracting(reached) == [])
+    }
+
+    @Test func anInterruptedRestoreServesNoPartialDataAndCanBeFinishedOrAborted() throws {
+        let backups = try ["a", "b"].map(RestoreModel.Backup.init)
+        run(
+            seeds: 0..<60,
+            reaching: [
+                "resumed", "rolled back", "aborted", "abort refused", "late call", "replaced",
+            ]
+        ) {
+            try RestoreModel(seed: $0, backups: backups).run()
+        }
+    }
+
+    @Test func selfHealingKeepsTheQuorumAndReplacesEveryFailedVoter() {
+        run(
+            seeds: 0..<40,
+            reaching: [
+                "rebuilt", "replaced", "rebuild refused", "replacement refused", "late step",
+            ]
+        ) {
+            try HealingModel(seed: $0).run()
+        }
+    }
+
+    @Test func theAuditLogIsTrimmedOnlyAfterItIsCopied() {
+        run(seeds: 0..<100, reaching: ["trimmed", "moved"]) {
+            try AuditArchiveModel(seed: $0).run()
+        }
+    }
+
+    @Test func theResharderKeepsOneShardPerKeyAndSplitsOversizedShards() {
+        run(seeds: 0..<12, reaching: ["committed", "aborted", "released", "stale map", "crashed"]) {
+            try ResharderModel(seed: $0)?.run() ?? []
+        }
+    }
+}
