@@ -107,6 +107,22 @@ import Testing
         #expect(last.isReached(in: views))
     }
 
+    @Test func aViewFromBeforeAMemberJoinedDoesNotShowItsRemoval() {
+        let record = Membership(
+            members: Self.three.members + [
+                ClusterMember(Self.four, role: .leaving, addresses: []),
+                ClusterMember(NodeID(5), role: .voter, addresses: []),
+            ])
+        func isRemoved(seeing view: GroupView) -> Bool {
+            let system = Self.view(0, voters: [1, 2, 3], learners: [5], index: 9)
+            return record.nextSteps(seeing: [system, view]).contains {
+                if case .record(let next) = $0 { next.removed == [Self.four] } else { false }
+            }
+        }
+        #expect(!isRemoved(seeing: Self.view(1, voters: [1, 2, 3])))
+        #expect(isRemoved(seeing: Self.view(1, voters: [1, 2, 3], learners: [5], index: 9)))
+    }
+
     @Test func aReplicaThatIsBehindTheClaimWaits() {
         var record = Self.three
         record = Membership(

@@ -13,7 +13,8 @@ struct ControllerViolation: Error, CustomStringConvertible {
 @Suite struct ControllerTests {
     /// - Parameter expected: events that some run must reach, so that no check passes for lack of cases.
     private func run(
-        seeds: Range<UInt64>, reaching expected: Set<String>, _ body: (UInt64) throws -> Set<String>
+        seeds: some Sequence<UInt64>, reaching expected: Set<String>,
+        _ body: (UInt64) throws -> Set<String>
     ) {
         var reached: Set<String> = []
         for seed in seeds {
@@ -38,8 +39,9 @@ struct ControllerViolation: Error, CustomStringConvertible {
     }
 
     @Test func selfHealingKeepsTheQuorumAndReplacesEveryFailedVoter() {
+        // Seed 400 rebuilds a member while the reconciler has views from before that member joined.
         run(
-            seeds: 0..<40,
+            seeds: Array(0..<40) + [400],
             reaching: [
                 "rebuilt", "replaced", "rebuild refused", "replacement refused", "late step",
             ]

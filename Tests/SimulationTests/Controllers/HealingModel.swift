@@ -10,9 +10,7 @@ import Primitives
 /// but has no guard against removals, so the checks test the controllers alone.
 ///
 /// Fault model: members are cut off for a while, and a minority of the voters dies or is quarantined. The leader
-/// changes. Each step is lost, or takes effect late and repeatedly. Health, views and members' records are stale, but
-/// views are never older than the last rebuild's census. One from before a member joined would let the record list
-/// that member as removed too early (`Membership.forgetGone`).
+/// changes. Each step is lost, or takes effect late and repeatedly. Health, views and members' records are stale.
 final class HealingModel {
     private static let deadAfter = 4
 
@@ -158,7 +156,6 @@ final class HealingModel {
             let isGranted = try request(.rebuild(node))
             try ControllerViolation.unless(
                 !isGranted || areHealthy, "a member is rebuilt while another voter is unhealthy")
-            if isGranted { oldViews = views }
             if !areHealthy { reached.insert("rebuild refused") }
         }
         let seen = sometimes(4) ? chance.pick(Array(records.suffix(3))) : record

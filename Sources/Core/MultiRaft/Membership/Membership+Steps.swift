@@ -151,8 +151,7 @@ extension Membership {
     {
         let configuration = view.configuration
         var seating: [MemberChange] = []
-        for member in staying where configuration.seat(of: member.node) == nil {
-            if member.isStorage, view.group != .system { continue }
+        for member in missing(from: view) {
             let seat = Member(Self.firstSeat(of: member.node), node: member.node)
             seating.append(.setLearner(placed(seat, zones)))
         }
@@ -181,6 +180,13 @@ extension Membership {
                 group: view.group, basis: view.index,
                 change: configuration.promoting(
                     placed(seat, zones), inPlaceOf: candidates.map(\.replica)))
+        }
+    }
+
+    /// The members that still need a replica in the group.
+    private func missing(from view: GroupView) -> [ClusterMember] {
+        staying.filter {
+            (!$0.isStorage || view.group == .system) && view.configuration.seat(of: $0.node) == nil
         }
     }
 
@@ -221,8 +227,12 @@ extension Membership {
         }
     }
 
-    /// Those that no group has any more have left the cluster. A replica that is far behind may say so
-    /// too early: seats of the removed are taken away like those of the leaving.
+    /// Lists the leaving members that no group has any more as removed.
+    ///
+    /// A view from before a member joined lacks it too, so every view must have all staying members. A rebuild adds
+    /// the successor in the write that marks the member as leaving: a view with the successor is newer than that write,
+    /// and no later order gives the member a vote. If no staying member joined after it, a member can still be listed
+    /// early. It then keeps its data, and its replicas are removed like those of a leaving member.
     private mutating func forgetGone(_ views: [GroupView]) {
         let gone = members.filter { member in
             member.role == .leaving
@@ -230,6 +240,7 @@ extension Membership {
                     $0.isSettled && $0.configuration.seat(of: member.node) == nil
                 }
         }
+        guard !gone.isEmpty, views.allSatisfy({ missing(from: $0).isEmpty }) else { return }
         members.removeAll { member in gone.contains { $0.node == member.node } }
         removed = (removed + gone.map(\.node)).sorted()
     }
