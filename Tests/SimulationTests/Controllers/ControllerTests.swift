@@ -28,10 +28,12 @@ struct ControllerViolation: Error, CustomStringConvertible {
 
     @Test func anInterruptedRestoreServesNoPartialDataAndCanBeFinishedOrAborted() throws {
         let backups = try ["a", "b"].map(RestoreModel.Backup.init)
+        // In seed 2280, a delayed abort empties a keyspace whose activation is still to come.
         run(
-            seeds: 0..<60,
+            seeds: Array(0..<60) + [2280],
             reaching: [
                 "resumed", "rolled back", "aborted", "abort refused", "late call", "replaced",
+                "undone before activation",
             ]
         ) {
             try RestoreModel(seed: $0, backups: backups).run()

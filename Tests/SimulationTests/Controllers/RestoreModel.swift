@@ -56,8 +56,9 @@ final class RestoreModel {
     private let groups: [TransferGroup]
     private var late: [(index: Int, body: Command.Body)] = []
     private var faultRate = 0
-    /// A late abort of an earlier run, or its begin, can undo a keyspace that this run has verified.
-    private var hasLateUndo = false
+    /// Keyspaces that a late abort or begin has undone after they were verified. The commands do not name their run,
+    /// so a keyspace cannot reject them. The run must then fail.
+    private var undone: Set<Int> = []
     private var reached: Set<String> = []
 
     private var states: [RestoreProgress] { groups.map { $0.replicas[0].restoreProgress } }
@@ -113,6 +114,9 @@ final class RestoreModel {
         }
         for step in plan.steps {
             do { try perform(step, backup, seen) } catch let error as Failed {
+                if case .activate(let index) = step, index > 0, states[index].phase == .none {
+                    reached.insert("undone before activation")
+                }
                 guard let aborted = plan.rollback(after: error.failure, of: step) else {
                     return
                 }
@@ -130,6 +134,9 @@ final class RestoreModel {
                 return
             }
         }
+        try ControllerViolation.unless(
+            states.allSatisfy { $0.phase == .active && $0.restoreID == backup.id },
+            "a run reports success while a keyspace lacks the restored data")
     }
 
     private func perform(
@@ -199,9 +206,11 @@ final class RestoreModel {
     private func deliverLate() throws {
         let (index, body) = late.remove(at: chance.below(late.count))
         reached.insert("late call")
-        let before = states[index].phase
-        if case .restore(.abort) = body, before != .none { hasLateUndo = true }
-        if case .restore(.begin) = body, before == .verified { hasLateUndo = true }
+        switch body {
+        case .restore(.abort), .restore(.begin):
+            if states[index].phase == .verified { undone.insert(index) }
+        default: break
+        }
         _ = try apply(index, body)
     }
 
@@ -210,8 +219,10 @@ final class RestoreModel {
         try checkContents(of: index)
         let phases = states.map(\.phase)
         try ControllerViolation.unless(
-            hasLateUndo || !phases.contains(.active)
-                || phases.allSatisfy { $0 == .active || $0 == .verified },
+            !phases.contains(.active)
+                || phases.enumerated().allSatisfy {
+                    $1 == .active || $1 == .verified || undone.contains($0)
+                },
             "a keyspace serves the restored data while another lacks it: \(phases)")
         return true
     }

@@ -91,6 +91,8 @@ package final class OnlineRestore {
                     code == .refused ? .refused : code == .outcomeUnknown ? .outcomeUnknown : .other
                 if let aborted = plan.rollback(after: failure, of: step) {
                     await rollBack(aborted.map { source.keyspaces[$0].id })
+                } else if case .activate(let index) = step, failure == .refused {
+                    throw activationRefused(at: index, states, cause: error)
                 } else {
                     workspace.note(Self.howToContinue)
                 }
@@ -98,6 +100,22 @@ package final class OnlineRestore {
             }
         }
         return states
+    }
+
+    /// A delayed abort or begin of an earlier run can undo a verified keyspace, which then refuses its activation.
+    private func activationRefused(at index: Int, _ states: [RestoreState], cause: any Error)
+        -> SpineError
+    {
+        let serving = zip(source.keyspaces, states)
+            .filter { $1.restoreID == id && $1.progress.phase == .active }.map(\.0.id.name)
+        let others =
+            serving.isEmpty
+            ? "" : ", while these serve the restored data: \(serving.joined(separator: ", "))"
+        return SpineError(
+            code: .refused,
+            message: "the restore is not finished: keyspace \(source.keyspaces[index].id) refused "
+                + "its activation (\(cause)); it may be open and empty\(others); keep clients "
+                + "away, and run this command again")
     }
 
     /// Removes what interrupted restores of other backups have left where this one would not replace it.
