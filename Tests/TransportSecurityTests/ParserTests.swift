@@ -3,10 +3,13 @@ import Testing
 
 @testable import TransportSecurity
 
-/// Seeded property tests of the DER, PEM, certificate and CRL parsers.
+/// Seeded property tests of the PEM, certificate and CRL parsers.
 struct ParserTests {
     private func der(_ tag: UInt8, _ parts: [UInt8]...) -> [UInt8] {
-        DERElement(tag: tag, content: parts.flatMap { $0 }[...]).encoded
+        let content = parts.flatMap { $0 }
+        let count = content.count
+        let length: [Int] = count < 0x80 ? [count] : [0x82, count >> 8, count & 0xFF]
+        return [tag] + length.map { UInt8($0) } + content
     }
 
     private func bytes(_ count: Int, _ generator: inout SeededGenerator) -> [UInt8] {
@@ -30,11 +33,19 @@ struct ParserTests {
         return Array(text.replacing("\n", with: newline).utf8)
     }
 
-    @Test(arguments: [0, 1, 127, 128, 255, 256, 65_535, 65_536])
-    func anElementSurvivesEncoding(length: Int) {
-        let element = DERElement(tag: 4, content: ArraySlice(repeating: 7, count: length))
-        #expect(DERElement.parse(element.encoded[...]) == [element])
-        #expect(DERElement.parse(element.encoded.dropLast()) == nil)
+    @Test(arguments: [("491231235959Z", 2_524_607_999), ("20500101000000Z", 2_524_608_000)])
+    func bothTimeFormatsAreRead(text: String, seconds: Int) throws {
+        let time = der(text.count == 13 ? 0x17 : 0x18, Array(text.utf8))
+        let file = der(0x30, der(0x30, der(0x30), der(0x30), time, time), der(0x30), der(3, [0]))
+        #expect(try RevocationList.parse(file: file).map(\.nextUpdate) == [seconds])
+    }
+
+    @Test func entriesInAPrimitiveSequenceAreRefused() {
+        let time = der(0x17, Array("300102030405Z".utf8))
+        let entries = der(0x10, der(0x30, der(2, [1]), time))
+        let body = der(0x30, der(0x30), der(0x30), time, entries)
+        let file = der(0x30, body, der(0x30), der(3, [0]))
+        #expect((try? RevocationList.parse(file: file)) == nil)
     }
 
     @Test(arguments: 0..<20 as Range<UInt64>)

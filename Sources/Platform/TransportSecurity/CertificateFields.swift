@@ -1,9 +1,10 @@
+import SwiftASN1
+
 /// The fields of an X.509 certificate that are checked in addition to its chain (RFC 5280 §4.1).
 struct CertificateFields: Sendable {
-    private static let subjectAltName: [UInt8] = [0x55, 0x1D, 0x11]
-    private static let basicConstraints: [UInt8] = [0x55, 0x1D, 0x13]
-    private static let commonName = DERElement(
-        tag: DERElement.Tag.objectIdentifier, content: [0x55, 0x04, 0x03])
+    private static let subjectAltName: ArraySlice<UInt8> = [0x55, 0x1D, 0x11]
+    private static let basicConstraints: ArraySlice<UInt8> = [0x55, 0x1D, 0x13]
+    private static let commonName: ArraySlice<UInt8> = [0x55, 0x04, 0x03]
 
     let der: [UInt8]
     let serialNumber: SerialNumber
@@ -23,51 +24,51 @@ struct CertificateFields: Sendable {
 
     /// - Returns: nil if `der` is not a certificate.
     init?(der: [UInt8]) {
-        guard var fields = DERElement.parse(der[...])?.first?.children.first?.children else {
-            return nil
-        }
+        // BER, because some CAs write lengths in more bytes than DER allows.
+        guard var fields = try? BER.parse(der).children?.first?.children else { return nil }
         // [0] version, which version 1 omits; serialNumber, signature, issuer, validity, subject,
         // key, …, [3] extensions
-        if fields.first?.tag == 0xA0 { fields.removeFirst() }
-        guard fields.count >= 6, fields[0].tag == DERElement.Tag.integer else { return nil }
-        let extensions = (fields.dropFirst(6).first { $0.tag == 0xA3 }?.children.first?.children)
-            .map { $0.compactMap(DERExtension.init) }
-        func items(of identifier: [UInt8]) -> [DERElement] {
-            extensions?.first { $0.identifier == identifier }?.value.children.first?.children ?? []
+        if fields.first?.identifier == .context(0) { fields.removeFirst() }
+        guard fields.count >= 6, let serial = fields[0].bytes(of: .integer) else { return nil }
+        let tagged = fields.dropFirst(6).first { $0.identifier == .context(3) }
+        let extensions = (tagged?.children?.first?.children ?? []).compactMap(X509Extension.init)
+        func items(of identifier: ArraySlice<UInt8>) -> [ASN1Node] {
+            guard let found = extensions.first(where: { $0.identifier == identifier }) else {
+                return []
+            }
+            return (try? BER.parse(found.value).children) ?? []
         }
         self.der = der
-        serialNumber = SerialNumber(fields[0].content)
-        issuer = fields[2].content
-        subject = fields[4].content
-        isCA =
-            items(of: Self.basicConstraints).first
-            == DERElement(tag: DERElement.Tag.boolean, content: [0xFF])
+        serialNumber = SerialNumber(serial)
+        issuer = fields[2].encodedBytes
+        subject = fields[4].encodedBytes
+        isCA = items(of: Self.basicConstraints).first?.bytes(of: .boolean) == [0xFF]
         let alternatives = items(of: Self.subjectAltName)
-        func texts(tagged tag: UInt8) -> [String] {
-            alternatives.filter { $0.tag == tag }.map {
-                String(decoding: $0.content, as: UTF8.self)
-            }
+        func values(tagged number: UInt) -> [ArraySlice<UInt8>] {
+            alternatives.compactMap { $0.bytes(of: .context(number)) }
         }
         names = CertificateNames(
-            commonName: Self.commonName(in: fields[4]), dnsNames: texts(tagged: 0x82),
-            ipAddresses: alternatives.filter { $0.tag == 0x87 }.map { Array($0.content) },
-            uris: texts(tagged: 0x86))
+            commonName: Self.commonName(in: fields[4]),
+            dnsNames: values(tagged: 2).map { String(decoding: $0, as: UTF8.self) },
+            ipAddresses: values(tagged: 7).map { Array($0) },
+            uris: values(tagged: 6).map { String(decoding: $0, as: UTF8.self) })
     }
 
     /// The last of several counts, as in Go and therefore in etcd.
-    private static func commonName(in subject: DERElement) -> String? {
-        let attributes = subject.children.flatMap(\.children).map(\.children)
-        guard let value = attributes.last(where: { $0.count == 2 && $0[0] == commonName })?.last,
-            !value.content.isEmpty
+    private static func commonName(in subject: ASN1Node) -> String? {
+        let attributes = (subject.children ?? []).flatMap { $0.children ?? [] }
+        let last = attributes.compactMap(\.children).last {
+            $0.count == 2 && $0[0].bytes(of: .objectIdentifier) == commonName
+        }
+        guard let value = last?.last, case .primitive(let content) = value.content, !content.isEmpty
         else { return nil }
-        switch value.tag {
-        // UTF8String, PrintableString, IA5String
-        case 0x0C, 0x13, 0x16: return String(validating: value.content, as: UTF8.self)
-        // TeletexString, which is Latin-1 in practice
-        case 0x14: return String(decoding: value.content.map { UInt16($0) }, as: UTF16.self)
-        // BMPString
-        case 0x1E where value.content.count.isMultiple(of: 2):
-            let bytes = Array(value.content)
+        switch value.identifier {
+        case .utf8String, .printableString, .ia5String:
+            return String(validating: content, as: UTF8.self)
+        // Latin-1 in practice
+        case .teletexString: return String(decoding: content.map { UInt16($0) }, as: UTF16.self)
+        case .bmpString where content.count.isMultiple(of: 2):
+            let bytes = Array(content)
             let units: [UInt16] = stride(from: 0, to: bytes.count, by: 2).map { index in
                 UInt16(bytes[index]) << 8 | UInt16(bytes[index + 1])
             }
