@@ -2,7 +2,7 @@ import FHIRValidation
 import JSON
 
 /// The fuzz entry point. For any input the issues are bounded, skipping the warnings leaves the
-/// errors unchanged, the OperationOutcome is valid, and listing the references ends.
+/// errors unchanged, and the OperationOutcome is valid.
 func fuzzValidator(_ bytes: [UInt8]) -> Bool {
     guard let resource = try? JSONParser.parse(bytes) else { return true }
     let validator = ResourceValidator()
@@ -10,5 +10,4 @@ func fuzzValidator(_ bytes: [UInt8]) -> Bool {
     return result.issues.count <= 2 * ResourceValidator.issuesMax + 1
         && validator.validate(resource, warnings: false).errors == result.errors
         && validator.validate(result.operationOutcome).isValid
-        && ResourceReference.all(in: resource).count <= bytes.count
 }

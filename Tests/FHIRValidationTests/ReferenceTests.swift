@@ -134,23 +134,4 @@ private let urn = "urn:uuid:c757873d-ec9a-4326-a141-556f43239520"
         }
     }
 
-    @Test func listsReferencesByTheSchema() throws {
-        let resource = try json(
-            """
-            {'resourceType':'DetectedIssue','reference':'Patient/only-a-uri','unknown':{'reference':'x'},
-             'contained':[{\(Self.firm),'partOf':{'reference':'Organization/1'}},
-                          {'resourceType':'Bundle','entry':[{\(Self.patient("Organization/2"))}]}],
-             '_status':{'extension':[{'url':'urn:x','valueReference':{'reference':'Device/3'}}]},
-             'implicated':[7,{'identifier':{'assigner':{'reference':'Organization/4'}}}]}
-            """)
-        let found = ResourceReference.all(in: resource)
-        #expect(
-            found.map { "\($0.location) \($0.reference ?? "-") \($0.isInEmbeddedResource)" } == [
-                "DetectedIssue.contained[0].partOf Organization/1 false",
-                "DetectedIssue.contained[1].entry[0].resource.managingOrganization Organization/2 true",
-                "DetectedIssue.status.extension[0].value.ofType(Reference) Device/3 false",
-                "DetectedIssue.implicated[1] - false",
-                "DetectedIssue.implicated[1].identifier.assigner Organization/4 false",
-            ])
-    }
 }

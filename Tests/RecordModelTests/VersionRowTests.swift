@@ -74,21 +74,16 @@ import Testing
         }
     }
 
-    @Test func rowsAreCountedAndSummedInAnyOrderAndPieces() throws {
+    @Test func rowsAreSummedInAnyOrder() {
         let first = VersionRow.encode(Self.put)
         let second = VersionRow.encode(Self.deletion)
-        var (count, digest) = (UInt64(0), LogicalDigest())
-        try VersionRow.tally(first + second, count: &count, digest: &digest)
-        var (otherCount, otherDigest) = (UInt64(0), LogicalDigest())
-        try VersionRow.tally(second, count: &otherCount, digest: &otherDigest)
-        #expect(otherDigest != digest)
-        try VersionRow.tally(first, count: &otherCount, digest: &otherDigest)
-        #expect((count, digest) == (otherCount, otherDigest))
-        #expect(count == 2)
-        var direct = LogicalDigest()
-        direct.add(row: first)
-        direct.add(row: second)
-        #expect(direct == digest)
+        var (digest, reversed) = (LogicalDigest(), LogicalDigest())
+        digest.add(row: first)
+        digest.add(row: second)
+        reversed.add(row: second)
+        #expect(reversed != digest)
+        reversed.add(row: first)
+        #expect(reversed == digest)
         // docs/formats/version-row.md; computed apart from this program.
         #expect(digest.description == "5f4165e64c09f632d371ea82e9a7b858")
         #expect(LogicalDigest(bytes: digest.bytes) == digest)

@@ -115,10 +115,7 @@ package struct MultiRaft: Sendable {
 
     /// Ascending.
     package var groups: [GroupID] { places.keys.sorted() }
-    package var groupCount: Int { slots.count }
     package var activeCount: Int { active.count }
-
-    package func contains(_ group: GroupID) -> Bool { places[group] != nil }
 
     /// The group's own state; nil when it is not here. Ticks that only count may be missing in it.
     package func group(_ id: GroupID) -> RaftGroup? { places[id].map { slots[$0].raft } }

@@ -54,19 +54,6 @@ package enum VersionRow {
         return versions
     }
 
-    /// Adds each row of a concatenation to a running count and digest. Looks at lengths only.
-    package static func tally(
-        _ rows: Bytes, count: inout UInt64, digest: inout LogicalDigest
-    ) throws(DecodingFailure) {
-        var reader = ByteReader(rows)
-        while reader.remaining > 0 {
-            let start = reader.offset
-            _ = try reader.readLengthPrefixed("row")
-            digest.add(row: rows[start..<reader.offset])
-            count += 1
-        }
-    }
-
     private static func varintLength(_ value: UInt64) -> Int {
         max(1, (64 - value.leadingZeroBitCount + 6) / 7)
     }

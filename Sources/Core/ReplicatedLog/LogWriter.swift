@@ -88,14 +88,6 @@ struct LogWriter: Sendable {
         return try place(&batch, kind: kind)
     }
 
-    /// Writes the first batch of the segment, which was made for it.
-    mutating func begin(
-        with checkpoint: inout BatchEncoder, kind: BatchHeader.Kind
-    ) throws(LogDeviceError) {
-        precondition(dataEnd == 1 && fits(checkpoint), "segment \(segment) holds something")
-        _ = try place(&checkpoint, kind: kind)
-    }
-
     /// Two writes: the batch behind the batches, its identifiers before the identifiers. No sector
     /// that was written before is touched.
     private mutating func place(

@@ -18,8 +18,6 @@ struct SalvagedGroup: Sendable {
     /// The group has been forgotten, or never was.
     private(set) var isGone = false
 
-    var isInDoubt: Bool { logDoubt != nil || hardStateDoubt != nil }
-
     /// Records were lost, and nothing says which.
     mutating func doubt(_ reason: LogDistrust) {
         logDoubt = logDoubt ?? reason

@@ -20,15 +20,6 @@ package struct SearchParameter: Hashable, Sendable {
     /// Names from the resource down to the elements, for each way there.
     package var paths: [[String]]
 
-    /// `SearchParameter.type` as FHIR calls it.
-    package var searchType: String {
-        switch kind {
-        case .identifier, .code: "token"
-        case .string: "string"
-        case .date: "date"
-        }
-    }
-
     /// The elements in a resource. Arrays on the way count as all their members.
     package func elements(of resource: JSONValue) -> [JSONValue] {
         var found: [JSONValue] = []

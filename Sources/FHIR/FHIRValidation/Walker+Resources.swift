@@ -129,3 +129,9 @@ extension JSONObject {
     /// Whether the element exists, with a value or with only extensions.
     func has(_ name: String) -> Bool { self[name] != nil || self["_" + name] != nil }
 }
+
+extension Schema {
+    func resourceType(of object: JSONObject) -> TypeDefinition? {
+        object["resourceType"]?.string.flatMap(resourceType(named:))
+    }
+}

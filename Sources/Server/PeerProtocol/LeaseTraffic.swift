@@ -9,7 +9,6 @@ package struct LeaseTraffic: Hashable, Sendable {
 
     package init() {}
 
-    package var isEmpty: Bool { questions.isEmpty && replies.isEmpty }
 }
 
 package struct LeaseQuestion: Hashable, Sendable {

@@ -106,15 +106,6 @@ extension PeerFrame {
         try reader.expectEnd()
     }
 
-    /// It carries entries or commands, and may be large.
-    package var isBulk: Bool {
-        switch self {
-        case .hello, .forwarding, .leases, .membership, .integrity, .probe: false
-        case .batch(let batch): batch.isBulk
-        case .snapshot: true
-        }
-    }
-
     private var kindByte: UInt8 {
         switch self {
         case .hello: 1

@@ -26,8 +26,6 @@ package struct RequestContext: Sendable {
     }
 
     package var caller: Caller { origin.caller }
-    /// When the client stops waiting; nil if it has set no deadline.
-    package var deadline: NIODeadline? { origin.deadline }
     /// The client has cancelled or disconnected, or its deadline has passed. Readable from any thread.
     package var isCancelled: Bool { origin.isCancelled }
     /// The client's `x-request-id`, unchecked; nil if it sent none.

@@ -200,8 +200,6 @@ package struct LeaseClock: Sendable {
         queue = LeaseQueue(queue.unordered.filter { slots[$0.id]?.queuedAt == $0.time })
     }
 
-    func waits(for id: LeaseID) -> Bool { waiting[id] != nil }
-
     mutating func answerWaiting(_ id: LeaseID, _ answer: LeaseAnswer) -> [LeaseEffect] {
         (waiting.removeValue(forKey: id) ?? []).map { .answer($0, answer) }
     }

@@ -40,7 +40,6 @@ package struct RecordReader: Sendable {
     package var keyspace: KeyspaceID { layout.keyspace }
     package var revision: Revision { state.revision }
     package var appliedIndex: LogIndex { state.appliedIndex }
-    package var appliedTerm: Term { state.appliedTerm }
     package var compactRevision: Revision { state.compactRevision }
     package var newestTimestamp: HybridTimestamp { state.newestTimestamp }
     package var effectDigest: EffectDigest { state.digest }

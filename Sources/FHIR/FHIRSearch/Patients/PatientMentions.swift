@@ -11,8 +11,6 @@ package struct PatientMentions {
     /// Contained Patients, and those in the entries of a Bundle.
     private(set) var innerPatients = 0
 
-    var isEmpty: Bool { ids.isEmpty && numbers.isEmpty && innerPatients == 0 }
-
     /// Every string is examined, since search also indexes the malformed references of an invalid resource.
     package init(in resource: JSONObject) {
         for member in resource.members { visit(member.value, name: member.name) }

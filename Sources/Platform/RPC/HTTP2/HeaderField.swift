@@ -61,8 +61,6 @@ final class HeaderField: Sendable {
     /// For a literal field that refers to this field's name by index.
     var indexedName: HeaderString { HeaderString(text: name, wireBytes: nameWireBytes) }
 
-    var isPseudo: Bool { name.utf8.first == UInt8(ascii: ":") }
-
     private static func judge(_ name: String, _ value: String) -> Meaning {
         guard isWellFormed(value: value) else { return .malformed }
         switch name {

@@ -155,9 +155,6 @@ package final class RPCCallContext: @unchecked Sendable {
 package struct RPCReply: Sendable {
     let call: RPCCallContext
 
-    /// Nobody waits for the answer, which still has to be given.
-    package var isCancelled: Bool { call.isCancelled }
-
     package func succeed(_ message: ByteBuffer) {
         call.markAnswered()
         call.observer?.responded(.ok)

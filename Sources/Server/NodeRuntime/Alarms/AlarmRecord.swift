@@ -21,10 +21,6 @@ struct AlarmRecord: Hashable, Sendable {
             })
     }
 
-    func alarm(of member: NodeID, _ kind: Alarm.Kind) -> Alarm? {
-        alarms.first { $0.member == member && $0.kind == kind }
-    }
-
     static func read(
         _ reader: RecordReader
     ) throws(RecordReadFailure) -> Result<AlarmRecord, NodeError> {

@@ -62,7 +62,6 @@ final class NodeMetrics: Sendable {
     let readIndexesServed = Counter()
     let logSync = Histogram()
     let engineCommit = Histogram()
-    let clientGRPCReceived = Counter()
     let rowsRemoved = Counter()
     /// Bytes of the log's segments.
     let logBytes = Gauge()
