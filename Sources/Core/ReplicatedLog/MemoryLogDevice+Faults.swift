@@ -78,28 +78,11 @@ extension MemoryLogDevice {
         add(fault.operation, .error(fault.errorNumber), after: fault.after, times: fault.times)
     }
 
-    /// - Parameter after: writes that still reach their place before it.
-    package func loseWrite(after: Int = 0, times: Int = 1) {
-        add(.write, .lost, after: after, times: times)
-    }
-
     package func loseSync(after: Int = 0, times: Int = 1) {
         add(.sync, .lost, after: after, times: times)
     }
 
-    /// - Parameter seed: decides where the write lands.
-    package func misdirect(after: Int = 0, seed: UInt64) {
-        add(.write, .misdirected(seed: seed), after: after, times: 1)
-    }
-
-    /// Adds `units` to `takeDelay` for each operation that is struck.
-    package func slow(
-        _ operation: LogDeviceError.Operation, units: Int, after: Int = 0, times: Int = 1
-    ) {
-        add(operation, .slow(units: units), after: after, times: times)
-    }
-
-    private func add(
+    func add(
         _ operation: LogDeviceError.Operation, _ effect: PendingFault.Effect, after: Int,
         times: Int
     ) {
@@ -111,9 +94,6 @@ extension MemoryLogDevice {
 
     /// While full, `create` and `write` fail with `ENOSPC`.
     package func setFull(_ isFull: Bool) { state.withLock { $0.isFull = isFull } }
-
-    /// The bytes of all segments together that `create` does not pass; `nil` for no limit.
-    package func limit(bytes: Int?) { state.withLock { $0.bytesMax = bytes } }
 
     package func flipBit(_ segment: SegmentNumber, byte: Int, bit: Int) {
         state.withLock { state in
@@ -134,28 +114,4 @@ extension MemoryLogDevice {
         state.withLock { $0.segments[segment]!.makeUnreadable(sector) }
     }
 
-    /// Cuts a segment short.
-    package func truncate(_ segment: SegmentNumber, bytes: Int) {
-        state.withLock { state in
-            state.faultCounts.lostSegments += 1
-            state.segments[segment]!.truncate(bytes: bytes)
-        }
-    }
-
-    /// Takes a segment away without the log's knowledge.
-    package func lose(_ segment: SegmentNumber) {
-        state.withLock { state in
-            state.faultCounts.lostSegments += 1
-            state.segments[segment] = nil
-        }
-    }
-
-    /// Puts an earlier image (`copy`) back, as a volume restored from a backup.
-    package func rollBack(to image: MemoryLogDevice) {
-        let segments = image.state.withLock { $0.segments }
-        state.withLock { state in
-            state.faultCounts.rolledBack += 1
-            state.segments = segments
-        }
-    }
 }

@@ -25,6 +25,8 @@ import Synchronization
 /// - `truncate` and `lose` shorten a segment or take it away.
 /// - `rollBack` puts an image back that `copy` took earlier.
 ///
+/// ReplicatedLogTests declares the methods that the simulator does not call.
+///
 /// Slowness has no time of its own here: `slow` adds to `takeDelay`, which the caller turns into
 /// virtual time. Nothing is drawn but from a seed given by the caller; `faultCounts` counts what
 /// struck.
@@ -172,11 +174,6 @@ extension MemoryLogDevice {
         state.withLock { $0.segments[segment]!.current }
     }
 
-    /// What a crash cannot take.
-    package func durableContents(of segment: SegmentNumber) -> Bytes {
-        state.withLock { $0.segments[segment]!.durable }
-    }
-
     /// A sector that stands as it was written, and proves that this one had been synced: each head of
     /// a batch and each sector of identifiers says up to where everything was when it was written.
     package func proof(thatSynced sector: Int, of segment: SegmentNumber) -> Int? {
@@ -194,14 +191,6 @@ extension MemoryLogDevice {
             }.map(\.key).min()
         }
     }
-
-    /// How often an operation was begun.
-    package func count(of operation: LogDeviceError.Operation) -> Int {
-        state.withLock { $0.counts[operation, default: 0] }
-    }
-
-    /// What has struck so far.
-    package var faultCounts: FaultCounts { state.withLock { $0.faultCounts } }
 
     /// The slowness that has struck since this was last asked, in the units given to `slow`.
     package func takeDelay() -> Int {

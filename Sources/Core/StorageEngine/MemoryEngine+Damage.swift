@@ -109,16 +109,6 @@ extension MemoryEngine {
     /// How many of the last flushes and write-backs `loseFlush` and `rollBack` can reach.
     package var flushesKept: Int { state.withLock { $0.disk.flushes.count } }
 
-    /// Reads everything that is persisted, as a compaction in the background may at any time: any
-    /// damage ends commits and flushes with its error, until the engine is opened again.
-    package func compact() {
-        state.withLock { state in
-            precondition(!state.isStopped, "compact of an engine that is stopped")
-            guard state.failure == nil, verifiesChecksums else { return }
-            state.failure = state.disk.image.damage
-        }
-    }
-
     private func changeDisk<Result: Sendable>(_ body: (inout State) -> Result) -> Result {
         state.withLock { state in
             defer { state.rebuildCurrent() }

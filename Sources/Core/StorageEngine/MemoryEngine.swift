@@ -145,12 +145,6 @@ package final class MemoryEngine: StorageEngine {
         }
     }
 
-    /// How many batches a crash could lose.
-    package var unflushedBatches: Int { state.withLock { $0.unflushed.count } }
-
-    /// What commits and flushes throw from now on, if one has failed.
-    package var writeFailure: StorageError? { state.withLock { $0.failure } }
-
     /// Makes one call fail.
     /// - Parameter callsBefore: how many calls of this kind succeed first.
     package func inject(_ error: StorageError, at point: FaultPoint, after callsBefore: Int = 0) {

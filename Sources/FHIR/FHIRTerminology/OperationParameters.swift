@@ -6,27 +6,6 @@ package struct OperationParameters: Sendable {
 
     package init(_ entries: [(name: String, value: JSONValue)]) { self.entries = entries }
 
-    /// The caller removes the parameters that apply to any request, such as `_format`.
-    package init(query: [(name: String, value: String)]) {
-        entries = query.map { ($0.name, .string($0.value)) }
-    }
-
-    /// Reads the `value[x]` or `resource` of each parameter of a Parameters resource.
-    package init(resource: JSONValue) throws(TerminologyError) {
-        guard resource["resourceType"] == "Parameters",
-            let list = (resource["parameter"] ?? []).array
-        else { throw TerminologyError(.invalid, "The body must be a Parameters resource.") }
-        entries = try list.map { entry throws(TerminologyError) in
-            guard let name = entry["name"]?.string,
-                let value = entry.choice("value")?.value ?? entry["resource"]
-            else {
-                throw TerminologyError(
-                    .invalid, "Each parameter needs a name, and a value or a resource.")
-            }
-            return (name, value)
-        }
-    }
-
     func allow(only names: [String], in operation: String) throws(TerminologyError) {
         guard let other = entries.first(where: { !names.contains($0.name) }) else { return }
         throw TerminologyError(
