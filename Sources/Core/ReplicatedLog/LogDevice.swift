@@ -94,3 +94,16 @@ package struct LogDeviceError: Error, Hashable, Sendable, CustomStringConvertibl
         return "log device: \(operation.rawValue)\(place) failed (errno \(errorNumber)): \(detail)"
     }
 }
+
+extension LogDevice {
+    func bytes(of segment: SegmentNumber, sectors: Range<Int>) throws(LogError) -> Bytes {
+        var bytes = Bytes(repeating: 0, count: sectors.count * Sector.size)
+        let outcome = bytes.withUnsafeMutableBytes { raw in
+            Result { () throws(LogDeviceError) in
+                try read(segment, at: sectors.lowerBound * Sector.size, into: raw)
+            }
+        }
+        if case .failure(let error) = outcome { throw .device(error) }
+        return bytes
+    }
+}

@@ -42,7 +42,7 @@ extension LogRecovery {
     ) throws(LogDeviceError) {
         let bytes: Bytes
         do {
-            bytes = try self.bytes(of: segment, sectors: sectors)
+            bytes = try device.bytes(of: segment, sectors: sectors)
         } catch .device(let error) {
             throw error
         } catch {

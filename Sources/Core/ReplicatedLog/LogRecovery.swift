@@ -117,7 +117,7 @@ struct LogRecovery: Sendable {
     private func restart(in listed: [LogDeviceSegment]) -> Int? {
         listed.lastIndex { found in
             guard found.bytes >= Sector.size,
-                let sector = try? bytes(of: found.number, sectors: 0..<1),
+                let sector = try? device.bytes(of: found.number, sectors: 0..<1),
                 case .success(let header) = sector.withUnsafeBytes({ SegmentHeader.read($0) })
             else { return false }
             return header.restarts && header.number == found.number && header.identity == identity
@@ -136,7 +136,7 @@ struct LogRecovery: Sendable {
             throw .corruption(
                 LogCorruption(reason: .segmentShort, segment: found.number, offset: found.bytes))
         }
-        let sector = try bytes(of: found.number, sectors: 0..<1)
+        let sector = try device.bytes(of: found.number, sectors: 0..<1)
         let header: SegmentHeader
         switch sector.withUnsafeBytes({ SegmentHeader.read($0) }) {
         case .success(let found): header = found
@@ -193,7 +193,7 @@ struct LogRecovery: Sendable {
         if position == 0 { mayLackGroups = header.mayLackGroups }
         let image = SegmentImage(
             header.number,
-            bytes: try bytes(of: header.number, sectors: 0..<header.bytes / Sector.size),
+            bytes: try device.bytes(of: header.number, sectors: 0..<header.bytes / Sector.size),
             identity: identity)
         report.segments += 1
         dataEnd = 1
@@ -341,19 +341,8 @@ struct LogRecovery: Sendable {
     }
 
     private func isEmpty(_ header: SegmentHeader) throws(LogError) -> Bool {
-        let rest = try bytes(of: header.number, sectors: 1..<header.bytes / Sector.size)
+        let rest = try device.bytes(of: header.number, sectors: 1..<header.bytes / Sector.size)
         return rest.withUnsafeBytes { Sector.isZero($0) }
     }
 
-    func bytes(of segment: SegmentNumber, sectors: Range<Int>) throws(LogError) -> Bytes {
-        let device = device
-        var bytes = Bytes(repeating: 0, count: sectors.count * Sector.size)
-        let outcome = bytes.withUnsafeMutableBytes { raw in
-            Result { () throws(LogDeviceError) in
-                try device.read(segment, at: sectors.lowerBound * Sector.size, into: raw)
-            }
-        }
-        if case .failure(let error) = outcome { throw .device(error) }
-        return bytes
-    }
 }

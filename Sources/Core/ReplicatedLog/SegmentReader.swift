@@ -10,14 +10,7 @@ struct SegmentReader: Sendable {
     func content(
         of segment: SegmentNumber, sectors: ClosedRange<Int>
     ) throws(LogError) -> Bytes {
-        let device = device
-        var bytes = Bytes(repeating: 0, count: sectors.count * Sector.size)
-        let outcome = bytes.withUnsafeMutableBytes { raw in
-            Result { () throws(LogDeviceError) in
-                try device.read(segment, at: sectors.lowerBound * Sector.size, into: raw)
-            }
-        }
-        if case .failure(let error) = outcome { throw .device(error) }
+        let bytes = try device.bytes(of: segment, sectors: Range(sectors))
         let codec = SectorCodec(identity: identity, segment: segment)
         let bad = bytes.withUnsafeBytes { raw in
             sectors.first { number in
@@ -149,14 +142,6 @@ extension SegmentReader {
     }
 
     private func sectors(of segment: SegmentNumber, _ range: Range<Int>) -> Bytes? {
-        let device = device
-        var bytes = Bytes(repeating: 0, count: range.count * Sector.size)
-        let outcome = bytes.withUnsafeMutableBytes { raw in
-            Result { () throws(LogDeviceError) in
-                try device.read(segment, at: range.lowerBound * Sector.size, into: raw)
-            }
-        }
-        guard case .success = outcome else { return nil }
-        return bytes
+        try? device.bytes(of: segment, sectors: range)
     }
 }
