@@ -115,8 +115,6 @@ let package = Package(
             swiftSettings: strict),
         pure("FHIRPath", ["FHIRCore", "FHIRSchema", "JSON"]),
         pure("FHIRValidation", ["FHIRCore", "FHIRPath", "FHIRSchema", "JSON", "XMLReading"]),
-        pure("FHIRXML", ["FHIRSchema", "JSON", "XMLReading"]),
-        pure("FHIRPatch", ["FHIRPath", "FHIRSchema", "JSON"]),
         .target(
             name: "FHIRTerminology", dependencies: ["FHIRCore", "JSON"],
             exclude: ["Tables/generate.py"], swiftSettings: strict),
@@ -132,7 +130,7 @@ let package = Package(
         pure(
             "NHSRecords",
             [
-                "AccessModel", "FHIRCore", "FHIRPatch", "FHIRSearch", "FHIRValidation", "JSON",
+                "AccessModel", "FHIRCore", "FHIRPath", "FHIRSearch", "FHIRValidation", "JSON",
                 "Primitives",
             ]),
 
@@ -189,7 +187,6 @@ let package = Package(
                 nioHTTP1,
             ],
             swiftSettings: strict),
-        .target(name: "CertificateTools", dependencies: ["Cryptography"], swiftSettings: strict),
         .target(name: "Threading", swiftSettings: strict),
         .target(
             name: "TransportSecurity", dependencies: [asn1, nioCore, nioPosix, nioSSL, log],
@@ -289,7 +286,7 @@ let package = Package(
             name: "FHIRTools",
             dependencies: [
                 "FHIRCore", "FHIRProfiles", "FHIRSchema", "FHIRTerminology", "FHIRValidation",
-                "FHIRXML", "Gzip", "JSON", "SnapshotArchive", "Threading", "TransportSecurity",
+                "Gzip", "JSON", "SnapshotArchive", "Threading", "TransportSecurity",
                 deque, nioCore, nioHTTP1, nioPosix, log,
             ],
             swiftSettings: strict),
@@ -311,8 +308,8 @@ let package = Package(
             name: "FHIRServer",
             dependencies: [
                 "AccessModel",
-                "FHIRCore", "FHIRPatch", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
-                "FHIRTerminology", "FHIRValidation", "FHIRXML", "Gzip", "JSON", "Primitives",
+                "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
+                "FHIRTerminology", "FHIRValidation", "Gzip", "JSON", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "Threading", "TransportSecurity",
                 "RPC", "WireProtocol", httpClient, hummingbird, lifecycle, nioCore, nioHTTP1,
                 log, protobuf,
@@ -333,11 +330,12 @@ let package = Package(
             ],
             swiftSettings: strict),
 
-        // What `spinectl doctor`, `debug` and `context` do.
+        // What `spinectl doctor`, `debug`, `context` and `cert` do.
         .target(
             name: "OperatorTools",
             dependencies: [
-                "Diagnosis", "Gzip", "RPC", "SpineClient", "TransportSecurity", "WireProtocol",
+                "Cryptography", "Diagnosis", "Gzip", "RPC", "SpineClient", "TransportSecurity",
+                "WireProtocol",
                 "Primitives", "RecordModel", "Threading", "Transfers",
                 "YAMLReading", log, nioCore, nioHTTP1, nioPosix, protobuf,
             ],
@@ -370,7 +368,7 @@ let package = Package(
             dependencies: [
                 "SpineClient", "SnapshotArchive", "RecordModel", "Primitives", "WireProtocol",
                 "FHIRTools", "Threading", "BackupRepository", "Cryptography", "ObjectStorage",
-                "RecoveryTools", "AccessModel", "AuditTrail", "BearerTokens", "CertificateTools",
+                "RecoveryTools", "AccessModel", "AuditTrail", "BearerTokens",
                 arguments, unixSignals, "FHIRCore", "NodeRuntime", "Diagnosis", "OperatorTools",
                 "Transfers", "RecordStore",
             ],
@@ -432,7 +430,7 @@ let package = Package(
             ]),
         test(
             "TransportSecurityTests",
-            ["CertificateTools", "TransportSecurity", nioCore, nioPosix, log]),
+            ["OperatorTools", "TransportSecurity", nioCore, nioPosix, log]),
         test("OperatorToolsTests", ["Diagnosis", "OperatorTools", "Primitives"]),
         test("BoltFileTests", ["BoltFile", "Primitives"]),
         test("ConsensusTests", ["Consensus", "Primitives", deque]),
@@ -457,8 +455,8 @@ let package = Package(
         test("FHIRSchemaTests", ["FHIRCore", "FHIRSchema", "JSON"]),
         test("FHIRPathTests", ["FHIRPath", "FHIRSchema", "JSON"]),
         test("FHIRValidationTests", ["FHIRPath", "FHIRSchema", "FHIRValidation", "JSON"]),
-        test("FHIRXMLTests", ["FHIRValidation", "FHIRXML", "JSON", "XMLReading"]),
-        test("FHIRPatchTests", ["FHIRPatch", "FHIRXML", "JSON"]),
+        test("FHIRXMLTests", ["FHIRValidation", "JSON", "XMLReading"]),
+        test("FHIRPatchTests", ["FHIRPath", "FHIRValidation", "JSON"]),
         test("FHIRTerminologyTests", ["FHIRSchema", "FHIRTerminology", "JSON"]),
         test("FHIRProfilesTests", ["FHIRProfiles", "FHIRTerminology", "FHIRValidation", "JSON"]),
         test("FHIRToolsTests", ["FHIRTools", "JSON", "Primitives"]),
@@ -468,7 +466,7 @@ let package = Package(
         test(
             "FHIRServerTests",
             [
-                "FHIRXML", "FHIRServer", "FHIRCore", "FHIRSearch", "FHIRSchema", "FHIRValidation",
+                "FHIRServer", "FHIRCore", "FHIRSearch", "FHIRSchema", "FHIRValidation",
                 "JSON",
                 "RecordModel", "RecordStore", "StorageEngine",
                 "Primitives", "NHSRecords", "RPC", hummingbirdTesting, "AccessModel", nioCore,
@@ -531,8 +529,8 @@ let folders: [String: Set<String>] = [
         "PeerProtocol", "RecordsAPI", "Routing", "StoreAPI", "WebConsole", "spined",
     ],
     "FHIR": [
-        "FHIRAPI", "FHIRCore", "FHIRPatch", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
-        "FHIRServer", "FHIRTerminology", "FHIRValidation", "FHIRXML",
+        "FHIRAPI", "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
+        "FHIRServer", "FHIRTerminology", "FHIRValidation",
     ],
     "NHS": ["NHSAPI", "NHSRecords"],
     "Backup": [
@@ -540,7 +538,7 @@ let folders: [String: Set<String>] = [
     ],
     "Client": ["SpineClient", "SpineTesting"],
     "Tools": [
-        "CertificateTools", "Diagnosis", "FHIRTools", "OperatorTools", "simulate", "spinectl",
+        "Diagnosis", "FHIRTools", "OperatorTools", "simulate", "spinectl",
     ],
 ]
 for target in package.targets where target.path == nil && !target.isTest {

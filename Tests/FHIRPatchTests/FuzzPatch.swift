@@ -1,4 +1,4 @@
-import FHIRPatch
+import FHIRPath
 import JSON
 
 /// The fuzz entry point, for a JSON array of a patch and a resource. A patch of either kind fails

@@ -1,4 +1,4 @@
-import FHIRPatch
+import FHIRPath
 import Foundation
 import JSON
 import Testing

@@ -1,5 +1,5 @@
-import FHIRPatch
-import FHIRXML
+import FHIRPath
+import FHIRValidation
 import Foundation
 import JSON
 import Testing

@@ -1,4 +1,4 @@
-import FHIRXML
+import FHIRValidation
 import Foundation
 import JSON
 import Testing

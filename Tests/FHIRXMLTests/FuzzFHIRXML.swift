@@ -1,4 +1,4 @@
-import FHIRXML
+import FHIRValidation
 import JSON
 import XMLReading
 

@@ -1,5 +1,4 @@
 import FHIRValidation
-import FHIRXML
 import Foundation
 import JSON
 import Testing

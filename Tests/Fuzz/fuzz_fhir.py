@@ -12,8 +12,8 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-INSTRUMENTED = ("JSON", "XMLReading", "FHIRCore", "FHIRPath", "FHIRValidation", "FHIRXML",
-                "FHIRPatch", "AccessModel", "FHIRSearch", "NHSRecords")
+INSTRUMENTED = ("JSON", "XMLReading", "FHIRCore", "FHIRPath", "FHIRValidation",
+                "AccessModel", "FHIRSearch", "NHSRecords")
 HARNESS = (
     "Tests/FuzzFHIR/LibFuzzerEntry.swift",
     "Tests/FHIRPathTests/Fuzzing/FHIRPathFuzzer.swift",

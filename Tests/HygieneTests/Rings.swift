@@ -23,8 +23,6 @@ enum Rings {
         "FHIRSchema": ["JSON"],
         "FHIRPath": ["FHIRCore", "FHIRSchema", "JSON"],
         "FHIRValidation": ["FHIRCore", "FHIRPath", "FHIRSchema", "JSON", "XMLReading"],
-        "FHIRXML": ["FHIRSchema", "JSON", "XMLReading"],
-        "FHIRPatch": ["FHIRPath", "FHIRSchema", "JSON"],
         "FHIRTerminology": ["FHIRCore", "JSON"],
         "FHIRProfiles": ["FHIRPath", "FHIRSchema", "FHIRTerminology", "FHIRValidation", "JSON"],
         "FHIRSearch": [
@@ -32,7 +30,7 @@ enum Rings {
             "RecordModel", "RecordStore",
         ],
         "NHSRecords": [
-            "AccessModel", "FHIRCore", "FHIRPatch", "FHIRSearch", "FHIRValidation", "JSON",
+            "AccessModel", "FHIRCore", "FHIRPath", "FHIRSearch", "FHIRValidation", "JSON",
             "Primitives",
         ],
     ]
@@ -56,7 +54,7 @@ enum Rings {
 
     static let edge: Set<String> = [
         "RocksDBEngine", "SnapshotArchive", "WireProtocol", "PeerProtocol", "RPC", "ObjectStorage",
-        "BearerTokens", "CertificateTools",
+        "BearerTokens",
     ]
     /// What the edge itself stands on.
     static let beneathEdge: Set<String> = [

@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-@testable import CertificateTools
+@testable import OperatorTools
 @testable import TransportSecurity
 
 struct CertificateDirectoryTests {

@@ -1,4 +1,4 @@
-import CertificateTools
+import OperatorTools
 import Foundation
 
 /// A temporary path for `CertificateDirectory`, deleted with this object.

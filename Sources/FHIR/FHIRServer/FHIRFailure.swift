@@ -1,5 +1,5 @@
 import FHIRCore
-import FHIRPatch
+import FHIRPath
 import FHIRSearch
 import FHIRTerminology
 import FHIRValidation

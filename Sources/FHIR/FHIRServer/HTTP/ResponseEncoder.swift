@@ -1,5 +1,5 @@
 import FHIRCore
-import FHIRXML
+import FHIRValidation
 import Gzip
 import HTTPTypes
 import Hummingbird

@@ -1,7 +1,7 @@
 import AccessModel
 import struct Foundation.Data
 import FHIRCore
-import FHIRPatch
+import FHIRPath
 import JSON
 import RecordModel
 

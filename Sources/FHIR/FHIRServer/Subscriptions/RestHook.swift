@@ -1,6 +1,6 @@
 import FHIRCore
 import FHIRSearch
-import FHIRXML
+import FHIRValidation
 import JSON
 import NIOHTTP1
 import RecordModel

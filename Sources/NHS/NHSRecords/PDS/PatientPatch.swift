@@ -1,4 +1,4 @@
-import FHIRPatch
+import FHIRPath
 import JSON
 
 /// The body of a PDS update: a JSON Patch in which each change to a list item must name that item.

@@ -1,5 +1,5 @@
 import ArgumentParser
-import CertificateTools
+import OperatorTools
 
 /// `spinectl cert create`. Works on files only, and prints one row per new certificate.
 struct CertCreateCommand: ParsableCommand {

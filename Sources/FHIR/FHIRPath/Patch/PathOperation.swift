@@ -1,4 +1,3 @@
-import FHIRPath
 import JSON
 
 /// One `operation` parameter of a FHIRPath Patch.

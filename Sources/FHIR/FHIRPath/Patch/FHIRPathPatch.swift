@@ -1,4 +1,3 @@
-import FHIRPath
 import JSON
 
 /// A FHIRPath Patch (R4 fhirpatch.html). The caller validates the result, and checks that its id

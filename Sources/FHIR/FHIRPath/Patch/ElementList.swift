@@ -1,4 +1,3 @@
-import FHIRPath
 import FHIRSchema
 import JSON
 
