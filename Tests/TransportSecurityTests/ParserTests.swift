@@ -40,6 +40,15 @@ struct ParserTests {
         #expect(try RevocationList.parse(file: file).map(\.nextUpdate) == [seconds])
     }
 
+    @Test(arguments: ["301302030405Z", "300230030405Z", "300102250405Z", "20501301000000Z", "soon"])
+    func anImpossibleNextUpdateIsRefused(text: String) {
+        let thisUpdate = der(0x17, Array("300102030405Z".utf8))
+        let nextUpdate = der(text.count == 13 ? 0x17 : 0x18, Array(text.utf8))
+        let body = der(0x30, der(0x30), der(0x30), thisUpdate, nextUpdate)
+        let file = der(0x30, body, der(0x30), der(3, [0]))
+        #expect(failure { _ = try RevocationList.parse(file: file) }.contains("nextUpdate"))
+    }
+
     @Test func entriesInAPrimitiveSequenceAreRefused() {
         let time = der(0x17, Array("300102030405Z".utf8))
         let entries = der(0x10, der(0x30, der(2, [1]), time))

@@ -44,7 +44,12 @@ struct RevocationList: Sendable {
         guard take(.sequence) != nil, take(.sequence) != nil,
             take(.utcTime, .generalizedTime) != nil
         else { throw Self.malformed }
-        nextUpdate = take(.utcTime, .generalizedTime).flatMap(Self.seconds)
+        if let time = take(.utcTime, .generalizedTime) {
+            guard let seconds = Self.seconds(time) else {
+                throw TransportSecurityError("its nextUpdate is not a valid time")
+            }
+            nextUpdate = seconds
+        }
         if let sequence = take(.sequence) {
             guard case .constructed(let entries) = sequence.content else { throw Self.malformed }
             for entry in entries {
