@@ -43,15 +43,12 @@ extension EtcdService {
         Task {
             let answer = await store.members(
                 linearizable: wire.linearizable, ofKeyspace: isOfGroup, context)
-            switch answer {
-            case .failure(let error): call.fail(error)
-            case .success(let members):
-                var response = Etcdserverpb_MemberListResponse()
-                // etcd's member list says nothing of the store's revision.
-                response.header = header(revision: .none)
-                response.members = members.map(Etcdserverpb_Member.init)
-                call.succeed(response)
-            }
+            guard let members = call.valueOrFail(answer) else { return }
+            var response = Etcdserverpb_MemberListResponse()
+            // etcd's member list says nothing of the store's revision.
+            response.header = header(revision: .none)
+            response.members = members.map(Etcdserverpb_Member.init)
+            call.succeed(response)
         }
     }
 

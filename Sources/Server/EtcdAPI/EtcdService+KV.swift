@@ -105,22 +105,19 @@ extension EtcdService {
         let keyspace = try call.writableKeyspace()
         let revision = Revision(wire.revision)
         store.submit(.compact(through: revision), call.context(keyspace)) { result in
-            switch result {
-            case .success(let outcome):
-                if case .failure(let refusal) = outcome.result {
-                    return call.fail(EtcdError(refusal))
+            guard let outcome = call.valueOrFail(result) else { return }
+            if case .failure(let refusal) = outcome.result {
+                return call.fail(EtcdError(refusal))
+            }
+            var response = Etcdserverpb_CompactionResponse()
+            response.header = header(revision: outcome.revision, keyspace: keyspace)
+            guard wire.physical else { return call.succeed(response) }
+            let answer = response
+            store.whenRemoved(through: revision, call.context(keyspace)) { result in
+                switch result {
+                case .success: call.succeed(answer)
+                case .failure(let error): call.fail(error)
                 }
-                var response = Etcdserverpb_CompactionResponse()
-                response.header = header(revision: outcome.revision, keyspace: keyspace)
-                guard wire.physical else { return call.succeed(response) }
-                let answer = response
-                store.whenRemoved(through: revision, call.context(keyspace)) { result in
-                    switch result {
-                    case .success: call.succeed(answer)
-                    case .failure(let error): call.fail(error)
-                    }
-                }
-            case .failure(let error): call.fail(error)
             }
         }
     }
@@ -141,14 +138,11 @@ extension EtcdService {
                 })
         }
         store.read(ReadMode(linearizable: linearizable), context) { result in
-            switch result {
-            case .success(let reader):
-                do throws(RecordReadFailure) {
-                    call.succeed(try body(reader))
-                } catch {
-                    call.fail(store.failed(error, of: reader))
-                }
-            case .failure(let error): call.fail(error)
+            guard let reader = call.valueOrFail(result) else { return }
+            do throws(RecordReadFailure) {
+                call.succeed(try body(reader))
+            } catch {
+                call.fail(store.failed(error, of: reader))
             }
         }
     }
@@ -189,17 +183,14 @@ extension EtcdService {
         _ answer: @escaping @Sendable (CommandOutcome, OperationResult) -> Bool
     ) {
         store.submit(.operation(operation), call.context(keyspace)) { result in
-            switch result {
-            case .success(let outcome):
-                switch outcome.result {
-                case .success(.operation(let result)):
-                    let answered = answer(outcome, result)
-                    precondition(answered, "the result is not of the operation's kind")
-                case .success:
-                    preconditionFailure("an operation was answered as something else")
-                case .failure(let refusal): call.fail(EtcdError(refusal))
-                }
-            case .failure(let error): call.fail(error)
+            guard let outcome = call.valueOrFail(result) else { return }
+            switch outcome.result {
+            case .success(.operation(let result)):
+                let answered = answer(outcome, result)
+                precondition(answered, "the result is not of the operation's kind")
+            case .success:
+                preconditionFailure("an operation was answered as something else")
+            case .failure(let refusal): call.fail(EtcdError(refusal))
             }
         }
     }

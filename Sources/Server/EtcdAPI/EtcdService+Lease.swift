@@ -143,15 +143,12 @@ extension EtcdService {
             @escaping @Sendable (CommandOutcome, Result<LeaseResult, CommandRefusal>) -> Void
     ) {
         store.submit(.lease(command), call.context(keyspace)) { result in
-            switch result {
-            case .success(let outcome):
-                switch outcome.result {
-                case .success(.lease(let result)): answer(outcome, .success(result))
-                case .failure(let refusal): answer(outcome, .failure(refusal))
-                case .success:
-                    preconditionFailure("a lease command was answered as something else")
-                }
-            case .failure(let error): call.fail(error)
+            guard let outcome = call.valueOrFail(result) else { return }
+            switch outcome.result {
+            case .success(.lease(let result)): answer(outcome, .success(result))
+            case .failure(let refusal): answer(outcome, .failure(refusal))
+            case .success:
+                preconditionFailure("a lease command was answered as something else")
             }
         }
     }

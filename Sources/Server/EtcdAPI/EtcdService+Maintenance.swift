@@ -75,14 +75,11 @@ extension EtcdService {
     private func hash(_ wire: Etcdserverpb_HashRequest, _ call: ServiceCall) throws(EtcdError) {
         let keyspace = try call.keyspace()
         store.read(.serializable, call.context(keyspace)) { result in
-            switch result {
-            case .success(let reader):
-                var response = Etcdserverpb_HashResponse()
-                response.header = header(revision: reader.revision, keyspace: keyspace)
-                response.hash = Self.folded(reader.effectDigest.value)
-                call.succeed(response)
-            case .failure(let error): call.fail(error)
-            }
+            guard let reader = call.valueOrFail(result) else { return }
+            var response = Etcdserverpb_HashResponse()
+            response.header = header(revision: reader.revision, keyspace: keyspace)
+            response.hash = Self.folded(reader.effectDigest.value)
+            call.succeed(response)
         }
     }
 
@@ -91,19 +88,16 @@ extension EtcdService {
         KeyspaceHash.compute(
             store, call.context(keyspace), at: wire.revision > 0 ? Revision(wire.revision) : nil,
             completion: { result in
-                switch result {
-                case .success(let answer):
-                    var response = Etcdserverpb_HashKVResponse()
-                    response.header = header(revision: answer.revision, keyspace: keyspace)
-                    response.hash = Self.folded(answer.digest.high ^ answer.digest.low)
-                    // etcd says -1 where nothing was ever compacted.
-                    response.compactRevision =
-                        answer.compactRevision == .none ? -1 : answer.compactRevision.rawValue
-                    response.hashRevision =
-                        wire.revision > 0 ? wire.revision : answer.revision.rawValue
-                    call.succeed(response)
-                case .failure(let error): call.fail(error)
-                }
+                guard let answer = call.valueOrFail(result) else { return }
+                var response = Etcdserverpb_HashKVResponse()
+                response.header = header(revision: answer.revision, keyspace: keyspace)
+                response.hash = Self.folded(answer.digest.high ^ answer.digest.low)
+                // etcd says -1 where nothing was ever compacted.
+                response.compactRevision =
+                    answer.compactRevision == .none ? -1 : answer.compactRevision.rawValue
+                response.hashRevision =
+                    wire.revision > 0 ? wire.revision : answer.revision.rawValue
+                call.succeed(response)
             })
     }
 

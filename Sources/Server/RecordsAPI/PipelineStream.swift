@@ -162,10 +162,7 @@ final class PipelineStream: RPCStreamHandler, RequestStream {
     func cancelled() { close() }
 
     private func end(_ error: EtcdError) {
-        guard let code = RPCStatusCode(rawValue: error.code) else {
-            preconditionFailure("gRPC has no code \(error.code)")
-        }
-        writer.finish(RPCStatus(code, error.message))
+        writer.finish(RPCStatus(error))
         close()
     }
 

@@ -15,17 +15,14 @@ extension RecordsService {
         let context = try store.authorize(reading: [], call.context(keyspace))
         if call.instruction(.admitOnly) != nil { return call.succeed(Spine_V1_RetentionResponse()) }
         store.read(.linearizable, context) { [store] result in
-            switch result {
-            case .success(let reader):
-                do throws(RecordReadFailure) {
-                    var response = Spine_V1_RetentionResponse(try reader.retentionStatus())
-                    response.compactRevision = reader.compactRevision.rawValue
-                    response.revision = reader.revision.rawValue
-                    call.succeed(response)
-                } catch {
-                    call.fail(store.failed(error, of: reader))
-                }
-            case .failure(let error): call.fail(error)
+            guard let reader = call.valueOrFail(result) else { return }
+            do throws(RecordReadFailure) {
+                var response = Spine_V1_RetentionResponse(try reader.retentionStatus())
+                response.compactRevision = reader.compactRevision.rawValue
+                response.revision = reader.revision.rawValue
+                call.succeed(response)
+            } catch {
+                call.fail(store.failed(error, of: reader))
             }
         }
     }
@@ -69,16 +66,13 @@ extension RecordsService {
         let keyspace = try call.writableKeyspace()
         store.auditRequest(operation, call.context(keyspace))
         store.submit(.retention(command), call.context(keyspace)) { result in
-            switch result {
-            case .success(let outcome):
-                switch outcome.result {
-                case .success(let result): call.succeed(answer(result))
-                case .failure(let refusal):
-                    let error = EtcdError(reading: refusal)
-                    store.auditRefusal(operation, because: error.message, call.context(keyspace))
-                    call.fail(error)
-                }
-            case .failure(let error): call.fail(error)
+            guard let outcome = call.valueOrFail(result) else { return }
+            switch outcome.result {
+            case .success(let result): call.succeed(answer(result))
+            case .failure(let refusal):
+                let error = EtcdError(reading: refusal)
+                store.auditRefusal(operation, because: error.message, call.context(keyspace))
+                call.fail(error)
             }
         }
     }

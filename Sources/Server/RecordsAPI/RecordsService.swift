@@ -108,21 +108,18 @@ package struct RecordsService: StoreService {
         let chosen = call.instruction(.session).flatMap { Int64($0) }
         let id = LeaseID(chosen ?? Int64.random(in: 1...Int64.max, using: &generator))
         store.submit(.lease(.openSession(id, seconds: seconds)), call.context(keyspace)) { result in
-            switch result {
-            case .success(let outcome):
-                switch outcome.result {
-                case .success(.lease(.granted(let lease))):
-                    var response = Spine_V1_OpenSessionResponse()
-                    response.session = lease.id.rawValue
-                    response.seconds = lease.seconds
-                    response.answersMax = UInt32(CommandLimits.first.sessions.answersMax)
-                    call.succeed(response)
-                case .success: preconditionFailure("a session was answered as something else")
-                case .failure(.leaseExists) where chosen == nil:
-                    begin(seconds: seconds, keyspace, call)
-                case .failure(let refusal): call.fail(EtcdError(refusal))
-                }
-            case .failure(let error): call.fail(error)
+            guard let outcome = call.valueOrFail(result) else { return }
+            switch outcome.result {
+            case .success(.lease(.granted(let lease))):
+                var response = Spine_V1_OpenSessionResponse()
+                response.session = lease.id.rawValue
+                response.seconds = lease.seconds
+                response.answersMax = UInt32(CommandLimits.first.sessions.answersMax)
+                call.succeed(response)
+            case .success: preconditionFailure("a session was answered as something else")
+            case .failure(.leaseExists) where chosen == nil:
+                begin(seconds: seconds, keyspace, call)
+            case .failure(let refusal): call.fail(EtcdError(refusal))
             }
         }
     }
@@ -149,14 +146,11 @@ package struct RecordsService: StoreService {
         let keyspace = try call.writableKeyspace()
         store.submit(.lease(.closeSession(LeaseID(wire.session))), call.context(keyspace)) {
             result in
-            switch result {
-            case .success(let outcome):
-                switch outcome.result {
-                case .success: call.succeed(Spine_V1_CloseSessionResponse())
-                case .failure(.sessionNotFound): call.fail(.sessionEnded(wire.session))
-                case .failure(let refusal): call.fail(EtcdError(refusal))
-                }
-            case .failure(let error): call.fail(error)
+            guard let outcome = call.valueOrFail(result) else { return }
+            switch outcome.result {
+            case .success: call.succeed(Spine_V1_CloseSessionResponse())
+            case .failure(.sessionNotFound): call.fail(.sessionEnded(wire.session))
+            case .failure(let refusal): call.fail(EtcdError(refusal))
             }
         }
     }

@@ -42,6 +42,12 @@ package struct ServiceCall: Sendable {
     package func fail(_ error: EtcdError) { reply.fail(RPCStatus(error)) }
 
     package func fail(_ error: NodeError) { fail(EtcdError(error)) }
+
+    /// - Returns: nil if the result is an error; the call has then failed with it.
+    package func valueOrFail<Value>(_ result: Result<Value, NodeError>) -> Value? {
+        if case .failure(let error) = result { fail(error) }
+        return try? result.get()
+    }
 }
 
 extension KeyspaceID {
