@@ -89,13 +89,11 @@ struct LimitOptions: ParsableArguments {
         configuration.autoCompaction = try AutoCompaction(
             mode: autoCompactionMode, retention: autoCompactionRetention)
     }
+}
 
-    private func check(
-        _ flag: String, _ value: Int, in range: ClosedRange<Int>
-    ) throws(ConfigurationError) {
-        guard range.contains(value) else {
-            throw ConfigurationError(
-                "\(flag): \(value) must be from \(range.lowerBound) to \(range.upperBound)")
-        }
+func check(_ flag: String, _ value: Int, in range: ClosedRange<Int>) throws(ConfigurationError) {
+    guard range.contains(value) else {
+        throw ConfigurationError(
+            "\(flag): \(value) must be from \(range.lowerBound) to \(range.upperBound)")
     }
 }

@@ -140,26 +140,16 @@ struct Spined: AsyncParsableCommand {
             initialCluster: initialCluster, clusterState: initialClusterState,
             clusterToken: initialClusterToken, zone: zone,
             heartbeatMilliseconds: heartbeatInterval, electionMilliseconds: electionTimeout)
-        guard (0...NodeConfiguration.idleGroupsMax).contains(measureIdleGroups) else {
-            throw ConfigurationError(
-                "--measure-idle-groups: \(measureIdleGroups) must be from 0 to "
-                    + "\(NodeConfiguration.idleGroupsMax)")
-        }
+        try check(
+            "--measure-idle-groups", measureIdleGroups, in: 0...NodeConfiguration.idleGroupsMax)
         configuration.idleGroups = measureIdleGroups
         configuration.rebuildsItself = !noSelfRebuild
         configuration.isResourceKey = { ResourceKey($0) != nil }
-        let drift = NodeConfiguration.leaseDriftPPMRange
-        guard drift.contains(leaderLeaseDriftPpm) else {
-            throw ConfigurationError(
-                "--leader-lease-drift-ppm: \(leaderLeaseDriftPpm) must be from "
-                    + "\(drift.lowerBound) to \(drift.upperBound)")
-        }
+        try check(
+            "--leader-lease-drift-ppm", leaderLeaseDriftPpm,
+            in: NodeConfiguration.leaseDriftPPMRange)
         configuration.leaseDriftPPM = leaderLeaseDriftPpm
-        guard (1...NodeConfiguration.recordBytesMax).contains(maxRecordBytes) else {
-            throw ConfigurationError(
-                "--max-record-bytes: \(maxRecordBytes) must be from 1 to "
-                    + "\(NodeConfiguration.recordBytesMax)")
-        }
+        try check("--max-record-bytes", maxRecordBytes, in: 1...NodeConfiguration.recordBytesMax)
         configuration.recordLimits.valueBytesMax = maxRecordBytes
         guard let interval = GoDuration.parse(watchProgressNotifyInterval) else {
             throw ConfigurationError(
@@ -171,12 +161,7 @@ struct Spined: AsyncParsableCommand {
             interval, NodeConfiguration.watchProgressIntervalMin)
         configuration.peerSecurity = try peerSecurity.flags(sharing: clientSecurity).peers(
             for: configuration.listenPeerURLs, flag: "--listen-peer-urls", logger: logger)
-        let range = NodeConfiguration.logBytesKeptRange
-        guard range.contains(logBytesKept) else {
-            throw ConfigurationError(
-                "--log-bytes-kept: \(logBytesKept) must be from \(range.lowerBound) to "
-                    + "\(range.upperBound)")
-        }
+        try check("--log-bytes-kept", logBytesKept, in: NodeConfiguration.logBytesKeptRange)
         configuration.logBytesKept = logBytesKept
         let readiness = try Readiness(shutdownDelay: shutdownDelay)
         try limits.apply(to: &configuration)
