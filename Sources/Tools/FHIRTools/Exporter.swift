@@ -1,3 +1,4 @@
+import FHIRCore
 import Foundation
 import JSON
 import NIOHTTP1
@@ -20,11 +21,6 @@ package struct Exporter {
         package var files: [File]
         /// OperationOutcome files that list resources which the server could not export.
         package var errors: [File]
-
-        enum CodingKeys: String, CodingKey {
-            case files, errors
-            case transactionTime = "transaction_time"
-        }
     }
 
     private let client: FHIRClient
@@ -113,7 +109,8 @@ package struct Exporter {
         var numbers: [String: Int] = [:]
         return try (list?.array ?? []).map { item in
             // The type becomes part of a file name.
-            guard let type = item["type"]?.string, isValidID(type), type.allSatisfy(\.isLetter),
+            guard let type = item["type"]?.string, ResourceID.isValid(type),
+                type.allSatisfy(\.isLetter),
                 let url = item["url"]?.string
             else { throw ToolError("the export's manifest has a file without a valid type or url") }
             numbers[type, default: 0] += 1

@@ -143,7 +143,7 @@ struct ImportUnit: Sendable {
     private static func put(_ value: JSONValue?) throws -> JSONValue {
         let (type, resource) = try typed(value)
         let given = try resource["id"] ?? .string(resource.derivedID())
-        guard let id = given.string, isValidID(id) else {
+        guard let id = given.string, ResourceID.isValid(id) else {
             throw ToolError("id must be a string of 1 to 64 letters, digits, hyphens and dots")
         }
         return [

@@ -31,9 +31,3 @@ extension JSONValue {
         return .object(object)
     }
 }
-
-/// R4 "Data Types", id.
-func isValidID(_ id: String) -> Bool {
-    1...64 ~= id.utf8.count
-        && id.allSatisfy { $0.isASCII && ($0.isLetter || $0.isNumber || $0 == "-" || $0 == ".") }
-}

@@ -1,3 +1,4 @@
+import FHIRCore
 import FHIRProfiles
 import FHIRTerminology
 import JSON
@@ -80,7 +81,7 @@ package struct PackageInstaller {
     ) throws {
         let variant = Self.variant(value)
         let derived = try JSONValue.array([.string(name), .string(variant ?? "")]).derivedID()
-        let own = value["id"]?.string.flatMap { isValidID($0) ? $0 : nil }
+        let own = value["id"]?.string.flatMap { ResourceID.isValid($0) ? $0 : nil }
         for newID in [own ?? derived, derived, derived] {
             let match = try stored(type, key, name).first { Self.variant($0) == variant }
             if let match, Self.content(match) == Self.content(value) {

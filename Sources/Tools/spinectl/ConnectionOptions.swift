@@ -84,25 +84,20 @@ struct ConnectionOptions: ParsableArguments {
     }
 
     /// Runs the verb with a client, and turns its failures into a line and an exit code.
-    func run(keyspace: String? = nil, _ body: (SpineClient) async throws -> Void) async throws {
+    func run<Value>(
+        keyspace: String? = nil, _ body: (SpineClient) async throws -> Value
+    ) async throws -> Value {
         do {
             let (endpoints, settings) = try resolve()
             let client = try SpineClient(
                 endpoints: endpoints, keyspace: keyspace ?? self.keyspace, settings: settings)
-            do {
-                try await body(client)
-            } catch {
-                await client.close()
-                throw error
-            }
-            await client.close()
+            return try await client.closing(after: body)
         } catch let error as SpineError {
             let context = (try? selection()).map { " [context \($0.name)]" } ?? ""
             complain(error.explained + context)
             throw ExitCode(error.code == .outcomeUnknown ? 3 : 1)
         } catch let error as OperatorError {
-            complain(error.description)
-            throw ExitCode(1)
+            throw refusal(error.description)
         }
     }
 
@@ -130,6 +125,16 @@ struct ConnectionOptions: ParsableArguments {
             if loaded == nil, let stored { loaded = try SpineClient.Credentials(file: stored) }
             return loaded
         }
+    }
+}
+
+extension SpineClient {
+    /// Closes the client when `body` returns or throws.
+    func closing<Value>(after body: (SpineClient) async throws -> Value) async throws -> Value {
+        let result: Result<Value, any Error>
+        do { result = .success(try await body(self)) } catch { result = .failure(error) }
+        await close()
+        return try result.get()
     }
 }
 

@@ -63,7 +63,7 @@ struct ContextCommand: AsyncParsableCommand {
                     complain("warning: SPINE_CONTEXT=\(escaped(other)) overrides this")
                 }
                 let done = name.map { "the current context is \($0)" } ?? "no context is current"
-                try output.print(columns: [], rows: [[done]], json: ["result": done])
+                try output.print(line: done, json: ["result": done])
             }
         }
     }
@@ -126,7 +126,7 @@ struct ContextCommand: AsyncParsableCommand {
                     file.current = nil
                     done += "; no context is current"
                 }
-                try output.print(columns: [], rows: [[done]], json: ["result": done])
+                try output.print(line: done, json: ["result": done])
             }
         }
     }

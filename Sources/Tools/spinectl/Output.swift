@@ -1,5 +1,6 @@
 import ArgumentParser
 import Foundation
+import Primitives
 
 /// What a verb prints: a table for people or JSON for programs. The one place where the two part.
 enum OutputFormat: String, ExpressibleByArgument, CaseIterable {
@@ -21,6 +22,11 @@ struct OutputOptions: ParsableArguments {
         Swift.print(
             try text(columns: columns, rows: rows, json: json, inSnakeCase: inSnakeCase),
             terminator: "")
+    }
+
+    /// Prints a table of one row, without headings.
+    func print(line cells: String..., json: some Encodable, inSnakeCase: Bool = false) throws {
+        try print(columns: [], rows: [cells], json: json, inSnakeCase: inSnakeCase)
     }
 
     /// The text that `print` writes. Every line ends with a line feed.
@@ -66,9 +72,7 @@ func display(_ bytes: [UInt8]) -> String {
     {
         return text
     }
-    return "0x"
-        + bytes.map { $0 < 16 ? "0" + String($0, radix: 16) : String($0, radix: 16) }
-        .joined()
+    return "0x" + Hex.encode(bytes)
 }
 
 func hexadecimal(_ id: UInt64) -> String { String(id, radix: 16) }

@@ -61,3 +61,9 @@ struct Spinectl: AsyncParsableCommand {
 @Sendable func complain(_ line: String) {
     FileHandle.standardError.write(Data("spinectl: \(line)\n".utf8))
 }
+
+/// Prints the line, and returns the exit code of a request that was certainly not carried out.
+func refusal(_ line: String) -> ExitCode {
+    complain(line)
+    return ExitCode(1)
+}

@@ -25,14 +25,12 @@ struct AccessOptions: ParsableArguments {
     ) async throws {
         if !usesKeyspace { try refuseKeyspace() }
         try await connection.run { try await $0.changeAccess(path, request) }
-        try output.print(columns: [], rows: [[done]], json: ["result": done])
+        try output.print(line: done, json: ["result": done])
     }
 
     func policy() async throws -> Policy {
-        var policy = Policy()
         try refuseKeyspace()
-        try await connection.run { policy = try await $0.policy() }
-        return policy
+        return try await connection.run { try await $0.policy() }
     }
 }
 
@@ -68,8 +66,7 @@ struct PasswordOptions: ParsableArguments {
         func ask(_ prompt: String) -> String? { getpass(prompt).map { String(cString: $0) } }
         let typed = [ask("Password of \(escaped(user)): "), ask("Again: ")]
         guard let password = typed[0], password == typed[1] else {
-            complain("the passwords differ")
-            throw ExitCode(1)
+            throw refusal("the passwords differ")
         }
         return password
     }
@@ -81,14 +78,12 @@ struct PasswordOptions: ParsableArguments {
         do {
             line = try SpineClient.Credentials.secretLine(in: path == "-" ? "/dev/stdin" : path)
         } catch {
-            complain("\(option): \(error)")
-            throw ExitCode(1)
+            throw refusal("\(option): \(error)")
         }
         guard !line.hasPrefix("\(user):") else {
-            complain(
+            throw refusal(
                 "\(option): \(path) starts with the user's name and a colon, like a credentials file; it must hold only the password"
             )
-            throw ExitCode(1)
         }
         return line
     }

@@ -275,12 +275,9 @@ struct AuditCommand: AsyncParsableCommand {
         /// nil for a repository's copy.
         private func coverage(for filter: AuditFilter) async throws -> AuditCoverage? {
             guard source.repository == nil else { return nil }
-            var coverage: AuditCoverage?
-            try await source.access.connection.run(keyspace: "default") { client in
-                coverage = try await AuditCoverage(
-                    of: client, try await client.policy(), for: filter)
+            return try await source.access.connection.run(keyspace: "default") { client in
+                try await AuditCoverage(of: client, try await client.policy(), for: filter)
             }
-            return coverage
         }
 
         private func show(_ rows: [Row], _ coverage: AuditCoverage?) throws {

@@ -49,8 +49,7 @@ struct AuthCommand: AsyncParsableCommand {
             try await access.connection.run { client in
                 let isOn = try await client.isAuthenticationEnabled() ?? false
                 try access.output.print(
-                    columns: [], rows: [["authentication is \(isOn ? "on" : "off")"]],
-                    json: ["enabled": isOn])
+                    line: "authentication is \(isOn ? "on" : "off")", json: ["enabled": isOn])
             }
         }
     }
@@ -65,10 +64,8 @@ struct AuthCommand: AsyncParsableCommand {
 
         func run() async throws {
             try access.refuseKeyspace()
-            try await access.connection.run { client in
-                let token = try await client.token()
-                try access.output.print(columns: [], rows: [[token]], json: ["token": token])
-            }
+            let token = try await access.connection.run { try await $0.token() }
+            try access.output.print(line: token, json: ["token": token])
         }
     }
 

@@ -49,8 +49,7 @@ struct CertCreateCommand: ParsableCommand {
         do throws(CertificateToolsError) {
             created = try CertificateDirectory.create(plan, in: dir)
         } catch {
-            complain(error.description)
-            throw ExitCode(1)
+            throw refusal(error.description)
         }
         try output.print(
             columns: ["PURPOSE", "NAME", "CERTIFICATE", "KEY"],

@@ -150,12 +150,8 @@ struct BackupEnableCommand: AsyncParsableCommand {
         try await reportingFailures {
             let location = try RepositoryLocation(parsing: repository)
             let policy = try sealing.policy(for: location)
-            var current: Spine_V1_BackupSettings?
-            try await connection.run { client in
-                current = try await client.backupStatus().flatMap {
-                    $0.hasSettings ? $0.settings : nil
-                }
-            }
+            let status = try await connection.run { try await $0.backupStatus() }
+            let current = status.flatMap { $0.hasSettings ? $0.settings : nil }
             var settings = Spine_V1_BackupSettings()
             settings.repository =
                 location.isDirectory

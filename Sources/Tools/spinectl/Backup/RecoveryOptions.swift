@@ -241,20 +241,18 @@ struct RepositoryOptions: ParsableArguments {
     @OptionGroup var connection: ConnectionOptions
 
     func location() async throws -> RepositoryLocation {
-        var text = repository ?? ""
-        if repository == nil {
-            do {
-                try await connection.run {
-                    text = try await $0.backupStatus()?.settings.repository ?? ""
-                }
-            } catch {
-                complain("without a cluster to ask, give --repository")
-                throw error
+        if let repository { return try RepositoryLocation(parsing: repository) }
+        let text: String
+        do {
+            text = try await connection.run {
+                try await $0.backupStatus()?.settings.repository ?? ""
             }
-            guard !text.isEmpty else {
-                throw BackupProblem(
-                    .refused, "the cluster has no backups enabled; give --repository")
-            }
+        } catch {
+            complain("without a cluster to ask, give --repository")
+            throw error
+        }
+        guard !text.isEmpty else {
+            throw BackupProblem(.refused, "the cluster has no backups enabled; give --repository")
         }
         return try RepositoryLocation(parsing: text)
     }

@@ -16,11 +16,7 @@ struct SnapshotAbortCommand: AsyncParsableCommand {
 
     private struct Aborted: Encodable {
         var name: String
-        var manifest: String
-        enum CodingKeys: String, CodingKey {
-            case name
-            case manifest = "manifest_sha256"
-        }
+        var manifestSha256: String
     }
 
     func validate() throws {
@@ -33,7 +29,7 @@ struct SnapshotAbortCommand: AsyncParsableCommand {
             let interrupted = try await InterruptedRestore(in: client)
             try await interrupted.abort()
             let aborted = interrupted.unfinished.map {
-                Aborted(name: $0.name, manifest: $0.state.restoreID)
+                Aborted(name: $0.name, manifestSha256: $0.state.restoreID)
             }
             if !aborted.isEmpty, !interrupted.createdKeyspaces.isEmpty {
                 complain(
@@ -44,8 +40,9 @@ struct SnapshotAbortCommand: AsyncParsableCommand {
             try output.print(
                 columns: aborted.isEmpty ? [] : ["KEYSPACE", "ABORTED RESTORE"],
                 rows: aborted.isEmpty
-                    ? [["no restore is in progress"]] : aborted.map { [$0.name, $0.manifest] },
-                json: aborted)
+                    ? [["no restore is in progress"]]
+                    : aborted.map { [$0.name, $0.manifestSha256] },
+                json: aborted, inSnakeCase: true)
         }
     }
 }

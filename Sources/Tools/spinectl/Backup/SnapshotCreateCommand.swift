@@ -56,17 +56,11 @@ struct SnapshotCreateCommand: AsyncParsableCommand {
 
     private struct Answer: Encodable {
         var directory: String
-        var manifest: String
+        var manifestSha256: String
         var keyspaces: [Keyspace]
         var sequence: UInt64?
         var signer: String?
         var mayBeMissing: String?
-
-        enum CodingKeys: String, CodingKey {
-            case directory, keyspaces, sequence, signer
-            case manifest = "manifest_sha256"
-            case mayBeMissing = "may_be_missing"
-        }
     }
 
     private var isSealed: Bool { !sealing.recipient.isEmpty }
@@ -182,8 +176,8 @@ struct SnapshotCreateCommand: AsyncParsableCommand {
                 + (stored.map { [["point \($0.manifest.sequence)"], ["signer \($0.signer)"]] } ?? [])
                 + [["manifest sha256 \(manifest)"]],
             json: Answer(
-                directory: directory, manifest: manifest, keyspaces: keyspaces,
+                directory: directory, manifestSha256: manifest, keyspaces: keyspaces,
                 sequence: stored?.manifest.sequence,
-                signer: stored?.signer.description, mayBeMissing: missing))
+                signer: stored?.signer.description, mayBeMissing: missing), inSnakeCase: true)
     }
 }

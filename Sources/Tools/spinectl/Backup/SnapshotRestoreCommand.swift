@@ -62,11 +62,6 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
         var time: UTCTime?
         /// How many the backup has, the same in every keyspace; nil if it has no authentication.
         var users, roles: Int?
-
-        enum CodingKeys: String, CodingKey {
-            case name, revision, versions, digest, leases, time, users, roles
-            case resumedRevision = "resumed_revision"
-        }
     }
 
     func validate() throws {
@@ -135,7 +130,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
                     [$0.name, "\($0.revision)", "\($0.versions)", $0.digest]
                         + ($0.resumedRevision.map { ["\($0)"] } ?? [])
                 }
-                    + notes.compactMap { $0.map { [$0] } }, json: restored)
+                    + notes.compactMap { $0.map { [$0] } }, json: restored, inSnakeCase: true)
         }
     }
 

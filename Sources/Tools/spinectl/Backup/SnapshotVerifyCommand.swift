@@ -30,15 +30,11 @@ struct SnapshotVerifyCommand: AsyncParsableCommand {
 
     private struct Answer: Encodable {
         var valid: Bool
-        var manifest: String?
+        var manifestSha256: String?
         var keyspaces: [Keyspace]
         var problems: [String]
         /// Left out if there are none.
         var warnings: [String]?
-        enum CodingKeys: String, CodingKey {
-            case valid, keyspaces, problems, warnings
-            case manifest = "manifest_sha256"
-        }
     }
 
     static let columns = ["KEYSPACE", "REVISION", "RECORDS", "VERSIONS", "BYTES", "DIGEST"]
@@ -75,8 +71,9 @@ struct SnapshotVerifyCommand: AsyncParsableCommand {
         try output.print(
             columns: Self.columns, rows: rows,
             json: Answer(
-                valid: report.isValid, manifest: digest, keyspaces: keyspaces, problems: problems,
-                warnings: report.warnings.isEmpty ? nil : report.warnings))
+                valid: report.isValid, manifestSha256: digest, keyspaces: keyspaces,
+                problems: problems, warnings: report.warnings.isEmpty ? nil : report.warnings),
+            inSnakeCase: true)
         if !report.isValid, report.problemsOmitted == 0,
             report.problems.allSatisfy({ $0.kind == .unexpected })
         {

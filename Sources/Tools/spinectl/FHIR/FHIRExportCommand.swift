@@ -45,7 +45,7 @@ struct FHIRExportCommand: AsyncParsableCommand {
                 columns: ["FILE", "RESOURCES"],
                 rows: (summary.files + summary.errors).map { [$0.path, "\($0.resources)"] }
                     + [["transaction time \(printable(summary.transactionTime))"]],
-                json: summary)
+                json: summary, inSnakeCase: true)
             if let file = summary.errors.first(where: { $0.resources > 0 }) {
                 complain("the server reported problems with the export; see \(file.path)")
                 throw ExitCode(1)

@@ -51,8 +51,7 @@ struct FHIRImportCommand: AsyncParsableCommand {
             if let failure { throw failure }
             if totals.errors > 0 { throw ExitCode(1) }
             if importer.imported == 0 {
-                complain("the input has no resources")
-                throw ExitCode(1)
+                throw refusal("the input has no resources")
             }
         }
     }

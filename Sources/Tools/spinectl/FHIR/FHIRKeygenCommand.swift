@@ -45,8 +45,5 @@ struct FHIRKeygenCommand: ParsableCommand {
         }
     }
 
-    private func failure(_ message: String) -> ExitCode {
-        complain(printable(message))
-        return ExitCode(1)
-    }
+    private func failure(_ message: String) -> ExitCode { refusal(printable(message)) }
 }

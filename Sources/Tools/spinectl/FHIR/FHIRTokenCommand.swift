@@ -75,8 +75,7 @@ struct FHIRTokenCommand: AsyncParsableCommand {
         do {
             print(try LocalIssuer(keyFile: signingKey).token(claims))
         } catch {
-            complain(printable("\(error)"))
-            throw ExitCode(1)
+            throw refusal(printable("\(error)"))
         }
     }
 }

@@ -38,8 +38,7 @@ struct FHIRValidateCommand: AsyncParsableCommand {
                     skipped: totals.skipped, notices: totals.notices))
             if totals.errors > 0 { throw ExitCode(1) }
             if checked == 0 {
-                complain("the input has no resources")
-                throw ExitCode(1)
+                throw refusal("the input has no resources")
             }
         }
     }

@@ -68,8 +68,7 @@ struct StatusCommand: AsyncParsableCommand {
             }
             let nodes = statuses.compactMap { try? $0.status.get() }
             if let problem = await Self.quorumProblem(nodes, client) {
-                complain(problem)
-                throw ExitCode(1)
+                throw refusal(problem)
             }
             if nodes.count < statuses.count { throw ExitCode(1) }
         }

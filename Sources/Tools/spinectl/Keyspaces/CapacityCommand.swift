@@ -33,8 +33,8 @@ struct CapacityCommand: AsyncParsableCommand {
         try await connection.run(keyspace: "default") { client in
             guard let response = try await client.capacity(targetPercent: UInt32(target ?? 0))
             else {
-                complain("the server does not measure its capacity; see spinectl upgrade status")
-                throw ExitCode(1)
+                throw refusal(
+                    "the server does not measure its capacity; see spinectl upgrade status")
             }
             let report = CapacityReport(response, try tariff.tariff(for: response.members))
             guard output.output == .table else {

@@ -115,10 +115,9 @@ struct KeyspaceCommand: AsyncParsableCommand {
                 typed = readLine()
             }
             guard typed == name else {
-                complain(
+                throw refusal(
                     "nothing was deleted: confirm with the keyspace's name, as in --confirm \(printable(name))"
                 )
-                throw ExitCode(1)
             }
             try await connection.runOnCluster { client in
                 let response = try await client.deleteKeyspace(name)
@@ -202,8 +201,8 @@ struct KeyspaceCommand: AsyncParsableCommand {
                 complain("no quorum responded; this is one member's last view")
             }
             guard let states else {
-                complain("the server has only the built-in keyspaces; see spinectl upgrade status")
-                throw ExitCode(1)
+                throw refusal(
+                    "the server has only the built-in keyspaces; see spinectl upgrade status")
             }
             return states.map(Row.init)
         }

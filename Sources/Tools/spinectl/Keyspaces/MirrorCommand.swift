@@ -218,13 +218,8 @@ struct MirrorCommand: AsyncParsableCommand {
                     revision: found.revisions[0].rawValue, versions: found.count,
                     digest: "\(found.digest)")
                 try output.print(
-                    columns: [],
-                    rows: [
-                        [
-                            "OK",
-                            "both sides are equal through revision \(report.revision): \(report.versions) versions, digest \(report.digest)",
-                        ]
-                    ],
+                    line: "OK",
+                    "both sides are equal through revision \(report.revision): \(report.versions) versions, digest \(report.digest)",
                     json: report)
             }
         }

@@ -62,7 +62,7 @@ struct MirrorCutoverCommand: AsyncParsableCommand {
                 let note =
                     "the target takes writes, and keeps all history until you set its retention. Keep the source stopped."
                 try output.print(
-                    columns: [], rows: [["OK", note]],
+                    line: "OK", note,
                     json: Report(revision: revision, versionsVerified: 0, pauseMs: 0),
                     inSnakeCase: true)
             }
@@ -73,18 +73,13 @@ struct MirrorCutoverCommand: AsyncParsableCommand {
                     revision: try sides.source.read(.status).revision.rawValue, versionsVerified: 0,
                     pauseMs: 0)
                 return try output.print(
-                    columns: [], rows: [["OK", "the cutover was complete already"]], json: report,
+                    line: "OK", "the cutover was complete already", json: report,
                     inSnakeCase: true)
             }
             let report = try Self.cutOver(sides)
             try output.print(
-                columns: [],
-                rows: [
-                    [
-                        "OK",
-                        "the target takes writes from revision \(report.revision) on; they paused for \(report.pauseMs) ms",
-                    ]
-                ],
+                line: "OK",
+                "the target takes writes from revision \(report.revision) on; they paused for \(report.pauseMs) ms",
                 json: report, inSnakeCase: true)
         }
     }

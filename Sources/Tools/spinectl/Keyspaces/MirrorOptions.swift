@@ -141,12 +141,7 @@ struct MirrorOptions: ParsableArguments {
         async throws
     {
         try await withTarget { target in
-            let source = try sourceClient()
-            do { try await body(source, target) } catch {
-                await source.close()
-                throw error
-            }
-            await source.close()
+            try await sourceClient().closing { source in try await body(source, target) }
         }
     }
 

@@ -36,14 +36,13 @@ struct AutopilotCommand: AsyncParsableCommand {
         var deadAfter = TimeSpan(duration: .seconds(600))
 
         func validate() throws {
-            guard (5...604_800).contains(deadAfter.duration.components.seconds) else {
+            guard (5...604_800).contains(deadAfter.seconds) else {
                 throw ValidationError("--dead-after: \(deadAfter) must be from 5s to 7d")
             }
         }
 
         func run() async throws {
-            try await AutopilotCommand.set(
-                UInt32(deadAfter.duration.components.seconds), connection, output)
+            try await AutopilotCommand.set(UInt32(deadAfter.seconds), connection, output)
         }
     }
 

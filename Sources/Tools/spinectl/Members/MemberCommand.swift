@@ -46,7 +46,7 @@ struct MemberRemoveCommand: AsyncParsableCommand {
         try await connection.runOnCluster { client in
             _ = try await client.removeMember(id.value)
             try output.print(
-                columns: [], rows: [["OK", "member \(hexadecimal(id.value)) removed"]],
+                line: "OK", "member \(hexadecimal(id.value)) removed",
                 json: ["removed": hexadecimal(id.value)])
         }
     }
@@ -70,8 +70,7 @@ struct MemberUpdateCommand: AsyncParsableCommand {
             _ = try await client.updateMember(
                 id.value, peerURLs: peerUrls.split(separator: ",").map(String.init))
             try output.print(
-                columns: [],
-                rows: [["OK", "member \(hexadecimal(id.value)) is found at \(peerUrls)"]],
+                line: "OK", "member \(hexadecimal(id.value)) is found at \(peerUrls)",
                 json: ["updated": hexadecimal(id.value)])
         }
     }
@@ -92,7 +91,7 @@ struct MemberPromoteCommand: AsyncParsableCommand {
         try await connection.runOnCluster { client in
             _ = try await client.promoteMember(id.value)
             try output.print(
-                columns: [], rows: [["OK", "member \(hexadecimal(id.value)) votes"]],
+                line: "OK", "member \(hexadecimal(id.value)) votes",
                 json: ["promoted": hexadecimal(id.value)])
         }
     }

@@ -12,12 +12,6 @@ extension SpineClient {
     }
 }
 
-/// Prints the line, and returns the exit code of a request that was certainly not carried out.
-func refusal(_ line: String) -> ExitCode {
-    complain(line)
-    return ExitCode(1)
-}
-
 extension Spine_V1_MembersResponse {
     var staying: [Spine_V1_MemberState] { members.filter { $0.role != .leaving } }
 

@@ -19,11 +19,6 @@ struct ZoneTable {
         var overridden: Bool
         var preferred: String
         var assured: Int
-
-        enum CodingKeys: String, CodingKey {
-            case zones, wanted, met, overridden, preferred, assured
-            case inForce = "in_force"
-        }
     }
 
     private let zones: ClusterZones
@@ -83,6 +78,6 @@ struct ZoneTable {
             json: Answer(
                 zones: rows, wanted: zones.wanted ?? 0, inForce: zones.inForce, met: isMet,
                 overridden: zones.isOverridden, preferred: zones.preferred ?? "",
-                assured: zones.assured))
+                assured: zones.assured), inSnakeCase: true)
     }
 }

@@ -39,7 +39,7 @@ struct HistoryCommand: AsyncParsableCommand {
             try output.print(
                 columns: ["MODIFIED", "VERSION"] + (showsActors ? ["ACTOR"] : []) + ["VALUE"],
                 rows: changes.map { Self.row($0, showsActor: showsActors) },
-                json: changes.map(VersionOutput.init))
+                json: changes.map(VersionOutput.init), inSnakeCase: true)
         }
     }
 
@@ -69,10 +69,5 @@ private struct VersionOutput: Encodable {
         }
         actor = change.actor
         expunged = change.isExpunge ? true : nil
-    }
-
-    private enum CodingKeys: String, CodingKey {
-        case record, actor, expunged
-        case deletedAt = "deleted_at"
     }
 }

@@ -38,7 +38,7 @@ struct LeaseCommand: AsyncParsableCommand {
                 let lease = try await client.grantLease(seconds: ttl, endsWithService: false)
                 let id = LeaseArgument(lease.id)
                 try output.print(
-                    columns: [], rows: [["lease \(id) granted with TTL(\(lease.seconds)s)"]],
+                    line: "lease \(id) granted with TTL(\(lease.seconds)s)",
                     json: Answer(id: "\(id)", ttl: lease.seconds))
             }
         }
@@ -61,8 +61,7 @@ struct LeaseCommand: AsyncParsableCommand {
                     throw id.notFound(in: connection.keyspace)
                 }
                 try await client.revokeLease(id.value)
-                try output.print(
-                    columns: [], rows: [["lease \(id) revoked"]], json: ["revoked": "\(id)"])
+                try output.print(line: "lease \(id) revoked", json: ["revoked": "\(id)"])
             }
         }
     }

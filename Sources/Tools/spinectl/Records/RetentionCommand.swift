@@ -27,12 +27,6 @@ struct RetentionShowCommand: AsyncParsableCommand {
         var compactRevision: Int64
         var revision: Int64
         var holds: [HoldOutput]
-
-        enum CodingKeys: String, CodingKey {
-            case keeps, revision, holds
-            case historyFloor = "history_floor"
-            case compactRevision = "compact_revision"
-        }
     }
 
     func run() async throws {
@@ -51,7 +45,7 @@ struct RetentionShowCommand: AsyncParsableCommand {
                 json: Status(
                     keeps: status.retention.words, historyFloor: status.historyFloor,
                     compactRevision: status.compactRevision, revision: status.revision,
-                    holds: holds))
+                    holds: holds), inSnakeCase: true)
         }
     }
 }

@@ -42,8 +42,7 @@ struct TxnCommand: AsyncParsableCommand {
         do {
             transaction = try TransactionScript(text).transaction
         } catch {
-            complain("\(error)")
-            throw ExitCode(1)
+            throw refusal("\(error)")
         }
         try await connection.run { client in
             let result = try await client.transaction(transaction)
