@@ -2,8 +2,8 @@
 
 import json
 
-from Clients.daemon_support import addresses, curl, main, run, serving
-from Clients.flags_test import NEVER, refusal
+from Clients.daemon_support import NEVER, addresses, curl, refusal, run, serving
+from Harness.checks import check
 
 # The keys and values of etcd's etcd.conf.yml.sample.
 SAMPLE = """
@@ -82,43 +82,51 @@ def serving_entry(log):
                 if entry["message"] == "serving")
 
 
-def check_errors(checks, binaries, folder):
+def test_errors_name_file_line_and_key(binaries, folder):
+    """An error names the file, the line and the key, and nothing is written."""
     file = folder / "spined.yaml"
-    with checks.check("an error names the file, the line and the key, and nothing is written"):
-        for text, expected in ERRORS.items():
-            file.write_text(text)
-            data = [] if "data-dir" in text else [f"--data-dir={folder / 'data'}"]
-            said = refusal(binaries, f"--config-file={file}", *data)
-            assert f"{file}{expected}" in said, f"{text[:80]!r}: {said}"
-        for path, reason in ((folder / "missing", "No such file"), (folder, "Is a directory")):
-            said = refusal(binaries, ETCD_CONFIG_FILE=str(path))
-            assert f"cannot read {path}: {reason}" in said, said
-        assert list(folder.iterdir()) == [file]
-    with checks.check("every flag is a key"):
-        arguments = json.loads(run(binaries / "spined", "--experimental-dump-help"))["command"]["arguments"]
-        names = {argument["preferredName"]["name"] for argument in arguments} - {"help", "version", "config-file"}
-        assert {"zone", "listen-fhir-urls", "fhir-jwks", "direct-reads"} <= names, names
-        file.write_text(lines(dict.fromkeys(names, "")))
-        said = refusal(binaries, f"--config-file={file}", NEVER)
-        assert "neither must be" in said, said
-    with checks.check("a BOM, CRLF and UTF-16 make no difference"):
-        for encoding in ("utf-8-sig", "utf-16"):
-            file.write_text("zone: z\r\ninitial-cluster-state: zoë", encoding=encoding)
-            said = refusal(binaries, f"--config-file={file}")
-            assert "zoë must be" in said and f"{file}:2: initial-cluster-state" in said, said
+    for text, expected in ERRORS.items():
+        file.write_text(text)
+        data = [] if "data-dir" in text else [f"--data-dir={folder / 'data'}"]
+        said = refusal(binaries, f"--config-file={file}", *data)
+        assert f"{file}{expected}" in said, f"{text[:80]!r}: {said}"
+    for path, reason in ((folder / "missing", "No such file"), (folder, "Is a directory")):
+        said = refusal(binaries, ETCD_CONFIG_FILE=str(path))
+        assert f"cannot read {path}: {reason}" in said, said
+    assert list(folder.iterdir()) == [file]
 
 
-def check_sample(checks, binaries, folder):
+def test_every_flag_is_a_key(binaries, folder):
+    """Every flag is a key."""
+    file = folder / "spined.yaml"
+    arguments = json.loads(run(binaries / "spined", "--experimental-dump-help"))["command"]["arguments"]
+    names = {argument["preferredName"]["name"] for argument in arguments} - {"help", "version", "config-file"}
+    assert {"zone", "listen-fhir-urls", "fhir-jwks", "direct-reads"} <= names, names
+    file.write_text(lines(dict.fromkeys(names, "")))
+    said = refusal(binaries, f"--config-file={file}", NEVER)
+    assert "neither must be" in said, said
+
+
+def test_encodings_make_no_difference(binaries, folder):
+    """A BOM, CRLF and UTF-16 make no difference."""
+    file = folder / "spined.yaml"
+    for encoding in ("utf-8-sig", "utf-16"):
+        file.write_text("zone: z\r\ninitial-cluster-state: zoë", encoding=encoding)
+        said = refusal(binaries, f"--config-file={file}")
+        assert "zoë must be" in said and f"{file}:2: initial-cluster-state" in said, said
+
+
+def test_sample_file_and_precedence(binaries, folder):
     file, log = folder / "etcd.yaml", folder / "log"
     urls = addresses()
     file.write_text(SAMPLE + lines({**urls, "zone": "010", "experimental-watch-progress-notify-interval": 5 * 10**9}))
     command = ["env", "--chdir", folder, binaries / "spined"]
-    with checks.check("etcd's sample file starts a node, through ETCD_CONFIG_FILE"):
+    with check("etcd's sample file starts a node, through ETCD_CONFIG_FILE"):
         with serving(command, log, ETCD_CONFIG_FILE=str(file)):
             assert "CapabilityStatement" in curl(f"{urls['listen-fhir-urls']}/fhir/metadata")
         assert serving_entry(log)["zone"] == "010" and (folder / "default.spine").is_dir()
         assert "etcd.yaml:19: strict-reconfig-check does nothing" in log.read_text(), log.read_text()
-    with checks.check("a flag overrides a variable, and both override the file, with a warning"):
+    with check("a flag overrides a variable, and both override the file, with a warning"):
         with serving([*command, "--config-file", file, "--zone", "flag", "--data-dir=flag"], log,
                      ETCD_NAME="variable", ETCD_DATA_DIR="variable"):
             pass
@@ -128,7 +136,7 @@ def check_sample(checks, binaries, folder):
             assert warning in log.read_text(), log.read_text()
 
 
-def check_tls(checks, binaries, folder):
+def test_transport_security_maps(binaries, folder):
     file, tls = folder / "spined.yaml", folder / "tls"
     urls = {key: url.replace("http", "https") for key, url in addresses().items()}
     run(binaries / "spinectl", "cert", "create", "--dir", tls, "--client", "root",
@@ -146,13 +154,9 @@ peer-transport-security:
   trusted-ca-file: {tls}/peer-ca.pem
   allowed-cn: [n1, n2]
 """)
-    with (checks.check("the transport-security maps turn on mutual TLS"),
+    with (check("the transport-security maps turn on mutual TLS"),
           serving([binaries / "spined", f"--config-file={file}"], folder / "log")):
         request = ["--cacert", tls / "ca.pem", f"{urls['listen-client-urls']}/version"]
         assert "etcdserver" in curl(*request, "--cert", tls / "root.pem", "--key", tls / "root-key.pem")
         assert run("sh", "-c", 'curl -s --noproxy "*" "$@" || echo refused', "curl", *request) == "refused\n"
         assert "can speak as a member" not in (folder / "log").read_text()
-
-
-if __name__ == "__main__":
-    main("configuration file", check_errors, check_sample, check_tls)

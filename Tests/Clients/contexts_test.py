@@ -1,20 +1,15 @@
 """Named contexts (docs/reference/contexts.md), against a secured server and an open one."""
 
-import argparse
 import codecs
 import contextlib
 import os
-import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, HTTPServer
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
-from lib import processes
+import pytest
+from Harness.checks import check
 from lib.backups import endpoints
-from lib.checks import Checks
-from lib.cluster import LocalCluster
 from lib.secured import SecuredCluster, write_secret
 from lib.spinectl import Spinectl
 
@@ -42,70 +37,91 @@ def recording_server():
         server.shutdown()
 
 
-def check_file(checks, binaries, folder):
-    def using(path):
-        return Spinectl(binaries, {"SPINE_CONFIG": str(path)})
+@pytest.fixture(autouse=True)
+def no_ambient_url(monkeypatch):
+    monkeypatch.delenv("SPINE_FHIR_URL", raising=False)
 
-    with checks.check("the file is private, and under XDG_CONFIG_HOME or else HOME"):
-        for xdg, path in ((folder / "xdg", "xdg"), ("", "home/.config")):
-            ctl = Spinectl(binaries, {"SPINE_CONFIG": "", "XDG_CONFIG_HOME": str(xdg), "HOME": str(folder / "home")})
-            assert ctl.json("context", "list") == []
-            ctl.ok("context", "set", "a", "--endpoints", "127.0.0.1:1")
-            assert [(file.name, file.stat().st_mode & 0o777) for file in (folder / path / "spine").iterdir()] == [
-                ("contexts.yaml", 0o600)]
 
-    path = folder / "edited.yaml"
-    ctl = using(path)
-    with checks.check("set keeps other options, an empty value removes one, and delete ends the use"):
-        ctl.ok("context", "set", "a", "--endpoints", "127.0.0.1:1", "--keyspace", "fhir")
-        assert ctl.json("context", "set", "a", "--endpoints", "127.0.0.1:2")["settings"]["keyspace"] == "fhir"
-        assert ctl.json("context", "set", "a", "--keyspace", "")["settings"] == {"endpoints": "127.0.0.1:2"}
-        ctl.ok("context", "use", "a")
-        assert ctl.json("context", "show")["name"] == "a"
-        ctl.ok("context", "delete", "a")
-        assert "no context is current" in ctl.fails("context", "show")
+def using(binaries, path):
+    return Spinectl(binaries, {"SPINE_CONFIG": str(path)})
 
-    with checks.check("bad options change nothing, and a misplaced password is neither stored nor printed"):
+
+@pytest.fixture
+def path(folder):
+    return folder / "edited.yaml"
+
+
+@pytest.fixture
+def ctl(binaries, path):
+    return using(binaries, path)
+
+
+def test_file_is_private_and_in_the_config_directory(binaries, folder):
+    """The file is private, and under XDG_CONFIG_HOME or else HOME."""
+    for xdg, path in ((folder / "xdg", "xdg"), ("", "home/.config")):
+        ctl = Spinectl(binaries, {"SPINE_CONFIG": "", "XDG_CONFIG_HOME": str(xdg), "HOME": str(folder / "home")})
+        assert ctl.json("context", "list") == []
         ctl.ok("context", "set", "a", "--endpoints", "127.0.0.1:1")
-        before = path.read_bytes()
-        for words, cause in (
-                (["set", "a", "--credentials", "root:hunter2"], "existing regular file"),
-                (["set", "a", "--endpoints", "https://root:hunter2@127.0.0.1:1"], "user or password"),
-                (["set", "a", "--fhir-url", "https://root:hunter2@127.0.0.1/fhir"], "base URLs"),
-                (["set", "a", "--endpoints", "no-port"], "HOST:PORT"), (["set", "a", "--cert", path], "together"),
-                (["set", "b"], "needs endpoints"), (["set", "a/b", "--endpoints", "127.0.0.1:1"], "context name"),
-                (["use", "b"], "the contexts are a"), (["delete", "b"], 'no context "b"')):
-            said = ctl.fails("context", *words)
-            assert cause in said and "hunter2" not in said, (words, said)
-        assert path.read_bytes() == before
-
-    with checks.check("a file saved with a BOM, CRLF or UTF-16 reads the same"):
-        text = "# mine\ncurrent-context: a\ncontexts:\n  a:\n    endpoints:\n      - 127.0.0.1:1\n      - 127.0.0.1:2"
-        for saved in (text.encode(), codecs.BOM_UTF8 + text.replace("\n", "\r\n").encode(), text.encode("utf-16")):
-            path.write_bytes(saved)
-            assert ctl.json("context", "show")["settings"] == {"endpoints": "127.0.0.1:1,127.0.0.1:2"}
-
-    with checks.check("a broken file is named with its line, and is not overwritten"):
-        path.write_text("contexts:\n  a:\n    endpoint: 127.0.0.1:1\n")
-        assert f'{path}: line 3: unknown key "endpoint"' in ctl.fails("context", "set", "b", "--endpoints", "127.0.0.1:1")
-        assert "endpoint:" in path.read_text()
-
-    with checks.check("concurrent changes are all kept, a symbolic link stays one, and a pipe is not replaced"):
-        (folder / "target.yaml").touch()
-        (folder / "link.yaml").symlink_to("target.yaml")
-        ctl = using(folder / "link.yaml")
-        with ThreadPoolExecutor(8) as pool:
-            list(pool.map(lambda n: ctl.ok("context", "set", f"c{n}", "--endpoints", "127.0.0.1:1"), range(16)))
-        assert len(using(folder / "target.yaml").json("context", "list")) == 16
-        os.mkfifo(folder / "pipe")
-        assert "not a regular file" in using(folder / "pipe").fails("context", "set", "a", "--endpoints", "127.0.0.1:1")
+        assert [(file.name, file.stat().st_mode & 0o777) for file in (folder / path / "spine").iterdir()] == [
+            ("contexts.yaml", 0o600)]
 
 
-def check_connections(checks, binaries, folder):
-    prod, test = SecuredCluster(folder / "prod", binaries, nodes=1), LocalCluster(folder / "test", binaries / "spined", nodes=1)
-    for cluster in (prod, test):
-        cluster.start()
-        cluster.wait_serving()
+def test_set_use_and_delete(ctl):
+    """Set keeps other options, an empty value removes one, and delete ends the use."""
+    ctl.ok("context", "set", "a", "--endpoints", "127.0.0.1:1", "--keyspace", "fhir")
+    assert ctl.json("context", "set", "a", "--endpoints", "127.0.0.1:2")["settings"]["keyspace"] == "fhir"
+    assert ctl.json("context", "set", "a", "--keyspace", "")["settings"] == {"endpoints": "127.0.0.1:2"}
+    ctl.ok("context", "use", "a")
+    assert ctl.json("context", "show")["name"] == "a"
+    ctl.ok("context", "delete", "a")
+    assert "no context is current" in ctl.fails("context", "show")
+
+
+def test_bad_options_change_nothing(ctl, path):
+    """Bad options change nothing, and a misplaced password is neither stored nor printed."""
+    ctl.ok("context", "set", "a", "--endpoints", "127.0.0.1:1")
+    before = path.read_bytes()
+    for words, cause in (
+            (["set", "a", "--credentials", "root:hunter2"], "existing regular file"),
+            (["set", "a", "--endpoints", "https://root:hunter2@127.0.0.1:1"], "user or password"),
+            (["set", "a", "--fhir-url", "https://root:hunter2@127.0.0.1/fhir"], "base URLs"),
+            (["set", "a", "--endpoints", "no-port"], "HOST:PORT"), (["set", "a", "--cert", path], "together"),
+            (["set", "b"], "needs endpoints"), (["set", "a/b", "--endpoints", "127.0.0.1:1"], "context name"),
+            (["use", "b"], "the contexts are a"), (["delete", "b"], 'no context "b"')):
+        said = ctl.fails("context", *words)
+        assert cause in said and "hunter2" not in said, (words, said)
+    assert path.read_bytes() == before
+
+
+def test_encodings_make_no_difference(ctl, path):
+    """A file saved with a BOM, CRLF or UTF-16 reads the same."""
+    text = "# mine\ncurrent-context: a\ncontexts:\n  a:\n    endpoints:\n      - 127.0.0.1:1\n      - 127.0.0.1:2"
+    for saved in (text.encode(), codecs.BOM_UTF8 + text.replace("\n", "\r\n").encode(), text.encode("utf-16")):
+        path.write_bytes(saved)
+        assert ctl.json("context", "show")["settings"] == {"endpoints": "127.0.0.1:1,127.0.0.1:2"}
+
+
+def test_broken_file_is_named_and_kept(ctl, path):
+    """A broken file is named with its line, and is not overwritten."""
+    path.write_text("contexts:\n  a:\n    endpoint: 127.0.0.1:1\n")
+    assert f'{path}: line 3: unknown key "endpoint"' in ctl.fails("context", "set", "b", "--endpoints", "127.0.0.1:1")
+    assert "endpoint:" in path.read_text()
+
+
+def test_file_is_replaced_safely(binaries, folder):
+    """Concurrent changes are all kept, a symbolic link stays one, and a pipe is not replaced."""
+    (folder / "target.yaml").touch()
+    (folder / "link.yaml").symlink_to("target.yaml")
+    ctl = using(binaries, folder / "link.yaml")
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda n: ctl.ok("context", "set", f"c{n}", "--endpoints", "127.0.0.1:1"), range(16)))
+    assert len(using(binaries, folder / "target.yaml").json("context", "list")) == 16
+    os.mkfifo(folder / "pipe")
+    assert "not a regular file" in using(binaries, folder / "pipe").fails("context", "set", "a", "--endpoints", "127.0.0.1:1")
+
+
+def test_contexts_choose_the_cluster_and_credentials(binaries, clusters, folder):
+    prod, test = clusters.serving(SecuredCluster, nodes=1), clusters.serving(nodes=1)
     prod.enable_access_control({"operator": ["operator"]}, auditing="off", limits=False, two_person=False)
     write_secret(folder / "token", prod.fhir_token())
     path = folder / "contexts.yaml"
@@ -117,10 +133,11 @@ def check_connections(checks, binaries, folder):
         return ctl.ok("get", "where", *options).stdout.splitlines()[1].split()[1]
 
     ctl = given()
-    with checks.check("a context stores absolute paths and no secret, and replaces the options"):
+    with check("a context stores absolute paths and no secret, and replaces the options"):
         with contextlib.chdir(folder):
-            ctl.ok("context", "set", "prod", *endpoints(prod), "--cacert", "prod/tls/ca.pem", "--token-file", "./token",
-                   "--credentials", "prod/secrets/root.credentials", "--fhir-url", prod.nodes[0].fhir)
+            ctl.ok("context", "set", "prod", *endpoints(prod), "--cacert", (prod.certificates / "ca.pem").relative_to(folder),
+                   "--token-file", "./token",
+                   "--credentials", prod.credentials_file("root").relative_to(folder), "--fhir-url", prod.nodes[0].fhir)
         assert prod.password_file("root").read_text().strip() not in path.read_text()
         ctl.ok("context", "set", "test", *endpoints(test))
         ctl.ok("--context", "test", "put", "where", "in-test")
@@ -129,31 +146,31 @@ def check_connections(checks, binaries, folder):
         assert (where(Spinectl(binaries), *endpoints(test)), where(ctl)) == ("in-test", "in-prod")
         assert where(prod.ctl("root"), *prod.connection) == "in-prod"
 
-    with checks.check("--context comes before SPINE_CONTEXT, and that before the current context"):
+    with check("--context comes before SPINE_CONTEXT, and that before the current context"):
         assert where(given(SPINE_CONTEXT="test")) == "in-test"
         assert where(given(SPINE_CONTEXT="test"), "--context", "prod") == "in-prod"
         assert 'no context "gone"' in given(SPINE_CONTEXT="gone").fails("get", "where")
 
-    with checks.check("--endpoints takes nothing from a context unless --context names it"):
+    with check("--endpoints takes nothing from a context unless --context names it"):
         assert where(ctl, *endpoints(test)) == "in-test"
         for ambient in (ctl, given(SPINE_CONTEXT="prod")):
             assert "this cluster needs a user" in ambient.fails("get", "where", *prod.connection)
         assert where(ctl, "--context", "prod", *endpoints(prod)) == "in-prod"
         assert where(given(SPINE_CONFIG=str(folder / "token")), *endpoints(test)) == "in-test"
 
-    with checks.check("credentials come from the command line, then the environment, then the current context"):
+    with check("credentials come from the command line, then the environment, then the current context"):
         operator = prod.credentials_file("operator")
         assert "[context prod]" in ctl.fails("get", "where", "--credentials", operator)
         assert "permission denied" in given(SPINE_CREDENTIALS_FILE=str(operator)).fails("get", "where")
         assert where(given(SPINE_CREDENTIALS_FILE=str(operator)), "--context", "prod") == "in-prod"
 
-    with checks.check("a context's keyspace is a default, which verbs without keyspaces ignore"):
+    with check("a context's keyspace is a default, which verbs without keyspaces ignore"):
         ctl.ok("context", "set", "fhir", *endpoints(test), "--keyspace", "fhir")
         assert "in-test" not in ctl.ok("get", "where", "--context", "fhir").stdout
         assert where(ctl, "--context", "fhir", "--keyspace", "default") == "in-test"
         ctl.ok("user", "list", "--context", "fhir")
 
-    with checks.check("a restore never goes to the current context"):
+    with check("a restore never goes to the current context"):
         point = folder / "point"
         ctl.ok("snapshot", "create", "--context", "test", point)
         period = ["--from", "2020-01-01T00:00:00Z", "--to", "2020-01-02T00:00:00Z"]
@@ -163,14 +180,12 @@ def check_connections(checks, binaries, folder):
                 assert "does not use the current context" in ambient.fails(*words), words
         assert "only one of" in ctl.fails("snapshot", "restore", point, "--context", "test", "--data-dir", folder / "d")
         ctl.ok("snapshot", "restore", point, "--data-dir", folder / "d")
-        clean = LocalCluster(folder / "clean", binaries / "spined", nodes=1)
-        clean.start()
-        clean.wait_serving()
+        clean = clusters.serving(nodes=1)
         ctl.ok("context", "set", "clean", *endpoints(clean))
         ctl.ok("snapshot", "restore", point, "--context", "clean")
         assert where(ctl, "--context", "clean") == "in-test"
 
-    with checks.check("FHIR verbs use the context's URL, CA and token, and send the token nowhere else"):
+    with check("FHIR verbs use the context's URL, CA and token, and send the token nowhere else"):
         patients = folder / "Patient.ndjson"
         patients.write_text('{"resourceType": "Patient", "id": "ada"}\n')
         ctl.ok("fhir", "import", patients)
@@ -182,23 +197,6 @@ def check_connections(checks, binaries, folder):
             assert len(seen) >= 2 and set(seen) == {None}, seen
             assert "both" in given(SPINE_FHIR_URL=url, SPINE_CONTEXT="prod").fails("fhir", "import", patients)
 
-    with checks.check("without --cacert, a TLS port gives an error that says so"):
+    with check("without --cacert, a TLS port gives an error that says so"):
         said = ctl.fails("get", "where", *endpoints(prod))
         assert "TLS" in said and "--cacert" in said, said
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", type=Path, required=True)
-    binaries = parser.parse_args().bin.resolve()
-    processes.exit_on_signals()
-    os.environ.pop("SPINE_FHIR_URL", None)
-    checks = Checks("contexts")
-    with processes.scratch() as folder:
-        check_file(checks, binaries, Path(folder))
-        check_connections(checks, binaries, Path(folder))
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()

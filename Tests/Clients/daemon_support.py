@@ -1,17 +1,29 @@
-"""Shared by the tests of spined as a daemon: config_file_test.py, listeners_test.py and service_test.py."""
+"""Shared by the tests of spined as a daemon: its flags, configuration file, listeners and service manager."""
 
-import argparse
+import os
 import signal
 import subprocess
-import sys
 from contextlib import contextmanager
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
-from Clients.flags_test import environment
 from lib import processes
-from lib.checks import Checks
 from lib.cluster import HOST, SERVING_SECONDS, free_base_port
+
+# Refused after everything else has been read, and before anything is written.
+NEVER = "--initial-cluster-state=neither"
+
+
+def environment(**variables):
+    """This process's, without variables of etcd's that it may have."""
+    own = {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
+    return {**own, "no_proxy": HOST, "ETCDCTL_API": "3", **variables}
+
+
+def refusal(binaries, *words, **variables):
+    """What spined says as it refuses to start."""
+    result = subprocess.run([binaries / "spined", *words], capture_output=True, text=True, timeout=30,
+                            stdin=subprocess.DEVNULL, env=environment(**variables), check=False)
+    assert result.returncode > 0, result
+    return result.stderr
 
 
 def run(*words, **options):
@@ -57,16 +69,3 @@ def serving(command, log, **variables):
     finally:
         processes.end(server)
     assert is_killed or server.returncode == 0, f"exit {server.returncode}: {log.read_text()[-1500:]}"
-
-
-def main(title, *functions):
-    """Calls each function with the checks, the directory of the binaries and a directory of its own."""
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    binaries = parser.parse_args().bin.resolve()
-    processes.exit_on_signals()
-    checks = Checks(title)
-    for function in functions:
-        with processes.scratch() as folder:
-            function(checks, binaries, Path(folder))
-    checks.finish()

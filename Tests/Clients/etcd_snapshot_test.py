@@ -1,32 +1,26 @@
-#!/usr/bin/env python3
 """etcd's way out: `etcdctl snapshot save` from `spined`, restored into stock etcds that must equal it.
 
 The same content is asked of both: every key at every revision above the compaction floor, every event,
 every lease. Then the restored servers are written to, and compacted, which rebuilds the file's trees.
 """
 
-import argparse
 import base64
 import http.client
 import json
 import os
 import queue
 import random
-import shutil
 import subprocess
-import sys
 import time
-from pathlib import Path
 
 import grpc
-
-ROOT = Path(__file__).resolve().parent.parent.parent
-sys.path[:0] = [str(ROOT / "Cluster"), str(ROOT / "Tests" / "Differential")]
-from Differential import references  # noqa: E402
-from lib import processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import HOST, LocalCluster  # noqa: E402
-from lib.etcd import Client, prefix_end  # noqa: E402
+import pytest
+from Clients.support import needs, new_etcd, resident_bytes
+from Differential import references
+from Differential.divergences import OLD
+from Harness.checks import check, is_full, sized, skip_check
+from lib.cluster import HOST
+from lib.etcd import Client, prefix_end
 
 SMALL, BULK = b"k/", b"bulk/"
 OPERATIONS = 300
@@ -90,17 +84,15 @@ def fill(client, chance):
     return floor
 
 
-def restore(folder, server, snapshot):
+def restore(clusters, server, snapshot):
     """An etcd that begins with the snapshot."""
-    cluster = LocalCluster(folder, server, nodes=1)
+    cluster = new_etcd(clusters, server, nodes=1)
     node = cluster.nodes[0]
     node.folder.mkdir(parents=True)
     etcdctl("snapshot", "restore", snapshot, "--data-dir", node.data, "--name", node.name,
             "--initial-cluster", f"{node.name}={node.peer}", "--initial-cluster-token",
             cluster.token, "--initial-advertise-peer-urls", node.peer)
-    cluster.start()
-    cluster.wait_serving()
-    return cluster
+    return cluster.serve()
 
 
 def events(client, first, last):
@@ -134,9 +126,9 @@ def same(expected, found, what):
     assert expected == found, f"{what}\nspined: {str(expected)[:600]}\netcd:   {str(found)[:600]}"
 
 
-def compare(checks, name, ours, theirs, floor):
+def compare(name, ours, theirs, floor):
     last = ours.get(b"-")["header"]["revision"]
-    with checks.check(f"{name}: the revision is the same, and what is below the floor is refused"):
+    with check(f"{name}: the revision is the same, and what is below the floor is refused"):
         same(last, theirs.get(b"-")["header"]["revision"], "revision")
         for client in (ours, theirs):
             try:
@@ -145,23 +137,23 @@ def compare(checks, name, ours, theirs, floor):
                 assert "has been compacted" in str(error), error
             else:
                 raise AssertionError("a read below the floor was answered")
-    with checks.check(f"{name}: every key at each of {last - floor + 1} revisions"):
+    with check(f"{name}: every key at each of {last - floor + 1} revisions"):
         for revision in range(floor, last + 1):
             same(*(c.get(**everything(SMALL), revision=revision)["kvs"] for c in (ours, theirs)),
                  f"revision {revision}")
         for revision in (floor, (floor + last) // 2, last):
             same(*(list(c.all(revision=revision)) for c in (ours, theirs)), f"all at {revision}")
-    with checks.check(f"{name}: every event, with what was there before"):
+    with check(f"{name}: every event, with what was there before"):
         same(*(events(c, floor + 1, last) for c in (ours, theirs)), "events")
-    with checks.check(f"{name}: leases, their time and their keys"):
+    with check(f"{name}: leases, their time and their keys"):
         found = leases(ours)
         assert len(found) >= 3 and any(keys for _, keys in found.values()), found
         same(found, leases(theirs), "leases")
 
 
-def live_on(checks, ours, restored, folder):
+def live_on(ours, restored, folder):
     """What comes after: bbolt ends a process that changes a tree which is not as it should be."""
-    with checks.check("versions and revisions count on alike"):
+    with check("versions and revisions count on alike"):
         for number in range(40):
             answers = []
             for client in (ours, *(client for _, _, client in restored)):
@@ -170,7 +162,7 @@ def live_on(checks, ours, restored, folder):
             for answer in answers[1:]:
                 same(answers[0], answer, "a put after the restore")
     for name, cluster, client in restored:
-        with checks.check(f"{name}: its file stands deletions, compactions and large values"):
+        with check(f"{name}: its file stands deletions, compactions and large values"):
             for part in (1, 3, 5, 6, 7, 0, 2, 4, 8, 9):
                 key = BULK + b"0%d" % (part // 5) + b"%d" % (part % 5)
                 revision = client.delete(key, range_end=prefix_end(key))["header"]["revision"]
@@ -183,8 +175,8 @@ def live_on(checks, ours, restored, folder):
             etcdctl("snapshot", "status", saved)
 
 
-def check_gateway(checks, cluster, saved):
-    with checks.check("/v3/maintenance/snapshot gives the same bytes"):
+def check_gateway(cluster, saved):
+    with check("/v3/maintenance/snapshot gives the same bytes"):
         connection = http.client.HTTPConnection(HOST, cluster.nodes[0].client_port, timeout=30)
         connection.request("POST", "/v3/maintenance/snapshot", "{}")
         lines = [json.loads(line)["result"] for line in connection.getresponse()]
@@ -192,13 +184,9 @@ def check_gateway(checks, cluster, saved):
         assert b"".join(base64.b64decode(line["blob"]) for line in lines) == saved.read_bytes()
 
 
-def check_unread(checks, cluster, client, saved):
+def check_unread(cluster, client, saved):
     """A client that asks for a snapshot and does not read it."""
-    def resident():
-        status = Path(f"/proc/{cluster.nodes[0].pid}/status").read_text()
-        return int(status.split("VmRSS:")[1].split()[0]) / 1024
-
-    with checks.check("a snapshot that nobody reads takes bounded memory"):
+    with check("a snapshot that nobody reads takes bounded memory"):
         for number in range(40):
             client.put(b"large/%d" % number, bytes([number]) * (1 << 20), timeout=20)
         # A restart flushes the puts, so that no flush allocates memory during the measurement.
@@ -208,29 +196,26 @@ def check_unread(checks, cluster, client, saved):
         grpc.channel_ready_future(client.channel).result(timeout=60)
         # What reading the keyspace costs by itself: caches.
         etcdctl("--endpoints", cluster.nodes[0].endpoint, "snapshot", "save", saved)
-        before = highest = resident()
+        before = highest = resident_bytes(cluster.nodes[0]) / (1 << 20)
         call = client.channel.unary_stream("/etcdserverpb.Maintenance/Snapshot")(b"", timeout=60)
         next(iter(call))
         for _ in range(20):
-            highest = max(highest, resident())
+            highest = max(highest, resident_bytes(cluster.nodes[0]) / (1 << 20))
             time.sleep(0.1)
         call.cancel()
         assert highest < before + 20, f"{before:.0f} MiB before, {highest:.0f} MiB at most"
 
 
-def check_after_revision_jump(checks, folder, binaries, source, servers):
-    jumped = LocalCluster(folder / "jumped", binaries / "spined", nodes=1)
-    jumped.start()
-    jumped.wait_serving()
+def check_after_revision_jump(folder, clusters, source, servers):
+    jumped = clusters.serving(nodes=1)
     endpoint = jumped.nodes[0].endpoint
-    for verb, at in (("create", source.nodes[0].endpoint), ("restore", endpoint)):
-        subprocess.run([binaries / "spinectl", "snapshot", verb, folder / "point", "--endpoints", at,
-                        "--timeout", "60"], check=True, capture_output=True, timeout=300)
+    for verb, cluster in (("create", source), ("restore", jumped)):
+        cluster.ok("snapshot", verb, folder / "point")
     ours = Client(endpoint)
     etcdctl("--endpoints", endpoint, "snapshot", "save", folder / "jumped.db")
     for version, server in servers.items():
-        with checks.check(f"etcd {version} keeps the revision jump of a restored keyspace"):
-            cluster = restore(folder / f"jumped-{version}", server, folder / "jumped.db")
+        with check(f"etcd {version} keeps the revision jump of a restored keyspace"):
+            cluster = restore(clusters, server, folder / "jumped.db")
             theirs = Client(cluster.nodes[0].endpoint)
             wanted, found = (c.call("Range", everything(SMALL)) for c in (ours, theirs))
             same(wanted["kvs"], found["kvs"], "records")
@@ -241,53 +226,45 @@ def check_after_revision_jump(checks, folder, binaries, source, servers):
     jumped.stop()
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 32))
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("snapshots for etcd")
-    if not shutil.which("etcdctl"):
-        checks.skip("snapshots for etcd", "etcdctl is not installed (package etcd-client)", 17)
-        checks.finish()
-    print(f"seed {options.seed}: repeat with --seed {options.seed}", flush=True)
-    servers, missing = references.find()
-    with processes.scratch() as path:
-        folder = Path(path)
-        source = LocalCluster(folder / "ours", options.bin / "spined", nodes=1)
-        source.start()
-        source.wait_serving()
-        ours = Client(source.nodes[0].endpoint)
-        saved = folder / "saved.db"
-        with checks.check("an empty keyspace is saved and is a database"):
-            etcdctl("--endpoints", source.nodes[0].endpoint, "snapshot", "save", saved)
-            status = json.loads(etcdctl("snapshot", "status", saved, "-w", "json"))
-            assert status["totalKey"] == 0, status
-        floor = fill(ours, random.Random(options.seed))
-        with checks.check("etcdctl saves a snapshot, and finds it whole"):
-            etcdctl("--endpoints", source.nodes[0].endpoint, "snapshot", "save", saved)
-            status = json.loads(etcdctl("snapshot", "status", saved, "-w", "json"))
-            same(ours.get(b"-")["header"]["revision"], status["revision"], "revision")
-            same(saved.stat().st_size, status["totalSize"] + 32, "size")
-        check_gateway(checks, source, saved)
-        restored = []
-        for version, server in servers.items():
-            name = f"etcd {version}"
-            with checks.check(f"{name} begins with it"):
-                cluster = restore(folder / version, server, saved)
-                restored.append((name, cluster, Client(cluster.nodes[0].endpoint)))
-        for name, _, client in restored:
-            compare(checks, name, ours, client, floor)
-        live_on(checks, ours, restored, folder)
-        for version, why in missing.items():
-            checks.skip(f"etcd {version}", why, 6)
-        check_unread(checks, source, ours, saved)
-        check_after_revision_jump(checks, folder, options.bin, source, servers)
-        for cluster in [source, *(cluster for _, cluster, _ in restored)]:
-            cluster.stop()
-    checks.finish()
+@pytest.fixture
+def source(clusters):
+    needs("etcdctl")
+    return clusters.serving(nodes=1)
 
 
-if __name__ == "__main__":
-    main()
+def save(source, path):
+    """Returns the snapshot's status."""
+    etcdctl("--endpoints", source.nodes[0].endpoint, "snapshot", "save", path)
+    return json.loads(etcdctl("snapshot", "status", path, "-w", "json"))
+
+
+def test_empty_keyspace_is_saved(source, folder):
+    """An empty keyspace is saved and is a database."""
+    status = save(source, folder / "saved.db")
+    assert status["totalKey"] == 0, status
+
+
+def test_etcd_restores_the_snapshot(source, clusters, folder, seed):
+    # The short form downloads no etcd.
+    servers, missing = references.find(only=sized(OLD, ""))
+    for version, why in missing.items():
+        skip_check(f"etcd {version}", why)
+    ours, saved = source.connect(), folder / "saved.db"
+    floor = fill(ours, random.Random(seed))
+    with check("etcdctl saves a snapshot, and finds it whole"):
+        status = save(source, saved)
+        same(ours.get(b"-")["header"]["revision"], status["revision"], "revision")
+        same(saved.stat().st_size, status["totalSize"] + 32, "size")
+    check_gateway(source, saved)
+    restored = []
+    for version, server in servers.items():
+        name = f"etcd {version}"
+        with check(f"{name} begins with it"):
+            cluster = restore(clusters, server, saved)
+            restored.append((name, cluster, cluster.connect()))
+    for name, _, client in restored:
+        compare(name, ours, client, floor)
+    live_on(ours, restored, folder)
+    if is_full():
+        check_unread(source, ours, saved)
+        check_after_revision_jump(folder, clusters, source, servers)

@@ -5,19 +5,14 @@ identities, terms, raft indexes, sizes, versions, durations and addresses. What 
 goes to stderr (without the client's own log lines) and the exit code have to be equal.
 """
 
-import argparse
 import json
 import os
 import re
-import shutil
 import subprocess
-import sys
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import LocalCluster  # noqa: E402
+import pytest
+from Clients.support import needs, new_etcd
+from Harness.checks import check
 
 LONG = "v" * 5000
 
@@ -271,7 +266,32 @@ def outcome(cluster, words, stdin):
             "stderr": masked(words, result.stderr, cluster), "exit": result.returncode}
 
 
-def one_leader(cluster):
+def repr_word(word):
+    return word if word and " " not in word else f"'{word}'"
+
+
+@pytest.fixture(scope="module", autouse=True)
+def installed():
+    needs("etcdctl")
+
+
+def test_commands_print_what_they_print_on_etcd(clusters):
+    theirs = new_etcd(clusters)
+    theirs.start()
+    ours = clusters.serving()
+    theirs.wait_serving()
+    for words, stdin in COMMANDS:
+        name = " ".join(w if len(w) < 60 else w[:57] + "..." for w in map(repr_word, words))
+        if words[0] == "txn":
+            name += " <<< " + "; ".join(line for line in stdin.splitlines() if line)
+        with check(f"etcdctl {name}"):
+            expected, found = (outcome(cluster, words, stdin) for cluster in (theirs, ours))
+            assert expected == found, (
+                f"etcd: {json.dumps(expected, ensure_ascii=False)[:1500]}\n"
+                f"ours: {json.dumps(found, ensure_ascii=False)[:1500]}")
+
+
+def test_endpoint_status_shows_one_leader(cluster):
     """Exactly one endpoint says that it leads, and all name the same leader."""
     rows = json.loads(etcdctl(cluster, ["endpoint", "status", "-w", "json"], "").stdout)
     leaders = {row["Status"]["leader"] for row in rows}
@@ -286,79 +306,45 @@ def rows_of(cluster, words):
     return json.loads(result.stdout)
 
 
-def check_maintenance(checks, ours):
+def test_hashkv_is_equal_on_all_members(cluster):
+    """endpoint hashkv: equal on all members at a revision, another after a write."""
     def hashes(revision=0):
-        rows = rows_of(ours, ["endpoint", "hashkv", "--rev", str(revision)])
-        assert len(rows) == len(ours.nodes), rows
+        rows = rows_of(cluster, ["endpoint", "hashkv", "--rev", str(revision)])
+        assert len(rows) == len(cluster.nodes), rows
         return {row["HashKV"]["hash"] for row in rows}
 
     def revision():
-        return json.loads(etcdctl(ours, ["get", "hashed", "-w", "json"], "").stdout)["header"][
+        return json.loads(etcdctl(cluster, ["get", "hashed", "-w", "json"], "").stdout)["header"][
             "revision"]
 
-    with checks.check("endpoint hashkv: equal on all members at a revision, another after a write"):
-        before = revision()
-        first = hashes(before)
-        assert len(first) == 1, first
-        assert etcdctl(ours, ["put", "hashed", "x"], "").returncode == 0
-        assert hashes(revision()) != first and hashes(before) == first
-        result = etcdctl(ours, ["endpoint", "hashkv", "--rev", str(revision() + 1000)], "")
-        assert "required revision is a future revision" in result.stderr, result
-    with checks.check("move-leader moves it, and refuses who is no member"):
-        rows = rows_of(ours, ["endpoint", "status"])
-        leader = rows[0]["Status"]["leader"]
-        target = next(row["Status"]["header"]["member_id"] for row in rows
-                      if row["Status"]["header"]["member_id"] != leader)
-        moved = etcdctl(ours, ["move-leader", f"{target:x}"], "")
-        assert moved.returncode == 0 and "Leadership transferred" in moved.stdout, moved
-        rows = rows_of(ours, ["endpoint", "status"])
-        assert {row["Status"]["leader"] for row in rows} == {target}, rows
-        refused = etcdctl(ours, ["move-leader", "1234"], "")
-        assert "bad leader transferee" in refused.stderr, refused
-    with checks.check("defrag has nothing to do, and says so at once"):
-        result = etcdctl(ours, ["defrag"], "")
-        assert result.returncode == 0 and result.stdout.count("Finished") == 3, result
+    # A history with a deletion and a compaction.
+    for words in (["put", "h", "1"], ["put", "gone", "1"], ["del", "gone"], ["put", "h", "2"]):
+        cluster.etcdctl(*words)
+    cluster.etcdctl("compact", str(revision() - 1), "--physical")
+    before = revision()
+    first = hashes(before)
+    assert len(first) == 1, first
+    assert etcdctl(cluster, ["put", "hashed", "x"], "").returncode == 0
+    assert hashes(revision()) != first and hashes(before) == first
+    result = etcdctl(cluster, ["endpoint", "hashkv", "--rev", str(revision() + 1000)], "")
+    assert "required revision is a future revision" in result.stderr, result
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, help="the directory of spined")
-    parser.add_argument("--server", type=Path, help="another server, to try this test itself")
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("etcdctl beside etcd")
-    missing = [tool for tool in ("etcd", "etcdctl") if not shutil.which(tool)]
-    if missing:
-        checks.skip("etcdctl beside etcd", f"{' and '.join(missing)} not installed "
-                    "(packages etcd-client, etcd-server)", len(COMMANDS) + 1)
-        checks.finish()
-    with processes.scratch() as folder:
-        ours = LocalCluster(Path(folder) / "ours", options.server or options.bin / "spined")
-        theirs = LocalCluster(Path(folder) / "etcd", "/usr/bin/etcd")
-        for cluster in (ours, theirs):
-            cluster.start()
-        for cluster in (ours, theirs):
-            cluster.wait_serving()
-        for words, stdin in COMMANDS:
-            name = " ".join(w if len(w) < 60 else w[:57] + "..." for w in map(repr_word, words))
-            if words[0] == "txn":
-                name += " <<< " + "; ".join(line for line in stdin.splitlines() if line)
-            with checks.check(f"etcdctl {name}"):
-                expected, found = (outcome(cluster, words, stdin) for cluster in (theirs, ours))
-                assert expected == found, (
-                    f"etcd: {json.dumps(expected, ensure_ascii=False)[:1500]}\n"
-                    f"ours: {json.dumps(found, ensure_ascii=False)[:1500]}")
-        with checks.check("endpoint status shows one leader"):
-            one_leader(ours)
-        check_maintenance(checks, ours)
-        ours.stop()
-        theirs.stop()
-    checks.finish()
+def test_move_leader_moves_it(cluster):
+    """move-leader moves it, and refuses who is no member."""
+    rows = rows_of(cluster, ["endpoint", "status"])
+    leader = rows[0]["Status"]["leader"]
+    target = next(row["Status"]["header"]["member_id"] for row in rows
+                  if row["Status"]["header"]["member_id"] != leader)
+    moved = etcdctl(cluster, ["move-leader", f"{target:x}"], "")
+    assert moved.returncode == 0 and "Leadership transferred" in moved.stdout, moved
+    rows = rows_of(cluster, ["endpoint", "status"])
+    assert {row["Status"]["leader"] for row in rows} == {target}, rows
+    refused = etcdctl(cluster, ["move-leader", "1234"], "")
+    assert "bad leader transferee" in refused.stderr, refused
 
 
-def repr_word(word):
-    return word if word and " " not in word else f"'{word}'"
-
-
-if __name__ == "__main__":
-    main()
+def test_defrag_succeeds(cluster):
+    """defrag has nothing to do, and says so at once."""
+    result = etcdctl(cluster, ["defrag"], "")
+    assert result.returncode == 0 and result.stdout.count("Finished") == 3, result

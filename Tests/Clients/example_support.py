@@ -10,7 +10,8 @@ import subprocess
 from contextlib import contextmanager
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+from Harness import ROOT
+
 WORKSPACE = ROOT / ".build/examples"
 REPOSITORY = WORKSPACE / "spine-record-store"
 PACKAGE = WORKSPACE / "package"

@@ -3,38 +3,18 @@
 docs/reference/flags.md says what is served, what does nothing, and what is refused.
 """
 
-import argparse
-import os
 import re
-import shutil
 import subprocess
-import sys
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, processes  # noqa: E402
-from lib.certificates import Authority  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import HOST, SERVING_SECONDS, free_base_port, http_get  # noqa: E402
+from Clients.daemon_support import NEVER, environment, refusal
+from Clients.support import needs
+from Harness.checks import check
+from lib import etcd, processes
+from lib.certificates import Authority
+from lib.cluster import HOST, SERVING_SECONDS, free_base_port, http_get
 
-# Refused after everything else has been read, and before anything is written.
-NEVER = "--initial-cluster-state=neither"
 # etcd's defaults that are refused when they are written, each with a row in docs/reference/flags.md.
 NOT_TAKEN = {"experimental-corrupt-check-time", "experimental-peer-skip-client-san-verification"}
-
-
-def environment(**variables):
-    """This process's, without variables of etcd's that it may have."""
-    own = {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
-    return {**own, "no_proxy": HOST, "ETCDCTL_API": "3", **variables}
-
-
-def refusal(binaries, *words, **variables):
-    """What spined says as it refuses to start."""
-    result = subprocess.run([binaries / "spined", *words], capture_output=True, text=True, timeout=30,
-                            stdin=subprocess.DEVNULL, env=environment(**variables))
-    assert result.returncode > 0, result
-    return result.stderr
 
 
 def answer(url):
@@ -45,44 +25,58 @@ def answer(url):
         return None
 
 
-def check_words(checks, binaries):
-    with checks.check("Boolean flags stand alone or have a truth value"):
-        booleans = re.findall(r"^  --([a-z-]+)(?= (?!<)|$)", subprocess.run(
-            [binaries / "spined", "--help"], capture_output=True, text=True, timeout=30,
-            env=environment()).stdout, re.M)
-        assert {"client-cert-auth", "peer-client-cert-auth", "direct-reads"} <= set(booleans), booleans
-        for name in set(booleans) - {"version", "help"}:
-            said = refusal(binaries, f"--{name}=false", NEVER)
-            assert "neither must be" in said, f"--{name}: {said}"
-    with checks.check("an empty value is one, and not the next word"):
-        for words in (["--cert-file=", "--name=n"], ["--cert-file", "", "--name=n"], ["--listen-fhir-urls="]):
-            said = refusal(binaries, *words, NEVER)
-            assert "neither must be" in said, f"{words}: {said}"
-    with checks.check("who listens everywhere has to say where it is found"):
-        said = refusal(binaries, f"--listen-client-urls=http://0.0.0.0:{free_base_port(1)}")
-        assert "--advertise-client-urls: say" in said, said
-    with checks.check("clocks that run as they like are none for leader leases"):
-        said = refusal(binaries, "--leader-lease-drift-ppm=200001")
-        assert "must be from 0 to 200000" in said, said
-    with checks.check("a bad value names its variable, whoever finds it out"):
-        for variable, value in (("ETCD_HEARTBEAT_INTERVAL", "soon"), ("ETCD_CLIENT_CERT_AUTH", "yes"),
-                                ("ETCD_INITIAL_CLUSTER_STATE", "neither"), ("ETCD_AUTO_TLS", "true")):
-            said = refusal(binaries, **{variable: value})
-            assert variable in said, f"{variable}: {said}"
-    if not shutil.which("etcd"):
-        checks.skip("etcd's defaults are taken", "etcd is not installed (package etcd-server)")
-        return
-    with checks.check("every flag of etcd is taken with etcd's default"):
-        said = subprocess.run(["etcd", "--help"], capture_output=True, text=True, timeout=30)
-        flags = dict(re.findall(r"^  --([a-z0-9-]+) +'?([^'\n]*)'?$", said.stdout + said.stderr, re.M))
-        assert len(flags) > 70, flags
-        words = [f"--{name}={value}" for name, value in flags.items() if name not in NOT_TAKEN]
+def test_boolean_flags_take_a_value(binaries):
+    """Boolean flags stand alone or have a truth value."""
+    booleans = re.findall(r"^  --([a-z-]+)(?= (?!<)|$)", subprocess.run(
+        [binaries / "spined", "--help"], capture_output=True, text=True, timeout=30,
+        env=environment()).stdout, re.M)
+    assert {"client-cert-auth", "peer-client-cert-auth", "direct-reads"} <= set(booleans), booleans
+    for name in set(booleans) - {"version", "help"}:
+        said = refusal(binaries, f"--{name}=false", NEVER)
+        assert "neither must be" in said, f"--{name}: {said}"
+
+
+def test_empty_value_is_a_value(binaries):
+    """An empty value is one, and not the next word."""
+    for words in (["--cert-file=", "--name=n"], ["--cert-file", "", "--name=n"], ["--listen-fhir-urls="]):
         said = refusal(binaries, *words, NEVER)
-        assert "neither must be" in said, said
+        assert "neither must be" in said, f"{words}: {said}"
 
 
-def check_kubeadm(checks, binaries, folder):
+def test_wildcard_address_needs_an_advertised_url(binaries):
+    """Who listens everywhere has to say where it is found."""
+    said = refusal(binaries, f"--listen-client-urls=http://0.0.0.0:{free_base_port(1)}")
+    assert "--advertise-client-urls: say" in said, said
+
+
+def test_lease_drift_is_bounded(binaries):
+    """Clocks that run as they like are none for leader leases."""
+    said = refusal(binaries, "--leader-lease-drift-ppm=200001")
+    assert "must be from 0 to 200000" in said, said
+
+
+def test_bad_value_names_its_variable(binaries):
+    """A bad value names its variable, whoever finds it out."""
+    for variable, value in (("ETCD_HEARTBEAT_INTERVAL", "soon"), ("ETCD_CLIENT_CERT_AUTH", "yes"),
+                            ("ETCD_INITIAL_CLUSTER_STATE", "neither"), ("ETCD_AUTO_TLS", "true")):
+        said = refusal(binaries, **{variable: value})
+        assert variable in said, f"{variable}: {said}"
+
+
+def test_etcd_defaults_are_accepted(binaries):
+    """Every flag of etcd is taken with etcd's default."""
+    needs("etcd")
+    said = subprocess.run(["etcd", "--help"], capture_output=True, text=True, timeout=30)
+    flags = dict(re.findall(r"^  --([a-z0-9-]+) +'?([^'\n]*)'?$", said.stdout + said.stderr, re.M))
+    assert len(flags) > 70, flags
+    words = [f"--{name}={value}" for name, value in flags.items() if name not in NOT_TAKEN]
+    said = refusal(binaries, *words, NEVER)
+    assert "neither must be" in said, said
+
+
+def test_kubeadm_manifest_starts_it(binaries, folder):
     """The flags of a static pod as kubeadm writes it."""
+    needs("openssl", "curl")
     clients, peers = Authority(folder / "tls"), Authority(folder / "peer-tls")
     certificate, key = clients.issue("server")
     clients.issue("client")
@@ -103,7 +97,7 @@ def check_kubeadm(checks, binaries, folder):
         f"--peer-trusted-ca-file={peers.certificate}", "--snapshot-count=10000",
         f"--trusted-ca-file={clients.certificate}", f"--listen-fhir-urls=https://{HOST}:{base + 2}"],
         log, env=environment())
-    with checks.check("a manifest of kubeadm starts it, and its probes are answered without a certificate"):
+    with check("a manifest of kubeadm starts it, and its probes are answered without a certificate"):
         processes.wait_until("ready", lambda: answer(f"{metrics}/readyz") == "ok\n", SERVING_SECONDS)
         assert answer(f"{metrics}/livez") == "ok\n"
         assert answer(f"{metrics}/readyz?verbose") == (
@@ -112,7 +106,7 @@ def check_kubeadm(checks, binaries, folder):
         assert "etcd_server_has_leader" in answer(f"{metrics}/metrics")
         said = log.read_text(errors="replace")
         assert "--snapshot-count does nothing here" in said, said
-    with checks.check("clients need a certificate there, and records are not on the port for metrics"):
+    with check("clients need a certificate there, and records are not on the port for metrics"):
         words = ["curl", "-s", "--cacert", clients.certificate, f"{client}/health"]
         assert subprocess.run(words, env=environment(), timeout=30, capture_output=True).returncode
         own = ["--cert", folder / "tls" / "client.pem", "--key", folder / "tls" / "client-key.pem"]
@@ -127,11 +121,12 @@ def check_kubeadm(checks, binaries, folder):
             raise AssertionError("the port for metrics has served a record")
         finally:
             plain.close()
-    with checks.check("it ends with 0"):
+    with check("it ends with 0"):
         assert processes.end(server) and server.returncode == 0, server.returncode
 
 
-def check_variables(checks, binaries, folder):
+def test_variables_start_it(binaries, folder):
+    """Variables start it, the command line wins, and what is unknown is warned of."""
     base = free_base_port(1)
     client, peer = f"http://{HOST}:{base}", f"http://{HOST}:{base + 1}"
     log = folder / "variables.log"
@@ -141,37 +136,14 @@ def check_variables(checks, binaries, folder):
             ETCD_INITIAL_CLUSTER=f"told={peer}", ETCD_INITIAL_CLUSTER_STATE="new",
             ETCD_INITIAL_ADVERTISE_PEER_URLS=peer, ETCD_LISTEN_PEER_URLS=peer,
             ETCD_LISTEN_CLIENT_URLS=client, ETCD_NO_SUCH="1"))
-    with checks.check("variables start it, the command line wins, and what is unknown is warned of"):
-        processes.wait_until("ready", lambda: answer(f"{client}/readyz") == "ok\n", SERVING_SECONDS)
-        assert (folder / "variables").is_dir()
-        connection = etcd.Client(f"{HOST}:{base}")
-        # Where it listens is what it advertises.
-        processes.wait_until("a name", lambda: [
-            (member["name"], member["clientURLs"]) for member in connection.members()] == [
-                (b"told", [client.encode()])], 30)
-        connection.close()
-        said = log.read_text(errors="replace")
-        assert "ETCD_NAME is not read" in said and "ETCD_NO_SUCH" in said, said
+    processes.wait_until("ready", lambda: answer(f"{client}/readyz") == "ok\n", SERVING_SECONDS)
+    assert (folder / "variables").is_dir()
+    connection = etcd.Client(f"{HOST}:{base}")
+    # Where it listens is what it advertises.
+    processes.wait_until("a name", lambda: [
+        (member["name"], member["clientURLs"]) for member in connection.members()] == [
+            (b"told", [client.encode()])], 30)
+    connection.close()
+    said = log.read_text(errors="replace")
+    assert "ETCD_NAME is not read" in said and "ETCD_NO_SUCH" in said, said
     processes.end(server)
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    options = parser.parse_args()
-    binaries = options.bin.resolve()
-    processes.exit_on_signals()
-    checks = Checks("flags and variables")
-    check_words(checks, binaries)
-    if not shutil.which("openssl") or not shutil.which("curl"):
-        checks.skip("a manifest of kubeadm", "openssl or curl is not installed")
-    with processes.scratch() as folder:
-        folder = Path(folder)
-        if shutil.which("openssl") and shutil.which("curl"):
-            check_kubeadm(checks, binaries, folder)
-        check_variables(checks, binaries, folder)
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()

@@ -4,21 +4,18 @@ Identities, terms and sizes are masked; what an error says in words of the JSON 
 compared, its code and HTTP status are.
 """
 
-import argparse
 import base64
 import http.client
 import json
-import shutil
 import socket
-import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import HOST, LocalCluster  # noqa: E402
+import pytest
+from Clients.support import new_etcd, resident_bytes
+from Harness.checks import check
+from lib import processes
+from lib.cluster import HOST
 
 MASKED = {"cluster_id", "member_id", "raft_term", "ID", "leader", "raftIndex", "raftTerm",
           "raftAppliedIndex", "dbSize", "dbSizeInUse", "version", "hash", "peerURLs", "clientURLs"}
@@ -132,9 +129,39 @@ def outcome(cluster, path, request):
     return status, masked(json.loads(text))
 
 
-def check_watch(checks, cluster):
+@pytest.fixture(scope="module")
+def cluster(single):
+    return single
+
+
+def test_answers_equal_those_of_etcd(clusters):
+    theirs = new_etcd(clusters, nodes=1).serve()
+    ours = clusters.serving(nodes=1)
+    for path, request in REQUESTS:
+        with check(f"{path} {json.dumps(request)[:90]}"):
+            expected, found = (outcome(c, path, request) for c in (theirs, ours))
+            assert expected == found, f"etcd: {expected}\nours: {found}"
+    for path, body in BROKEN:
+        with check(f"{path} {body}"):
+            expected, found = (post(c, path, body) for c in (theirs, ours))
+            assert expected[0] == found[0], f"etcd: {expected}\nours: {found}"
+
+
+def test_header_selects_the_keyspace(cluster):
+    """Another keyspace by header, and a name that is none."""
+    for name, status in (("fhir", 200), ("nowhere", 400), ("\u00fc", 400)):
+        connection = http.client.HTTPConnection(
+            HOST, cluster.nodes[0].client_port, timeout=20)
+        connection.request("POST", "/v3/kv/range", json.dumps({"key": b64("a")}),
+                           {"Grpc-Metadata-Spine-Keyspace": name.encode()})
+        response = connection.getresponse()
+        assert response.status == status, (name, response.status, response.read())
+        connection.close()
+
+
+def test_watch_streams_and_ends(cluster):
     """Events come as they happen, a line each, on a response that does not end."""
-    with checks.check("/v3/watch tells events while the response is open"):
+    with check("/v3/watch tells events while the response is open"):
         connection = http.client.HTTPConnection(HOST, cluster.nodes[0].client_port, timeout=20)
         connection.request("POST", "/v3/watch", json.dumps(
             {"create_request": {"key": b64("watched")}}))
@@ -147,7 +174,7 @@ def check_watch(checks, cluster):
             event = json.loads(response.readline())["result"]["events"][0]
             assert event["kv"]["value"] == b64(value), event
         connection.close()
-    with checks.check("a watch whose client has gone is ended"):
+    with check("a watch whose client has gone is ended"):
         def watchers():
             connection = http.client.HTTPConnection(HOST, cluster.nodes[0].client_port, timeout=20)
             connection.request("GET", "/metrics")
@@ -157,16 +184,13 @@ def check_watch(checks, cluster):
         processes.wait_until("end", lambda: watchers() == 0, 20)
 
 
-def check_unread(checks, cluster):
+@pytest.mark.full
+def test_unread_answers_take_bounded_memory(cluster):
     """A client that asks and asks and reads nothing holds one answer, not all of them."""
-    def resident():
-        status = Path(f"/proc/{cluster.nodes[0].pid}/status").read_text()
-        return int(status.split("VmRSS:")[1].split()[0]) / 1024
-
-    with checks.check("answers that nobody reads take bounded memory"):
+    with check("answers that nobody reads take bounded memory"):
         assert post(cluster, "/v3/kv/put", json.dumps(
             {"key": b64("large"), "value": b64("x" * (1 << 20))}))[0] == 200
-        before = resident()
+        before = resident_bytes(cluster.nodes[0]) / (1 << 20)
         body = json.dumps({"key": b64("large")})
         request = (f"POST /v3/kv/range HTTP/1.1\r\nhost: x\r\ncontent-length: {len(body)}"
                    f"\r\n\r\n{body}").encode()
@@ -174,18 +198,29 @@ def check_unread(checks, cluster):
             greedy.sendall(request * 600)
             highest = before
             for _ in range(50):
-                highest = max(highest, resident())
+                highest = max(highest, resident_bytes(cluster.nodes[0]) / (1 << 20))
                 time.sleep(0.1)
         assert highest < before + 200, f"{before:.0f} MiB before, {highest:.0f} MiB at most"
 
 
-def check_locks(checks, cluster):
-    """Workers of two services and of etcdctl's library count one number up, without transactions."""
+@pytest.fixture
+def call(cluster):
     def call(path, request):
         status, text = post(cluster, path, json.dumps(request))
         assert status == 200, text
         return json.loads(text)
 
+    return call
+
+
+def test_lock_needs_an_existing_lease(cluster):
+    """A lock with a lease that does not exist is refused with etcd's words."""
+    status, text = post(cluster, "/v3/lock/lock", json.dumps({"name": b64("l"), "lease": "9"}))
+    assert status == 404 and "requested lease not found" in text, text
+
+
+def test_lock_excludes(call):
+    """Six workers under a lock lose no increment."""
     def count_up(times):
         for _ in range(times):
             key = call("/v3/lock/lock", {"name": b64("counter")})["key"]
@@ -194,105 +229,65 @@ def check_locks(checks, cluster):
             call("/v3/kv/put", {"key": b64("count"), "value": b64(str(value + 1))})
             call("/v3/lock/unlock", {"key": key})
 
-    with checks.check("a lock with a lease that does not exist is refused with etcd's words"):
-        status, text = post(cluster, "/v3/lock/lock", json.dumps({"name": b64("l"), "lease": "9"}))
-        assert status == 404 and "requested lease not found" in text, text
-    with checks.check("six workers under a lock lose no increment"):
-        with ThreadPoolExecutor(6) as pool:
-            for done in [pool.submit(count_up, 8) for _ in range(6)]:
-                done.result()
-        value = call("/v3/kv/range", {"key": b64("count")})["kvs"][0]["value"]
-        assert base64.b64decode(value) == b"48", value
-    with checks.check("who goes while it waits gives up its place, and a lease's end the lock"):
-        call("/v3/lease/grant", {"ID": "7", "TTL": "600"})
-        call("/v3/lock/lock", {"name": b64("held"), "lease": "7"})
-        waiting = http.client.HTTPConnection(HOST, cluster.nodes[0].client_port, timeout=20)
-        waiting.request("POST", "/v3/lock/lock", json.dumps({"name": b64("held")}))
-        line = {"key": b64("held/"), "range_end": b64("held0"), "count_only": True}
+    with ThreadPoolExecutor(6) as pool:
+        for done in [pool.submit(count_up, 8) for _ in range(6)]:
+            done.result()
+    value = call("/v3/kv/range", {"key": b64("count")})["kvs"][0]["value"]
+    assert base64.b64decode(value) == b"48", value
+
+
+def test_lock_queue_drops_a_closed_connection(cluster, call):
+    """Who goes while it waits gives up its place, and a lease's end the lock."""
+    call("/v3/lease/grant", {"ID": "7", "TTL": "600"})
+    call("/v3/lock/lock", {"name": b64("held"), "lease": "7"})
+    waiting = http.client.HTTPConnection(HOST, cluster.nodes[0].client_port, timeout=20)
+    waiting.request("POST", "/v3/lock/lock", json.dumps({"name": b64("held")}))
+    line = {"key": b64("held/"), "range_end": b64("held0"), "count_only": True}
+    processes.wait_until("join", lambda: call("/v3/kv/range", line)["count"] == "2", 10)
+    waiting.close()
+    processes.wait_until("leave", lambda: call("/v3/kv/range", line)["count"] == "1", 10)
+    with ThreadPoolExecutor(1) as pool:
+        next_one = pool.submit(call, "/v3/lock/lock", {"name": b64("held")})
         processes.wait_until("join", lambda: call("/v3/kv/range", line)["count"] == "2", 10)
-        waiting.close()
-        processes.wait_until("leave", lambda: call("/v3/kv/range", line)["count"] == "1", 10)
-        with ThreadPoolExecutor(1) as pool:
-            next_one = pool.submit(call, "/v3/lock/lock", {"name": b64("held")})
-            processes.wait_until("join", lambda: call("/v3/kv/range", line)["count"] == "2", 10)
-            assert not next_one.done()
-            call("/v3/lease/revoke", {"ID": "7"})
-            assert next_one.result(20)["key"]
-    with checks.check("a lease that its client lets go ends, though the client waits for a lock"):
-        call("/v3/lease/grant", {"ID": "21", "TTL": "600"})
-        call("/v3/lease/grant", {"ID": "22", "TTL": "10"})
-        held = call("/v3/lock/lock", {"name": b64("awaited"), "lease": "21"})["key"]
-        waiting = http.client.HTTPConnection(HOST, cluster.nodes[0].client_port, timeout=20)
-        waiting.request("POST", "/v3/lock/lock",
-                        json.dumps({"name": b64("awaited"), "lease": "22"}))
-        line = {"key": b64("awaited/"), "range_end": b64("awaited0"), "count_only": True}
-
-        def joined():
-            call("/v3/lease/keepalive", {"ID": "22"})
-            return call("/v3/kv/range", line)["count"] == "2"
-        processes.wait_until("join", joined, 20)
-        processes.wait_until("leave", lambda: call("/v3/kv/range", line)["count"] == "1", 60)
-        call("/v3/lock/unlock", {"key": held})
-        response = waiting.getresponse()
-        text = response.read().decode()
-        assert response.status == 500 and "session is expired" in text, (response.status, text)
-        waiting.close()
-    with checks.check("/v3/election/observe tells who leads, and what it proclaims"):
-        connection = http.client.HTTPConnection(HOST, cluster.nodes[0].client_port, timeout=20)
-        connection.request("POST", "/v3/election/observe", json.dumps({"name": b64("seen")}))
-        own = call("/v3/election/campaign", {"name": b64("seen"), "value": b64("a")})["leader"]
-        # Begins with the first leader, as etcd's does.
-        response = connection.getresponse()
-        assert json.loads(response.readline())["result"]["kv"]["value"] == b64("a")
-        call("/v3/election/proclaim", {"leader": own, "value": b64("b")})
-        assert json.loads(response.readline())["result"]["kv"]["value"] == b64("b")
-        call("/v3/election/resign", {"leader": own})
-        call("/v3/election/campaign", {"name": b64("seen"), "value": b64("c")})
-        assert json.loads(response.readline())["result"]["kv"]["value"] == b64("c")
-        connection.close()
+        assert not next_one.done()
+        call("/v3/lease/revoke", {"ID": "7"})
+        assert next_one.result(20)["key"]
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("JSON gateway")
-    if not shutil.which("etcd"):
-        checks.skip("JSON gateway", "etcd not installed (package etcd-server)",
-                    len(REQUESTS) + len(BROKEN) + 9)
-        checks.finish()
-    with processes.scratch() as folder:
-        ours = LocalCluster(Path(folder) / "ours", options.bin / "spined", nodes=1)
-        theirs = LocalCluster(Path(folder) / "etcd", "/usr/bin/etcd", nodes=1)
-        for cluster in (ours, theirs):
-            cluster.start()
-        for cluster in (ours, theirs):
-            cluster.wait_serving()
-        for path, request in REQUESTS:
-            with checks.check(f"{path} {json.dumps(request)[:90]}"):
-                expected, found = (outcome(c, path, request) for c in (theirs, ours))
-                assert expected == found, f"etcd: {expected}\nours: {found}"
-        for path, body in BROKEN:
-            with checks.check(f"{path} {body}"):
-                expected, found = (post(c, path, body) for c in (theirs, ours))
-                assert expected[0] == found[0], f"etcd: {expected}\nours: {found}"
-        with checks.check("another keyspace by header, and a name that is none"):
-            for name, status in (("fhir", 200), ("nowhere", 400), ("\u00fc", 400)):
-                connection = http.client.HTTPConnection(
-                    HOST, ours.nodes[0].client_port, timeout=20)
-                connection.request("POST", "/v3/kv/range", json.dumps({"key": b64("a")}),
-                                   {"Grpc-Metadata-Spine-Keyspace": name.encode()})
-                response = connection.getresponse()
-                assert response.status == status, (name, response.status, response.read())
-                connection.close()
-        check_watch(checks, ours)
-        check_locks(checks, ours)
-        check_unread(checks, ours)
-        ours.stop()
-        theirs.stop()
-    checks.finish()
+@pytest.mark.full
+def test_waiting_for_a_lock_does_not_keep_the_lease(cluster, call):
+    """A lease that its client lets go ends, though the client waits for a lock."""
+    call("/v3/lease/grant", {"ID": "21", "TTL": "600"})
+    call("/v3/lease/grant", {"ID": "22", "TTL": "10"})
+    held = call("/v3/lock/lock", {"name": b64("awaited"), "lease": "21"})["key"]
+    waiting = http.client.HTTPConnection(HOST, cluster.nodes[0].client_port, timeout=20)
+    waiting.request("POST", "/v3/lock/lock",
+                    json.dumps({"name": b64("awaited"), "lease": "22"}))
+    line = {"key": b64("awaited/"), "range_end": b64("awaited0"), "count_only": True}
+
+    def joined():
+        call("/v3/lease/keepalive", {"ID": "22"})
+        return call("/v3/kv/range", line)["count"] == "2"
+    processes.wait_until("join", joined, 20)
+    processes.wait_until("leave", lambda: call("/v3/kv/range", line)["count"] == "1", 60)
+    call("/v3/lock/unlock", {"key": held})
+    response = waiting.getresponse()
+    text = response.read().decode()
+    assert response.status == 500 and "session is expired" in text, (response.status, text)
+    waiting.close()
 
 
-if __name__ == "__main__":
-    main()
+def test_election_is_observed(cluster, call):
+    """/v3/election/observe tells who leads, and what it proclaims."""
+    connection = http.client.HTTPConnection(HOST, cluster.nodes[0].client_port, timeout=20)
+    connection.request("POST", "/v3/election/observe", json.dumps({"name": b64("seen")}))
+    own = call("/v3/election/campaign", {"name": b64("seen"), "value": b64("a")})["leader"]
+    # Begins with the first leader, as etcd's does.
+    response = connection.getresponse()
+    assert json.loads(response.readline())["result"]["kv"]["value"] == b64("a")
+    call("/v3/election/proclaim", {"leader": own, "value": b64("b")})
+    assert json.loads(response.readline())["result"]["kv"]["value"] == b64("b")
+    call("/v3/election/resign", {"leader": own})
+    call("/v3/election/campaign", {"name": b64("seen"), "value": b64("c")})
+    assert json.loads(response.readline())["result"]["kv"]["value"] == b64("c")
+    connection.close()

@@ -3,25 +3,23 @@
 Ranges and transactions are drawn from a printed seed and compared with a model of etcd's rules.
 """
 
-import argparse
 import json
 import random
 import re
 import secrets
-import shutil
 import socket
 import subprocess
-import sys
 import urllib.error
 import urllib.request
-from pathlib import Path
+from contextlib import closing
 
 import grpc
-
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import LocalCluster  # noqa: E402
+import pytest
+from Clients.support import needs, new_etcd, refused
+from grpc import StatusCode
+from Harness.calls import eventually
+from Harness.checks import check
+from lib import etcd
 
 SORT_FIELDS = {0: "key", 1: "version", 2: "create_revision", 3: "mod_revision", 4: "value"}
 RANGES, TXNS = 400, 150
@@ -158,8 +156,10 @@ def holds(compare, model):
                 3: kv[name] != wanted}[compare["result"]] for kv in chosen)
 
 
-def check_model(cluster, seed):
-    """Puts, deletes, transactions and ranges through all nodes in turn, against the model."""
+@pytest.mark.parametrize("server", ["spined", pytest.param("etcd", marks=pytest.mark.full)])
+def test_answers_match_the_model(clusters, seed, server):
+    """Puts, deletes, ranges and transactions as in the model, through all nodes in turn. etcd tests the model itself."""
+    cluster = (clusters.new() if server == "spined" else new_etcd(clusters)).serve()
     chance = random.Random(seed)
     clients = [etcd.Client(node.endpoint) for node in cluster.nodes]
     model = Model(clients[0].get(b"x")["header"]["revision"])
@@ -210,10 +210,25 @@ def check_model(cluster, seed):
         check_range(clients[(step + 1) % len(clients)], model, {"key": b"\0", "range_end": b"\0"})
     for client in clients:
         client.close()
+    cluster.assert_running()
 
 
-def check_inner_headers(client):
-    """Inside a transaction an answer holds the revision that was reached by then."""
+@pytest.fixture(scope="module")
+def cluster(cluster):
+    yield cluster
+    with check("every node still serves, and none was restarted"):
+        serves(cluster)
+        assert all(node.running() for node in cluster.nodes)
+
+
+@pytest.fixture
+def client(cluster):
+    with closing(cluster.connect()) as client:
+        yield client
+
+
+def test_headers_inside_a_transaction(client):
+    """Answers inside a transaction hold the revision reached by then."""
     client.put(b"inner", b"1")
     answer = client.txn(success=[
         {"request_range": {"key": b"inner"}}, {"request_delete_range": {"key": b"inner-absent"}},
@@ -233,17 +248,6 @@ def check_inner_headers(client):
     assert answer["responses"][0]["response_range"]["header"]["revision"] == own, answer
 
 
-def refused(code, text, call):
-    """The call has to fail with a status code and a text."""
-    try:
-        answer = call()
-    except grpc.RpcError as error:
-        assert error.code() == code and text in error.details(), (
-            f"{error.code()}: {error.details()!r} instead of {code}: {text!r}")
-        return
-    raise AssertionError(f"not refused: {answer!r:.200}")
-
-
 def raw_call(cluster, path, body, node=0):
     with grpc.insecure_channel(cluster.endpoints[node], options=[
             ("grpc.enable_http_proxy", 0), ("grpc.max_send_message_length", 64 << 20)]) as channel:
@@ -259,53 +263,77 @@ def serves(cluster):
         client.close()
 
 
-def check_refusals(checks, cluster):
-    client = etcd.Client(cluster.endpoints[0])
-    code = grpc.StatusCode
-    with checks.check("an empty key is refused"):
-        refused(code.INVALID_ARGUMENT, "etcdserver: key is not provided",
-                lambda: client.put(b"", b"x"))
-        refused(code.INVALID_ARGUMENT, "etcdserver: key is not provided", lambda: client.get(b""))
-        refused(code.INVALID_ARGUMENT, "etcdserver: key is not provided",
-                lambda: client.delete(b""))
-    with checks.check("a revision of the future is refused"):
-        refused(code.OUT_OF_RANGE, "etcdserver: mvcc: required revision is a future revision",
-                lambda: client.get(b"a", revision=1 << 40))
-    with checks.check("a key put twice in a transaction is refused"):
-        refused(code.INVALID_ARGUMENT, "etcdserver: duplicate key given in txn request",
-                lambda: client.txn(success=[{"request_put": {"key": b"d", "value": b"1"}}] * 2))
-    with checks.check("more than 128 operations in a transaction are refused"):
-        refused(code.INVALID_ARGUMENT, "etcdserver: too many operations in txn request",
-                lambda: client.txn(success=[
-                    {"request_put": {"key": b"%d" % i, "value": b""}} for i in range(129)]))
-    with checks.check("an unknown lease is refused"):
-        refused(code.NOT_FOUND, "etcdserver: requested lease not found",
-                lambda: client.put(b"a", b"1", lease=77))
-    with checks.check("a request above 1.5 MiB is refused"):
-        refused(code.INVALID_ARGUMENT, "etcdserver: request is too large",
-                lambda: client.put(b"large", b"x" * (1600 << 10)))
-    with checks.check("16 million empty comparisons are refused by their size"):
-        refused(code.INVALID_ARGUMENT, "etcdserver: request is too large",
-                lambda: raw_call(cluster, "/etcdserverpb.KV/Txn", b"\x0a\x00" * (16 << 20)))
-    with checks.check("a message above the transport's limit is refused"):
-        refused(code.RESOURCE_EXHAUSTED, "",
-                lambda: raw_call(cluster, "/etcdserverpb.KV/Put",
-                                 etcd.encode("PutRequest", {"key": b"l", "value": b"x" * (40 << 20)})))
-    with checks.check("an unknown method and an unknown service are unimplemented"):
-        refused(code.UNIMPLEMENTED, "", lambda: raw_call(cluster, "/etcdserverpb.KV/Fly", b""))
-        refused(code.UNIMPLEMENTED, "", lambda: raw_call(cluster, "/no.such.Service/Get", b""))
-    with checks.check("a body that is not a message is refused"):
-        for body in (b"\xff\xff\xff", b"\x0a\x7f", b"\x08" + b"\xff" * 11):
-            try:
-                raw_call(cluster, "/etcdserverpb.KV/Range", body)
-                raise AssertionError(f"{body!r} was accepted")
-            except grpc.RpcError as error:
-                assert error.code() in (code.INTERNAL, code.INVALID_ARGUMENT), error
-    client.close()
+def test_empty_key_is_refused(client):
+    """An empty key is refused."""
+    refused(StatusCode.INVALID_ARGUMENT, "etcdserver: key is not provided",
+            lambda: client.put(b"", b"x"))
+    refused(StatusCode.INVALID_ARGUMENT, "etcdserver: key is not provided", lambda: client.get(b""))
+    refused(StatusCode.INVALID_ARGUMENT, "etcdserver: key is not provided",
+            lambda: client.delete(b""))
 
 
-def check_transport(checks, cluster):
-    with checks.check("2,000 calls at once on one connection"):
+def test_future_revision_is_refused(client):
+    """A revision of the future is refused."""
+    refused(StatusCode.OUT_OF_RANGE, "etcdserver: mvcc: required revision is a future revision",
+            lambda: client.get(b"a", revision=1 << 40))
+
+
+def test_duplicate_key_is_refused(client):
+    """A key put twice in a transaction is refused."""
+    refused(StatusCode.INVALID_ARGUMENT, "etcdserver: duplicate key given in txn request",
+            lambda: client.txn(success=[{"request_put": {"key": b"d", "value": b"1"}}] * 2))
+
+
+def test_too_many_operations_are_refused(client):
+    """More than 128 operations in a transaction are refused."""
+    refused(StatusCode.INVALID_ARGUMENT, "etcdserver: too many operations in txn request",
+            lambda: client.txn(success=[
+                {"request_put": {"key": b"%d" % i, "value": b""}} for i in range(129)]))
+
+
+def test_unknown_lease_is_refused(client):
+    """An unknown lease is refused."""
+    refused(StatusCode.NOT_FOUND, "etcdserver: requested lease not found",
+            lambda: client.put(b"a", b"1", lease=77))
+
+
+def test_large_request_is_refused(client):
+    """A request above 1.5 MiB is refused."""
+    refused(StatusCode.INVALID_ARGUMENT, "etcdserver: request is too large",
+            lambda: client.put(b"large", b"x" * (1600 << 10)))
+
+
+def test_many_empty_comparisons_are_refused(cluster):
+    """16 million empty comparisons are refused by their size."""
+    refused(StatusCode.INVALID_ARGUMENT, "etcdserver: request is too large",
+            lambda: raw_call(cluster, "/etcdserverpb.KV/Txn", b"\x0a\x00" * (16 << 20)))
+
+
+def test_message_above_the_transport_limit_is_refused(cluster):
+    """A message above the transport's limit is refused."""
+    refused(StatusCode.RESOURCE_EXHAUSTED, "",
+            lambda: raw_call(cluster, "/etcdserverpb.KV/Put",
+                             etcd.encode("PutRequest", {"key": b"l", "value": b"x" * (40 << 20)})))
+
+
+def test_unknown_method_is_unimplemented(cluster):
+    """An unknown method and an unknown service are unimplemented."""
+    refused(StatusCode.UNIMPLEMENTED, "", lambda: raw_call(cluster, "/etcdserverpb.KV/Fly", b""))
+    refused(StatusCode.UNIMPLEMENTED, "", lambda: raw_call(cluster, "/no.such.Service/Get", b""))
+
+
+def test_malformed_body_is_refused(cluster):
+    """A body that is not a message is refused."""
+    for body in (b"\xff\xff\xff", b"\x0a\x7f", b"\x08" + b"\xff" * 11):
+        try:
+            raw_call(cluster, "/etcdserverpb.KV/Range", body)
+            raise AssertionError(f"{body!r} was accepted")
+        except grpc.RpcError as error:
+            assert error.code() in (StatusCode.INTERNAL, StatusCode.INVALID_ARGUMENT), error
+
+
+def test_concurrent_puts_are_applied_and_survive_a_restart(cluster):
+    with check("2,000 calls at once on one connection"):
         client = etcd.Client(cluster.endpoints[1])
         client.get(b"x")
         put = client.channel.unary_unary("/etcdserverpb.KV/Put")
@@ -315,159 +343,128 @@ def check_transport(checks, cluster):
             future.result()
         assert client.get(b"many")["kvs"][0]["version"] == 2000
         client.close()
-    with checks.check("cancelled calls and deadlines leave the connection in order"):
-        client = etcd.Client(cluster.endpoints[2])
-        client.get(b"x")
-        put = client.channel.unary_unary("/etcdserverpb.KV/Put")
-        for i in range(300):
-            put.future(etcd.encode("PutRequest", {"key": b"cancelled", "value": b"x"}),
-                       timeout=10).cancel()
-        body = etcd.encode("PutRequest", {"key": b"late", "value": b"x"})
-        try:
-            put(body, timeout=0.00001)
-            raise AssertionError("a call ended within 10 µs")
-        except grpc.RpcError as error:
-            assert error.code() == grpc.StatusCode.DEADLINE_EXCEEDED, error
-        assert client.get(b"absent")["count"] == 0
-        client.close()
-    with checks.check("bytes that are neither HTTP/1.1 nor HTTP/2 end only their connection"):
-        for data in (b"\0" * 100, secrets.token_bytes(4000), b"GET\r\n\r\n", b"PRI * HTTP/2.0\r\n",
-                     b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\xff" * 200,
-                     b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-                     + b"\0\0\4\1\5\0\0\0\1\xff\xff\xff\xff"):
-            for node in cluster.nodes:
-                with socket.create_connection(("127.0.0.1", node.client_port), 5) as connection:
-                    connection.sendall(data)
-        serves(cluster)
-    with checks.check("health by grpc.health.v1"):
-        assert raw_call(cluster, "/grpc.health.v1.Health/Check", b"") == b"\x08\x01"
-    with checks.check("/health, /version and /metrics by HTTP/1.1 on the client port"):
-        for node in cluster.nodes:
-            assert json.loads(http(f"{node.client}/health")) == {"health": "true"}
-            version = json.loads(http(f"{node.client}/version"))
-            assert version["etcdserver"].startswith("3.6.") and version["etcdcluster"], version
-            metrics = http(f"{node.client}/metrics").decode()
-            assert re.search(
-                r'^etcd_server_has_leader\{keyspace="default"\} 1$', metrics, re.M), metrics[:500]
-            assert re.search(r"^# TYPE \w+ (counter|gauge|histogram)$", metrics, re.M)
-    with checks.check("an unknown path by HTTP/1.1 is 404"):
-        try:
-            http(f"{cluster.nodes[0].client}/nothing/here")
-            raise AssertionError("found")
-        except urllib.error.HTTPError as error:
-            assert error.code == 404, error
-
-
-def check_retention(checks, cluster):
-    """What etcd's API can do against clinical history: hide it from its own reads."""
-    with checks.check("FHIR history survives compact --physical and del '' --from-key"):
-        place = None
-        for family in ("Nightingale", "Seacole"):
-            body = {"resourceType": "Patient", "name": [{"family": family}]}
-            method = "POST"
-            if place:
-                body["id"], method = place.rsplit("/", 1)[1], "PUT"
-            request = urllib.request.Request(
-                place or f"{cluster.nodes[0].fhir}/Patient", json.dumps(body).encode(),
-                {"Content-Type": "application/fhir+json"}, method=method)
-            with urllib.request.urlopen(request, timeout=10) as response:
-                place = f"{cluster.nodes[0].fhir}/Patient/{json.load(response)['id']}"
-        client = etcd.Client(cluster.endpoints[1], keyspace="fhir")
-        revision = client.delete(b"\0", range_end=b"\0")["header"]["revision"]
-        assert client.get(b"\0", range_end=b"\0")["count"] == 0
-        call = client.channel.unary_unary("/etcdserverpb.KV/Compact")
-        # CompactionRequest: revision = 1, physical = 2.
-        assert revision < 128, revision
-        call(bytes([8, revision, 16, 1]), timeout=10, metadata=client.metadata)
-        refused(grpc.StatusCode.OUT_OF_RANGE, "required revision has been compacted",
-                lambda: client.get(b"\0", range_end=b"\0", revision=revision - 1))
-        client.close()
-        for node in cluster.nodes:
-            history = json.loads(http(f"{place}/_history".replace(
-                cluster.nodes[0].fhir, node.fhir)))
-            entries = [(e["request"]["method"], e.get("resource", {}).get("name"))
-                       for e in history["entry"]]
-            assert entries == [("DELETE", None), ("PUT", [{"family": "Seacole"}]),
-                               ("POST", [{"family": "Nightingale"}])], entries
-
-
-def http(url):
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(url, timeout=5) as response:
-        return response.read()
-
-
-def check_h2load(checks, cluster, folder):
-    name = "h2load: 2,000 puts on 8 connections, 16 at once on each"
-    if not shutil.which("h2load"):
-        checks.skip(name, "h2load is not installed (package nghttp2-client)")
-        return
-    with checks.check(name):
-        body = etcd.encode("PutRequest", {"key": b"h2load", "value": b"x" * 256})
-        file = folder / "put"
-        file.write_bytes(b"\0" + len(body).to_bytes(4, "big") + body)
-        result = subprocess.run(
-            ["h2load", "-n", "2000", "-c", "8", "-m", "16", "-d", file,
-             "-H", "content-type: application/grpc", "-H", "te: trailers",
-             f"{cluster.nodes[0].client}/etcdserverpb.KV/Put"],
-            capture_output=True, text=True, timeout=120)
-        assert "2000 succeeded, 0 failed, 0 errored" in result.stdout, result.stdout[-800:]
-        assert "status codes: 2000 2xx" in result.stdout, result.stdout[-800:]
-        # h2load does not show trailers: that each call ended with grpc-status 0 shows in the key.
-        client = etcd.Client(cluster.endpoints[1])
-        assert client.get(b"h2load")["kvs"][0]["version"] == 2000
-        client.close()
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path)
-    parser.add_argument("--etcd", action="store_true", help="try the model on Debian's etcd")
-    parser.add_argument("--seed", type=int, default=secrets.randbelow(1 << 32))
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("gRPC clients")
-    print(f"seed {options.seed}")
-    with processes.scratch() as folder:
-        folder = Path(folder)
-        cluster = LocalCluster(
-            folder, "/usr/bin/etcd" if options.etcd else options.bin / "spined")
+    with check("SIGTERM ends each node cleanly, and what was written is there again"):
+        cluster.assert_running()
+        assert cluster.stop() == []
         cluster.start()
         cluster.wait_serving()
-        with checks.check("puts, deletes, ranges and transactions as in the model"):
-            check_model(cluster, options.seed)
-        with checks.check("answers inside a transaction hold the revision reached by then"):
-            client = etcd.Client(cluster.endpoints[0])
-            check_inner_headers(client)
-            client.close()
-        check_refusals(checks, cluster)
-        if not options.etcd:
-            check_retention(checks, cluster)
-        check_transport(checks, cluster)
-        check_h2load(checks, cluster, folder)
-        with checks.check("every node still serves, and none was restarted"):
-            serves(cluster)
-            assert all(node.running() for node in cluster.nodes)
-        with checks.check("members by the client's API"):
-            client = etcd.Client(cluster.endpoints[0])
-            members = client.members()
-            assert {m["name"].decode() for m in members} == {"n1", "n2", "n3"}, members
-            assert len({m["ID"] for m in members}) == 3 and all(m["ID"] for m in members)
-            assert {m["clientURLs"][0].decode() for m in members} == {
-                n.client for n in cluster.nodes}, members
-            client.close()
-        with checks.check("SIGTERM ends each node cleanly, and what was written is there again"):
-            assert cluster.stop() == []
-            cluster.start()
-            cluster.wait_serving()
-            client = etcd.Client(cluster.endpoints[2])
-            assert client.get(b"many")["kvs"][0]["version"] == 2000
-            client.close()
-        if checks.failed:
-            for node in cluster.nodes:
-                print(f"log of {node.name} ends:\n{node.log_tail(8)}")
-    checks.finish()
+        client = etcd.Client(cluster.endpoints[2])
+        assert client.get(b"many")["kvs"][0]["version"] == 2000
+        client.close()
 
 
-if __name__ == "__main__":
-    main()
+def test_cancelled_calls_leave_the_connection_usable(cluster):
+    """Cancelled calls and deadlines leave the connection in order."""
+    client = etcd.Client(cluster.endpoints[2])
+    client.get(b"x")
+    put = client.channel.unary_unary("/etcdserverpb.KV/Put")
+    for i in range(300):
+        put.future(etcd.encode("PutRequest", {"key": b"cancelled", "value": b"x"}),
+                   timeout=10).cancel()
+    body = etcd.encode("PutRequest", {"key": b"late", "value": b"x"})
+    try:
+        put(body, timeout=0.00001)
+        raise AssertionError("a call ended within 10 µs")
+    except grpc.RpcError as error:
+        assert error.code() == StatusCode.DEADLINE_EXCEEDED, error
+    assert client.get(b"absent")["count"] == 0
+    client.close()
+
+
+def test_garbage_ends_only_its_connection(cluster):
+    """Bytes that are neither HTTP/1.1 nor HTTP/2 end only their connection."""
+    for data in (b"\0" * 100, secrets.token_bytes(4000), b"GET\r\n\r\n", b"PRI * HTTP/2.0\r\n",
+                 b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\xff" * 200,
+                 b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+                 + b"\0\0\4\1\5\0\0\0\1\xff\xff\xff\xff"):
+        for node in cluster.nodes:
+            with socket.create_connection(("127.0.0.1", node.client_port), 5) as connection:
+                connection.sendall(data)
+    serves(cluster)
+
+
+def test_grpc_health(cluster):
+    """Health by grpc.health.v1."""
+    assert raw_call(cluster, "/grpc.health.v1.Health/Check", b"") == b"\x08\x01"
+
+
+def test_health_version_and_metrics_over_http(cluster):
+    """/health, /version and /metrics by HTTP/1.1 on the client port."""
+    for node in cluster.nodes:
+        assert json.loads(cluster.get(f"{node.client}/health", 5)) == {"health": "true"}
+        version = json.loads(cluster.get(f"{node.client}/version", 5))
+        assert version["etcdserver"].startswith("3.6.") and version["etcdcluster"], version
+        metrics = cluster.get(f"{node.client}/metrics", 5).decode()
+        assert re.search(
+            r'^etcd_server_has_leader\{keyspace="default"\} 1$', metrics, re.M), metrics[:500]
+        assert re.search(r"^# TYPE \w+ (counter|gauge|histogram)$", metrics, re.M)
+
+
+def test_unknown_path_is_404(cluster):
+    """An unknown path by HTTP/1.1 is 404."""
+    try:
+        cluster.get(f"{cluster.nodes[0].client}/nothing/here", 5)
+        raise AssertionError("found")
+    except urllib.error.HTTPError as error:
+        assert error.code == 404, error
+
+
+def test_fhir_history_survives_compaction(cluster):
+    """FHIR history survives compact --physical and del '' --from-key."""
+    # All that etcd's API can do to clinical history is to hide it from its own reads.
+    place = None
+    for family in ("Nightingale", "Seacole"):
+        body = {"resourceType": "Patient", "name": [{"family": family}]}
+        method = "POST"
+        if place:
+            body["id"], method = place.rsplit("/", 1)[1], "PUT"
+        request = urllib.request.Request(
+            place or f"{cluster.nodes[0].fhir}/Patient", json.dumps(body).encode(),
+            {"Content-Type": "application/fhir+json"}, method=method)
+        with urllib.request.urlopen(request, timeout=10) as response:
+            place = f"{cluster.nodes[0].fhir}/Patient/{json.load(response)['id']}"
+    client = etcd.Client(cluster.endpoints[1], keyspace="fhir")
+    revision = client.delete(b"\0", range_end=b"\0")["header"]["revision"]
+    assert client.get(b"\0", range_end=b"\0")["count"] == 0
+    call = client.channel.unary_unary("/etcdserverpb.KV/Compact")
+    # CompactionRequest: revision = 1, physical = 2.
+    assert revision < 128, revision
+    call(bytes([8, revision, 16, 1]), timeout=10, metadata=client.metadata)
+    refused(StatusCode.OUT_OF_RANGE, "required revision has been compacted",
+            lambda: client.get(b"\0", range_end=b"\0", revision=revision - 1))
+    client.close()
+    for node in cluster.nodes:
+        history = json.loads(cluster.get(f"{place}/_history".replace(cluster.nodes[0].fhir, node.fhir), 5))
+        entries = [(e["request"]["method"], e.get("resource", {}).get("name"))
+                   for e in history["entry"]]
+        assert entries == [("DELETE", None), ("PUT", [{"family": "Seacole"}]),
+                           ("POST", [{"family": "Nightingale"}])], entries
+
+
+def test_h2load(cluster, folder):
+    """h2load: 2,000 puts on 8 connections, 16 at once on each."""
+    needs("h2load")
+    body = etcd.encode("PutRequest", {"key": b"h2load", "value": b"x" * 256})
+    file = folder / "put"
+    file.write_bytes(b"\0" + len(body).to_bytes(4, "big") + body)
+    result = subprocess.run(
+        ["h2load", "-n", "2000", "-c", "8", "-m", "16", "-d", file,
+         "-H", "content-type: application/grpc", "-H", "te: trailers",
+         f"{cluster.nodes[0].client}/etcdserverpb.KV/Put"],
+        capture_output=True, text=True, timeout=120)
+    assert "2000 succeeded, 0 failed, 0 errored" in result.stdout, result.stdout[-800:]
+    assert "status codes: 2000 2xx" in result.stdout, result.stdout[-800:]
+    # h2load does not show trailers: that each call ended with grpc-status 0 shows in the key.
+    client = etcd.Client(cluster.endpoints[1])
+    assert client.get(b"h2load")["kvs"][0]["version"] == 2000
+    client.close()
+
+
+def test_member_list(cluster, client):
+    """Members by the client's API."""
+    eventually("the names of all members", lambda: all(member["name"] for member in client.members()))
+    members = client.members()
+    assert {m["name"].decode() for m in members} == {"n1", "n2", "n3"}, members
+    assert len({m["ID"] for m in members}) == 3 and all(m["ID"] for m in members)
+    assert {m["clientURLs"][0].decode() for m in members} == {
+        n.client for n in cluster.nodes}, members

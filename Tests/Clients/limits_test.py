@@ -1,26 +1,22 @@
 """The memory budget, connection limits, gzip and Expect, with real processes on loopback."""
 
-import argparse
 import base64
 import contextlib
 import http.client
 import json
-import re
 import resource
 import select
 import socket
 import struct
-import sys
 import time
-from pathlib import Path
 
 import grpc
-
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
+import pytest
+from Clients.support import resident_bytes
+from Harness.checks import check
 from lib import etcd, processes
-from lib.checks import Checks
+from lib.cluster import HOST
 from lib.timing import timing
-from lib.cluster import HOST, LocalCluster
 
 SECONDS = 60
 MIB = 1 << 20
@@ -41,10 +37,6 @@ def metric(node, name):
     values = [float(line.split()[-1]) for line in text.splitlines() if line.startswith(name)]
     assert values, f"no metric {name}"
     return sum(values)
-
-
-def resident_bytes(node):
-    return 1024 * int(re.search(r"VmRSS:\s+(\d+)", Path(f"/proc/{node.pid}/status").read_text())[1])
 
 
 def request(port, method, path, body=None):
@@ -154,29 +146,52 @@ class RawHTTP2:
         self.socket.close()
 
 
-def check_forwarded_headers(checks, node):
-    with checks.check("headers that cannot be forwarded fail only their own request"):
-        for path in ("/v3lockpb.Lock/Lock", "/v3electionpb.Election/Observe"):
-            with contextlib.closing(RawHTTP2(node.client_port)) as raw:
-                stream = raw.open(path, extra=b"\0\x0espine-keyspace\2\xc3\xa9")
-                raw.send(0, 1, stream, bytes(5))
-                while stream not in raw.ended:
-                    raw.receive()
-                raw.synchronize()
-        for name, status in (("Grpc-Metadata-Spine-Keyspace", 400), ("X-Request-Id", 200)):
-            with connect(node.client_port) as connection:
-                body = b'{"key":"aw=="}'
-                connection.sendall(head("/v3/kv/range", len(body), f"{name}: {'x' * 65_400}\r\n") + body)
-                assert read_status(connection) == status, name
+@pytest.fixture(scope="module", autouse=True)
+def many_descriptors():
+    before = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (before[1], before[1]))
+    yield
+    resource.setrlimit(resource.RLIMIT_NOFILE, before)
 
 
-def check_expect(checks, node):
+@pytest.fixture(scope="module")
+def node(module_clusters):
+    cluster = module_clusters.new(nodes=1)
+    node = cluster.nodes[0]
+    cluster.flags = [f"--request-memory-bytes={BUDGET}", f"--listen-metrics-urls=http://{HOST}:{node.fhir_port + 1}"]
+    cluster.serve()
+    return node
+
+
+@pytest.fixture
+def client(node):
+    with contextlib.closing(etcd.Client(node.endpoint)) as client:
+        yield client
+
+
+def test_bad_headers_fail_only_their_request(node):
+    """Headers that cannot be forwarded fail only their own request."""
+    for path in ("/v3lockpb.Lock/Lock", "/v3electionpb.Election/Observe"):
+        with contextlib.closing(RawHTTP2(node.client_port)) as raw:
+            stream = raw.open(path, extra=b"\0\x0espine-keyspace\2\xc3\xa9")
+            raw.send(0, 1, stream, bytes(5))
+            while stream not in raw.ended:
+                raw.receive()
+            raw.synchronize()
+    for name, status in (("Grpc-Metadata-Spine-Keyspace", 400), ("X-Request-Id", 200)):
+        with connect(node.client_port) as connection:
+            body = b'{"key":"aw=="}'
+            connection.sendall(head("/v3/kv/range", len(body), f"{name}: {'x' * 65_400}\r\n") + body)
+            assert read_status(connection) == status, name
+
+
+def test_expect_header(node):
     put = json.dumps({"key": base64.b64encode(b"k").decode()})
     for name, port, path, body, status in (
             ("client", node.client_port, "/v3/kv/put", put, 200),
             ("metrics", node.fhir_port + 1, "/metrics", put, 405),
             ("FHIR", node.fhir_port, "/fhir/Patient", patient(), 201)):
-        with checks.check(f"Expect on the {name} port: 100, 413, 417, and no 100 for HTTP/1.0"):
+        with check(f"Expect on the {name} port: 100, 413, 417, and no 100 for HTTP/1.0"):
             with connect(port) as connection:
                 connection.sendall(head(path, len(body), "Expect: 100-Continue\r\n"))
                 assert read_status(connection) == 100
@@ -192,7 +207,8 @@ def check_expect(checks, node):
                     assert read_status(connection) == expected, sent
 
 
-def check_gzip(checks, client):
+def test_gzip(client):
+    """gzip requests are served, and bounded after decompression."""
     def put(value, compression):
         body = etcd.encode("PutRequest", {"key": b"gzip", "value": value})
         try:
@@ -201,12 +217,11 @@ def check_gzip(checks, client):
             return error.code()
         return grpc.StatusCode.OK
 
-    with checks.check("gzip requests are served, and bounded after decompression"):
-        for value in (b"v" * 300, VALUE):
-            assert put(value, grpc.Compression.Gzip) == grpc.StatusCode.OK
-            assert client.get(b"gzip", SECONDS)["kvs"][0]["value"] == value
-        assert put(bytes(40 * MIB), grpc.Compression.Gzip) == grpc.StatusCode.RESOURCE_EXHAUSTED
-        assert put(VALUE, grpc.Compression.Deflate) == grpc.StatusCode.UNIMPLEMENTED
+    for value in (b"v" * 300, VALUE):
+        assert put(value, grpc.Compression.Gzip) == grpc.StatusCode.OK
+        assert client.get(b"gzip", SECONDS)["kvs"][0]["value"] == value
+    assert put(bytes(40 * MIB), grpc.Compression.Gzip) == grpc.StatusCode.RESOURCE_EXHAUSTED
+    assert put(VALUE, grpc.Compression.Deflate) == grpc.StatusCode.UNIMPLEMENTED
 
 
 def assert_large_requests_are_served(node, client):
@@ -222,18 +237,19 @@ def assert_large_requests_are_served(node, client):
     assert request(node.fhir_port, "GET", "/fhir/Patient/p")[0] == 200
 
 
-def check_memory(checks, node, client):
-    @contextlib.contextmanager
-    def holding(name):
-        with checks.check(f"{name} hurt only their clients"):
-            assert request(node.fhir_port, "PUT", "/fhir/Patient/p", patient(1_000_000))[0] in (200, 201)
-            with contextlib.ExitStack() as stack:
-                yield stack
-                assert_large_requests_are_served(node, client)
-            processes.wait_until(
-                "an empty budget", lambda: metric(node, "spine_request_memory_bytes") == 0, SECONDS)
+@contextlib.contextmanager
+def holding(node, client, name):
+    with check(f"{name} hurt only their clients"):
+        assert request(node.fhir_port, "PUT", "/fhir/Patient/p", patient(1_000_000))[0] in (200, 201)
+        with contextlib.ExitStack() as stack:
+            yield stack
+            assert_large_requests_are_served(node, client)
+        processes.wait_until(
+            "an empty budget", lambda: metric(node, "spine_request_memory_bytes") == 0, SECONDS)
 
-    with holding("400 Puts without END_STREAM on four connections") as stack:
+
+def test_unfinished_puts_are_bounded(node, client):
+    with holding(node, client, "400 Puts without END_STREAM on four connections") as stack:
         before = resident_bytes(node)
         for _ in range(4):
             raw = stack.enter_context(contextlib.closing(RawHTTP2(node.client_port)))
@@ -242,7 +258,10 @@ def check_memory(checks, node, client):
         grown = resident_bytes(node) - before
         assert grown < 4 * BUDGET, f"the process grew by {grown // MIB} MiB"
 
-    with holding("half-closed watches with large headers") as stack:
+
+@pytest.mark.full
+def test_half_closed_watches_are_bounded(node, client):
+    with holding(node, client, "half-closed watches with large headers") as stack:
         for _ in range(2):
             raw = stack.enter_context(contextlib.closing(RawHTTP2(node.client_port)))
             for _ in range(700):
@@ -251,9 +270,12 @@ def check_memory(checks, node, client):
             raw.synchronize()
             time.sleep(0.2)
 
+
+@pytest.mark.full
+def test_half_sent_bodies_are_bounded(node, client):
     for name, port, path, size, status in (("JSON", node.client_port, "/v3/kv/put", 4, 429),
                                            ("FHIR", node.fhir_port, "/fhir/Patient", 15, 503)):
-        with holding(f"half-sent {name} bodies") as stack:
+        with holding(node, client, f"half-sent {name} bodies") as stack:
             held = [stack.enter_context(connect(port)) for _ in range(90 // size)]
             for connection in held:
                 with contextlib.suppress(ConnectionError):
@@ -261,7 +283,10 @@ def check_memory(checks, node, client):
             refused = select.select(held, [], [], SECONDS)[0]
             assert refused and read_status(refused[0]) == status
 
-    with holding("unread FHIR responses") as stack:
+
+@pytest.mark.full
+def test_unread_responses_are_bounded(node, client):
+    with holding(node, client, "unread FHIR responses") as stack:
         big = patient(7 * MIB).replace('"p"', '"big"')
         assert request(node.fhir_port, "PUT", "/fhir/Patient/big", big)[0] == 201
         for _ in range(11):
@@ -273,40 +298,43 @@ def check_memory(checks, node, client):
             assert read_status(connection) in (200, 503)
 
 
-def check_range_beyond_budget(checks, client):
-    with checks.check("a range larger than the budget is refused as too large, not as worth a retry"):
-        for number in range(BUDGET // len(VALUE) + 2):
-            client.put(b"range/%d" % number, VALUE, SECONDS)
+@pytest.mark.full
+def test_range_beyond_the_budget_is_refused(client):
+    """A range larger than the budget is refused as too large, not as worth a retry."""
+    for number in range(BUDGET // len(VALUE) + 2):
+        client.put(b"range/%d" % number, VALUE, SECONDS)
+    try:
+        client.get(b"range/", SECONDS, range_end=b"range0")
+    except grpc.RpcError as error:
+        assert f"the answer takes more than {BUDGET} bytes" in error.details(), error
+    else:
+        raise AssertionError("the range was served")
+
+
+def test_listeners_pause_without_descriptors(node):
+    """Listeners pause while the process has no descriptors, then serve again."""
+    limits = resource.prlimit(node.pid, resource.RLIMIT_NOFILE)
+    with contextlib.ExitStack() as stack:
+        resource.prlimit(node.pid, resource.RLIMIT_NOFILE, (3, limits[1]))
         try:
-            client.get(b"range/", SECONDS, range_end=b"range0")
-        except grpc.RpcError as error:
-            assert f"the answer takes more than {BUDGET} bytes" in error.details(), error
-        else:
-            raise AssertionError("the range was served")
+            waiting = [stack.enter_context(connect(port))
+                       for port in (node.client_port, node.fhir_port, node.peer_port)]
+            before = processes.cpu_seconds(node.pid)
+            time.sleep(1)
+            used = processes.cpu_seconds(node.pid) - before
+        finally:
+            resource.prlimit(node.pid, resource.RLIMIT_NOFILE, limits)
+        timing("CPU in one second without free descriptors, s", used, "<", 0.3)
+        assert "failed to accept" in node.log_tail(50)
+        for connection, path in zip(waiting, ("/version", "/fhir/metadata")):
+            connection.sendall(f"GET {path} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
+            assert read_status(connection) == 200
 
 
-def check_accept_failure(checks, node):
-    with checks.check("listeners pause while the process has no descriptors, then serve again"):
-        limits = resource.prlimit(node.pid, resource.RLIMIT_NOFILE)
-        with contextlib.ExitStack() as stack:
-            resource.prlimit(node.pid, resource.RLIMIT_NOFILE, (3, limits[1]))
-            try:
-                waiting = [stack.enter_context(connect(port))
-                           for port in (node.client_port, node.fhir_port, node.peer_port)]
-                before = processes.cpu_seconds(node.pid)
-                time.sleep(1)
-                used = processes.cpu_seconds(node.pid) - before
-            finally:
-                resource.prlimit(node.pid, resource.RLIMIT_NOFILE, limits)
-            timing("CPU in one second without free descriptors, s", used, "<", 0.3)
-            assert "failed to accept" in node.log_tail(50)
-            for connection, path in zip(waiting, ("/version", "/fhir/metadata")):
-                connection.sendall(f"GET {path} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
-                assert read_status(connection) == 200
-
-
-def check_descriptors(checks, folder, server, secure):
-    cluster = LocalCluster(folder, server, nodes=2, secure=secure, flags=[f"--log-bytes-kept={8 * MIB}"],
+@pytest.mark.full
+@pytest.mark.parametrize("secure", [False, True], ids=["clear", "tls"])
+def test_silent_connections_keep_nobody_out(clusters, secure):
+    cluster = clusters.new(nodes=2, secure=secure, flags=[f"--log-bytes-kept={8 * MIB}"],
                            wrap=lambda node: ["prlimit", "--nofile=64:256"])
     first, second = cluster.nodes
     kind = "TLS" if secure else "clear text"
@@ -317,7 +345,7 @@ def check_descriptors(checks, folder, server, secure):
         def flood(port):
             silent.extend(stack.enter_context(connect(port)) for _ in range(250))
 
-        with checks.check(f"{kind}, 256 descriptors: silent connections keep out no peer, client or write"):
+        with check(f"{kind}, 256 descriptors: silent connections keep out no peer, client or write"):
             processes.wait_until("the peer port", lambda: accepts(first.peer_port), SECONDS)
             flood(first.peer_port)
             # Two members need each other for a quorum.
@@ -334,7 +362,7 @@ def check_descriptors(checks, folder, server, secure):
                 assert metric(first, 'spine_connections_closed_total{listener="peer",reason="replaced"') > 400
             assert first.running(), first.log_tail()
         if secure:
-            with checks.check("the handshake timeout closes silent connections on every port"):
+            with check("the handshake timeout closes silent connections on every port"):
                 processes.wait_until("closing", lambda: all(is_closed(c) for c in silent), 40, 0.5)
                 assert len(silent) == 1000
                 cluster.wait_serving()
@@ -347,36 +375,3 @@ def accepts(port):
     except OSError:
         return False
     return True
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    checks = Checks("resource limits")
-    server = options.bin / "spined"
-    with processes.scratch() as folder:
-        cluster = LocalCluster(Path(folder) / "one", server, nodes=1)
-        node = cluster.nodes[0]
-        cluster.flags = [f"--request-memory-bytes={BUDGET}",
-                         f"--listen-metrics-urls=http://{HOST}:{node.fhir_port + 1}"]
-        cluster.start()
-        cluster.wait_serving()
-        check_accept_failure(checks, node)
-        check_expect(checks, node)
-        check_forwarded_headers(checks, node)
-        with contextlib.closing(etcd.Client(node.endpoint)) as client:
-            check_gzip(checks, client)
-            check_memory(checks, node, client)
-            check_range_beyond_budget(checks, client)
-        cluster.stop()
-        for secure in (False, True):
-            check_descriptors(checks, Path(folder) / f"two-{secure}", server, secure)
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()

@@ -4,37 +4,40 @@ import socket
 import stat
 import subprocess
 
-from Clients.daemon_support import HOST, addresses, as_flags, curl, free_base_port, main, run, serving
-from Clients.flags_test import refusal
+import pytest
+from Clients.daemon_support import addresses, as_flags, curl, refusal, run, serving
+from Harness.checks import check
+from lib.cluster import HOST, free_base_port
 
 PATIENT = ["--json", '{"resourceType": "Patient", "name": [{"family": "Socket"}]}']
 HOSTS_FILES = {"only IPv4": "127.0.0.1 localhost\n", "IPv6 first": "::1 localhost\n127.0.0.1 localhost\n"}
 
 
-def check_defaults(checks, binaries, folder):
+@pytest.mark.parametrize(("name", "text", "step", "hosts"), [
+    *(pytest.param(f"localhost has {name}", text, "true", ["127.0.0.1", "[::1]"], id=name) for name, text in HOSTS_FILES.items()),
+    pytest.param("IPv6 is off", HOSTS_FILES["IPv6 first"], "echo 1 >/proc/sys/net/ipv6/conf/lo/disable_ipv6", ["127.0.0.1"],
+                 id="no IPv6"),
+])
+def test_defaults_are_loopback_only(binaries, folder, name, text, step, hosts):
     """In a network namespace, because the ports are fixed, and with an /etc/hosts of its own."""
     if subprocess.run(["unshare", "--net", "--mount", "true"], capture_output=True, check=False).returncode:
-        checks.skip("spined without flags", "needs permission to create namespaces", count=3)
-        return
-    no_ipv6 = "echo 1 >/proc/sys/net/ipv6/conf/lo/disable_ipv6"
-    cases = [(f"localhost has {name}", text, "true", ["127.0.0.1", "[::1]"]) for name, text in HOSTS_FILES.items()]
-    for name, text, step, hosts in [*cases, ("IPv6 is off", HOSTS_FILES["IPv6 first"], no_ipv6, ["127.0.0.1"])]:
-        (folder / "hosts").write_text(text)
-        script = f'ip link set lo up && {step} && cd "$1" && mount --bind hosts /etc/hosts && exec "$2"'
-        command = ["unshare", "--net", "--mount", "sh", "-c", script, "sh", folder, binaries / "spined"]
-        with (checks.check(f"without flags it serves records and FHIR on loopback only, when {name}"),
-              serving(command, folder / "log") as server):
-            inside = ["nsenter", "--net", "--mount", "--target", server.pid]
-            bound = {line.split()[3] for line in run(*inside, "ss", "-Hltn").splitlines()}
-            assert bound == {f"{host}:{port}" for host in hosts for port in (2379, 2380, 8080)}, bound
-            run(*inside, binaries / "spinectl", "put", "k", name)
-            for host in [*hosts, "localhost"]:
-                assert name in run(*inside, "etcdctl", f"--endpoints={host}:2379", "get", "k")
-                created = run(*inside, "curl", "-sSf", "--noproxy", "*", f"http://{host}:8080/fhir/Patient", *PATIENT)
-                assert "Socket" in created, created
+        pytest.skip("needs permission to create namespaces: run it as root")
+    (folder / "hosts").write_text(text)
+    script = f'ip link set lo up && {step} && cd "$1" && mount --bind hosts /etc/hosts && exec "$2"'
+    command = ["unshare", "--net", "--mount", "sh", "-c", script, "sh", folder, binaries / "spined"]
+    with (check(f"without flags it serves records and FHIR on loopback only, when {name}"),
+          serving(command, folder / "log") as server):
+        inside = ["nsenter", "--net", "--mount", "--target", server.pid]
+        bound = {line.split()[3] for line in run(*inside, "ss", "-Hltn").splitlines()}
+        assert bound == {f"{host}:{port}" for host in hosts for port in (2379, 2380, 8080)}, bound
+        run(*inside, binaries / "spinectl", "put", "k", name)
+        for host in [*hosts, "localhost"]:
+            assert name in run(*inside, "etcdctl", f"--endpoints={host}:2379", "get", "k")
+            created = run(*inside, "curl", "-sSf", "--noproxy", "*", f"http://{host}:8080/fhir/Patient", *PATIENT)
+            assert "Socket" in created, created
 
 
-def check_several(checks, binaries, folder):
+def test_each_listener_takes_several_urls(binaries, folder):
     base = free_base_port(4)
     client, peer, metrics, fhir = ([f"http://{HOST}:{base + 10 * i + k}" for k in range(2)] for i in range(4))
     other = addresses()
@@ -43,7 +46,7 @@ def check_several(checks, binaries, folder):
     first = [binaries / "spined", "--name=a", f"--data-dir={folder / 'a'}", f"--config-file={folder / 'a.yaml'}",
              members, f"--listen-metrics-urls={','.join(metrics)}", f"--listen-fhir-urls={','.join(fhir)}"]
     second = [binaries / "spined", "--name=b", f"--data-dir={folder / 'b'}", members, *as_flags(other)]
-    with (checks.check("each listener takes several URLs, as a list or separated by commas"),
+    with (check("each listener takes several URLs, as a list or separated by commas"),
           serving(first, folder / "a.log"), serving(second, folder / "b.log")):
         run(binaries / "spinectl", "put", "--timeout=60", "--endpoints", other["listen-client-urls"], "k", "shared")
         for i in range(2):
@@ -55,7 +58,7 @@ def check_several(checks, binaries, folder):
         assert len(series) == len(set(series)), sorted(name for name in series if series.count(name) > 1)
 
 
-def check_sockets(checks, binaries, folder):
+def test_unix_sockets(binaries, folder):
     client, metrics, fhir = paths = [folder / f"{name}.sock" for name in ("client", "metrics", "fhir")]
     settings = {**addresses(), "data-dir": folder / "data", "listen-metrics-urls": f"unix://{metrics}",
                 "listen-client-urls": f"unix://{client},unix://localhost:2379", "listen-fhir-urls": f"unix://{fhir}"}
@@ -65,7 +68,7 @@ def check_sockets(checks, binaries, folder):
         flags = {**addresses(), "data-dir": folder / "refused", "listen-client-urls": url}
         return refusal(binaries, *as_flags(flags))
 
-    with (checks.check("spinectl, etcdctl and curl use Unix sockets that only the owner and group may open"),
+    with (check("spinectl, etcdctl and curl use Unix sockets that only the owner and group may open"),
           serving(command, folder / "log") as server):
         run(binaries / "spinectl", "put", "--endpoints", f"unix://{client}", "k", "local")
         assert f"unix://{client}" in run(binaries / "spinectl", "status", "--endpoints", f"unix://{client}")
@@ -79,13 +82,13 @@ def check_sockets(checks, binaries, folder):
         assert "local" in run(binaries / "spinectl", "get", "--endpoints", f"unix://{client}", "k")
         server.kill()
         server.wait()
-    with checks.check("the sockets of a killed process are replaced, and a clean stop removes them"):
+    with check("the sockets of a killed process are replaced, and a clean stop removes them"):
         assert all(path.is_socket() for path in paths)
         with serving(command, folder / "log"):
             assert "local" in run(binaries / "spinectl", "get", "--endpoints", f"unix://{client}", "k")
             assert "Socket" in curl("--unix-socket", fhir, "http://localhost/fhir/Patient")
         assert not any(path.exists() for path in paths)
-    with checks.check("a bad socket path is refused before anything is written or removed"):
+    with check("a bad socket path is refused before anything is written or removed"):
         (folder / "notes").write_text("kept")
         for url, reason in ((f"unix://{folder}/notes", "is not a socket"), (f"unix://{folder}/no/s", "No such file"),
                             (f"unix://{folder}/{'s' * 108}", "1 to 107 bytes"), ("unix://", "1 to 107 bytes"),
@@ -97,14 +100,14 @@ def check_sockets(checks, binaries, folder):
         assert (folder / "notes").read_text() == "kept" and not (folder / "refused").exists()
 
 
-def check_secure_sockets(checks, binaries, folder):
+def test_unix_sockets_with_tls(binaries, folder):
     tls, secure, clear, fhir = (folder / name for name in ("tls", "secure.sock", "clear.sock", "fhir.sock"))
     run(binaries / "spinectl", "cert", "create", "--dir", tls, "--member", f"n1=https://{HOST}:1", "--client", "root")
     settings = {**addresses(), "data-dir": folder / "data", "cert-file": tls / "n1.pem", "key-file": tls / "n1-key.pem",
                 "trusted-ca-file": tls / "ca.pem", "listen-fhir-urls": f"unixs://{fhir}",
                 "listen-client-urls": f"unixs://{secure},unixs://localhost:2379,unix://{clear}"}
     keys = ["--cacert", tls / "ca.pem", "--cert", tls / "root.pem", "--key", tls / "root-key.pem"]
-    with (checks.check("unixs:// is TLS, and unix:// may be served beside it"),
+    with (check("unixs:// is TLS, and unix:// may be served beside it"),
           serving(["env", "--chdir", folder, binaries / "spined", *as_flags(settings)], folder / "log")):
         run(binaries / "spinectl", "put", "--endpoints", f"unixs://{secure}", *keys, "k", "sealed")
         assert "sealed" in run("etcdctl", "--endpoints=unixs://localhost:2379", *keys, "get", "k", cwd=folder)
@@ -113,7 +116,3 @@ def check_secure_sockets(checks, binaries, folder):
         for path in (secure, fhir):
             words = ["--unix-socket", path, "http://localhost/version"]
             assert run("sh", "-c", 'curl -s --noproxy "*" "$@" || echo refused', "curl", *words) == "refused\n"
-
-
-if __name__ == "__main__":
-    main("listeners", check_defaults, check_several, check_sockets, check_secure_sockets)

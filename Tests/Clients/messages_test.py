@@ -1,23 +1,20 @@
 """What operators read: error messages without Swift types, `spinectl status` and `member add`."""
 
-import argparse
 import contextlib
 import json
 import re
 import shlex
 import socket
 import subprocess
-import sys
-import urllib.error
-import urllib.request
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
-from lib import etcd, processes
+import pytest
+from Clients.support import needs
+from Harness.calls import PATIENCE, http
+from Harness.checks import check
+from Harness.membership import members, wait_started
+from lib import processes
 from lib.certificates import Authority
-from lib.checks import Checks
-from lib.cluster import HOST, LocalCluster, free_base_port
-from lib.growing import PATIENCE, GrowingCluster
+from lib.cluster import HOST, free_base_port
 
 # camelCase names, calls with labels, and the libraries' prefixes.
 SWIFT = re.compile(r"\b[A-Za-z][a-z]+[A-Z][a-z]+|\w\(\w+:|NIO|BoringSSL|OPENSSL|errno")
@@ -34,31 +31,39 @@ def assert_plain(text, cause):
     assert re.search(cause, text) and not SWIFT.search(text), text
 
 
-def fails(checks, title, cause, *words):
-    with checks.check(title):
+def fails(title, cause, *words):
+    with check(title):
         result = run(*words)
         assert result.returncode == 1, result
         assert_plain(result.stderr + result.stdout, cause)
 
 
-def check_connections(checks, spinectl):
-    with socket.socket() as unused, contextlib.ExitStack() as stack:
+def test_connection_errors_are_plain(spinectl):
+    with socket.socket() as unused:
         unused.bind((HOST, 0))
         port = unused.getsockname()[1]
         for words in (["get", "k"], ["put", "k", "v"], ["status"], ["status", "-o", "json"], ["member", "list"]):
-            fails(checks, f"{' '.join(words)}: a closed port", "Connection refused",
-                  spinectl, *words, "--endpoints", f"localhost:{port}")
-        fails(checks, "an unknown host", f"cannot resolve {UNKNOWN_HOST}",
-              spinectl, "get", "k", "--endpoints", f"{UNKNOWN_HOST}:{port}")
+            fails(f"{' '.join(words)}: a closed port", "Connection refused",
+                  spinectl.program, *words, "--endpoints", f"localhost:{port}")
+        fails("an unknown host", f"cannot resolve {UNKNOWN_HOST}",
+              spinectl.program, "get", "k", "--endpoints", f"{UNKNOWN_HOST}:{port}")
+
+
+@pytest.mark.full
+def test_connection_timeout_is_plain(spinectl):
+    with socket.socket() as unused, contextlib.ExitStack() as stack:
+        unused.bind((HOST, 0))
+        port = unused.getsockname()[1]
         # With its accept queue full, the listener drops further connection attempts.
         unused.listen(0)
         stack.enter_context(socket.create_connection((HOST, port), 5))
-        fails(checks, "a connection that times out", "timed out",
-              spinectl, "get", "k", "--endpoints", f"{HOST}:{port}", "--timeout", 60)
+        fails("a connection that times out", "timed out",
+              spinectl.program, "get", "k", "--endpoints", f"{HOST}:{port}", "--timeout", 60)
 
 
-def check_tls(checks, binaries, folder):
-    cluster = LocalCluster(folder, binaries / "spined", nodes=1, secure=True)
+def test_tls_errors_are_plain(binaries, clusters, folder):
+    """The server's log of failed handshakes."""
+    cluster = clusters.new(nodes=1, secure=True)
     cluster.start()
     node, files = cluster.nodes[0], cluster.certificates
     other = Authority(folder / "other", "other")
@@ -75,105 +80,84 @@ def check_tls(checks, binaries, folder):
              [*trusting, "--cert", files / "client.pem", "--key", folder / "junk"]),
             ("the key of another certificate", "is not the key",
              [*trusting, "--cert", files / "client.pem", "--key", files / "n1-key.pem"])]:
-        fails(checks, title, cause, *words)
-    with checks.check("the server's log of failed handshakes"):
-        for port, line in ((node.client_port, "rejected connection"), (node.peer_port, "refused by TLS")):
-            with socket.create_connection((HOST, port), 5) as plain:
-                plain.sendall(b"GET / HTTP/1.1\r\n\r\n")
-                processes.wait_until(line, lambda line=line: any(
-                    line in logged and "http request" in logged.lower().replace("_", " ")
-                    for logged in node.log_tail(200).splitlines()), PATIENCE)
-            for logged in node.log_tail(200).splitlines():
-                if line in logged:
-                    assert_plain(logged.replace("[NodeRuntime]", ""), line)
+        fails(title, cause, *words)
+    for port, line in ((node.client_port, "rejected connection"), (node.peer_port, "refused by TLS")):
+        with socket.create_connection((HOST, port), 5) as plain:
+            plain.sendall(b"GET / HTTP/1.1\r\n\r\n")
+            processes.wait_until(line, lambda line=line: any(
+                line in logged and "http request" in logged.lower().replace("_", " ")
+                for logged in node.log_tail(200).splitlines()), PATIENCE)
+        for logged in node.log_tail(200).splitlines():
+            if line in logged:
+                assert_plain(logged.replace("[NodeRuntime]", ""), line)
     cluster.kill()
     Authority(files).issue("n1", names="subjectAltName=DNS:elsewhere.invalid")
     cluster.start()
     processes.wait_until("the restart", lambda: node.log_tail(500).count("] serving") == 2, PATIENCE)
-    fails(checks, "a certificate for another host", "does not name this host", *trusting)
+    fails("a certificate for another host", "does not name this host", *trusting)
     cluster.kill()
 
 
-def check_start(checks, spined, folder):
+def test_start_errors_are_plain(binaries, folder):
     port = free_base_port(1)
-    start = [spined, "--data-dir", folder / "unused", "--listen-fhir-urls", "",
+    start = [binaries / "spined", "--data-dir", folder / "unused", "--listen-fhir-urls", "",
              "--listen-peer-urls", f"http://{HOST}:{port + 1}", "--listen-client-urls"]
-    fails(checks, "spined: an unknown host", "cannot resolve", *start, f"http://{UNKNOWN_HOST}:{port}")
+    fails("spined: an unknown host", "cannot resolve", *start, f"http://{UNKNOWN_HOST}:{port}")
     with socket.create_server((HOST, port)):
-        fails(checks, "spined: a port in use", "already in use", *start, f"http://{HOST}:{port}")
+        fails("spined: a port in use", "already in use", *start, f"http://{HOST}:{port}")
 
 
-def check_gateway(checks, node):
-    with checks.check("the JSON gateway's description of a bad request"):
-        request = urllib.request.Request(f"{node.client}/v3/kv/range", b'{"limit": "many"}')
-        try:
-            urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=PATIENCE)
-        except urllib.error.HTTPError as error:
-            assert_plain(json.load(error)["message"], "malformed number")
-        else:
-            raise AssertionError("accepted")
+def test_gateway_error_is_plain(cluster):
+    """The JSON gateway's description of a bad request."""
+    node = cluster.nodes[0]
+    status, text = http("POST", f"{node.client}/v3/kv/range", {"limit": "many"})
+    assert status >= 400, text
+    assert_plain(json.loads(text)["message"], "malformed number")
 
 
-def check_member_add(checks, spinectl, cluster):
+@pytest.mark.full
+def test_member_add_prints_the_zone(spinectl, cluster):
+    needs("etcdctl")
+    wait_started(cluster)
+
     def add(*options):
         node = cluster.new_node()
         result = processes.wait_until("member add", lambda: (
-            answer if (answer := run(spinectl, "member", "add", node.name, "--peer-urls", node.peer, "--learner",
+            answer if (answer := spinectl.run("member", "add", node.name, "--peer-urls", node.peer, "--learner",
                                      "--endpoints", cluster.endpoints[0], *options)).returncode != 1 else None),
             PATIENCE, pause=0.5)
         assert result.returncode == 0, result
-        cluster.ctl("member", "remove", cluster.members(at=cluster.nodes[:1])[node.peer][0])
+        cluster.etcdctl("member", "remove", members(cluster, at=cluster.nodes[:1])[node.peer][0])
         return result.stdout
 
-    with checks.check("member add prints the given zone, quoted for a shell"):
+    with check("member add prints the given zone, quoted for a shell"):
         assert "\n  --zone z1\n" in add("--zone", "z1")
         answer = json.loads(add("--zone", "St Mary's", "-o", "json"))
         assert shlex.split(answer["options"][-1]) == ["--zone", "St Mary's"], answer
         assert "missingOptions" not in answer, answer
-    with checks.check("member add without a zone says that one is needed"):
+    with check("member add without a zone says that one is needed"):
         printed = add()
         assert "--zone <ZONE>" in printed and "z1, z2, z3" in printed, printed
         answer = json.loads(add("-o", "json"))
         assert answer["missingOptions"] == ["--zone"] and "ZONE" not in "".join(answer["options"]), answer
 
 
-def check_status(checks, spinectl, cluster):
-    def status(node):
-        return run(spinectl, "status", "-o", "json", "--timeout", 3, "--endpoints", node.endpoint)
+@pytest.mark.full
+def test_status_reports_a_lost_quorum(spinectl, clusters):
+    cluster = clusters.serving()
 
-    leader = processes.wait_until("a leader", lambda: etcd.leader_of(cluster.nodes), PATIENCE)
+    def status(node):
+        return spinectl.run("status", "-o", "json", "--timeout", 3, "--endpoints", node.endpoint)
+
+    leader = cluster.leader()
     first, second = (node for node in cluster.nodes if node is not leader)
-    with checks.check("status exits with 0 while a majority runs"):
+    with check("status exits with 0 while a majority runs"):
         cluster.kill([first])
         processes.wait_until("exit code 0", lambda: status(leader).returncode == 0, PATIENCE)
-    with checks.check("status exits with 1 as soon as the quorum is lost, and keeps its JSON"):
+    with check("status exits with 1 as soon as the quorum is lost, and keeps its JSON"):
         cluster.kill([second])
         for _ in ("still leading", "stepped down"):
             result = status(leader)
             assert result.returncode == 1 and "quorum" in result.stderr, result
             (row,) = json.loads(result.stdout)
             assert row["endpoint"] == leader.endpoint and "error" not in row, row
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    binaries = parser.parse_args().bin
-    processes.exit_on_signals()
-    checks = Checks("messages")
-    with processes.scratch() as scratch:
-        folder, spinectl = Path(scratch), binaries / "spinectl"
-        cluster = GrowingCluster(folder / "cluster", binaries / "spined", free_base_port(7))
-        cluster.start()
-        check_connections(checks, spinectl)
-        check_start(checks, binaries / "spined", folder)
-        check_tls(checks, binaries, folder / "tls")
-        cluster.wait_started()
-        check_gateway(checks, cluster.nodes[0])
-        check_member_add(checks, spinectl, cluster)
-        check_status(checks, spinectl, cluster)
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()

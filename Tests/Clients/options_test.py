@@ -1,17 +1,12 @@
 """Walks spinectl's whole command tree: shared options before the verb, --keyspace, and FHIR verbs without a server."""
 
-import argparse
 import json
 import os
 import socket
-import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
-from lib import processes
-from lib.checks import Checks
+import pytest
+from Harness.checks import check, sized
 
 # The verbs, or families of verbs, that act on the keyspace which --keyspace names.
 USE_KEYSPACE = ("put", "get", "del", "txn", "watch", "lease", "query", "history", "status", "retention", "hold", "mirror",
@@ -40,8 +35,39 @@ def leaves(command, path=()):
             yield words, options, ARGUMENTS.get(" ".join(words), required)
 
 
-def check_tree(checks, spinectl, port):
-    verbs = list(leaves(json.loads(spinectl("--experimental-dump-help").stdout)["command"]))
+@pytest.fixture(autouse=True)
+def home(folder, monkeypatch):
+    """An empty home and working directory, and none of the caller's settings."""
+    for name in [name for name in os.environ if name.startswith(("SPINE_", "XDG_")) and name != "SPINE_TEST_LARGE"]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("HOME", str(folder))
+    monkeypatch.chdir(folder)
+    (folder / "password").write_text("a long enough password")
+    (folder / "password").chmod(0o600)
+
+
+@pytest.fixture
+def port():
+    """A port that is bound and not listening refuses connections, and no other process can take it."""
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        yield closed.getsockname()[1]
+
+
+@pytest.fixture
+def verbs(spinectl):
+    return list(leaves(json.loads(spinectl.ok("--experimental-dump-help").stdout)["command"]))
+
+
+def failures(test, chosen):
+    """The short form tries a fixed sample of the verbs."""
+    assert len(chosen) > 40, len(chosen)
+    with ThreadPoolExecutor(2) as pool:
+        return [failure for found in pool.map(test, chosen[::sized(8, 1)]) for failure in found]
+
+
+def test_shared_options_may_precede_any_word(spinectl, verbs, port):
+    """Shared options may stand before every word of every verb."""
     # The invalid timeout stops every verb before it does anything.
     values = {"timeout": "0", "endpoints": f"127.0.0.1:{port}", "url": f"http://127.0.0.1:{port}/fhir", "keyspace": "k",
               "context": "c", "cacert": "f", "cert": "f", "key": "f", "credentials": "f", "token-file": "f", "base": "fhir"}
@@ -49,68 +75,51 @@ def check_tree(checks, spinectl, port):
     def misread(verb):
         words, options, required = verb
         shared = [word for name, value in values.items() if name in options for word in (f"--{name}", value)]
-        wanted = spinectl(*words, *shared, *required)
-        found = [spinectl(*words[:at], *shared, *words[at:], *required) for at in range(len(words))]
+        wanted = spinectl.run(*words, *shared, *required)
+        found = [spinectl.run(*words[:at], *shared, *words[at:], *required) for at in range(len(words))]
         return [(words, one.stderr) for one in found if (one.returncode, one.stderr) != (64, wanted.stderr) or "Unknown option" in one.stderr]
 
+    wrong = failures(misread, [verb for verb in verbs if "timeout" in verb[1]])
+    assert not wrong, wrong
+
+
+def test_shared_options_may_precede_an_alias(spinectl):
+    """So they may before an alias and a default verb, and a misspelt verb is named."""
+    for words in (["zone", "show"], ["zones"], ["approval", "enroll", "a", "b"]):
+        assert "Unknown option" not in spinectl.run("--timeout=0", *words).stderr, words
+    assert "lisst" in spinectl.run("--timeout=0", "shard", "lisst").stderr
+
+
+def test_unused_keyspace_is_refused(spinectl, verbs, port):
+    """A verb that has no use for --keyspace says so."""
     def ignored(verb):
         words, _, required = verb
-        said = spinectl(*words, *required, "--keyspace", "k", "--endpoints", values["endpoints"], "--timeout", 1).stderr
+        said = spinectl.run(*words, *required, "--keyspace", "k", "--endpoints", f"127.0.0.1:{port}", "--timeout", 1).stderr
         return [] if "--keyspace" in said.partition("Usage:")[0] else [(words, said)]
 
-    def failures(test, chosen):
-        assert len(chosen) > 40, len(chosen)
-        with ThreadPoolExecutor(2) as pool:
-            return [failure for found in pool.map(test, chosen) for failure in found]
-
-    with checks.check("shared options may stand before every word of every verb"):
-        wrong = failures(misread, [verb for verb in verbs if "timeout" in verb[1]])
-        assert not wrong, wrong
-    with checks.check("so they may before an alias and a default verb, and a misspelt verb is named"):
-        for words in (["zone", "show"], ["zones"], ["approval", "enroll", "a", "b"]):
-            assert "Unknown option" not in spinectl("--timeout=0", *words).stderr, words
-        assert "lisst" in spinectl("--timeout=0", "shard", "lisst").stderr
-    with checks.check("a verb that has no use for --keyspace says so"):
-        wrong = failures(ignored, [verb for verb in verbs if "keyspace" in verb[1]
-                                   and not {verb[0][0], " ".join(verb[0])} & {*USE_KEYSPACE, *RECOVERY, *NEED_KEYS}])
-        assert not wrong, wrong
+    wrong = failures(ignored, [verb for verb in verbs if "keyspace" in verb[1]
+                               and not {verb[0][0], " ".join(verb[0])} & {*USE_KEYSPACE, *RECOVERY, *NEED_KEYS}])
+    assert not wrong, wrong
 
 
-def check_no_server(checks, spinectl, port, folder):
+@pytest.mark.parametrize("words", [
+    ["fhir", "export", "out"],
+    *(pytest.param(words, marks=pytest.mark.full) for words in (
+        ["fhir", "import", "p.json"], ["fhir", "package", "install", "package"], ["pds", "block", "list"])),
+], ids=" ".join)
+def test_fhir_verb_gives_up_without_a_server(spinectl, port, folder, words):
     url = f"http://127.0.0.1:{port}/fhir"
     (folder / "package").mkdir()
     (folder / "package" / "package.json").write_text('{"name": "p", "version": "1"}')
     (folder / "package" / "v.json").write_text('{"resourceType": "ValueSet", "url": "urn:v", "status": "active"}')
     (folder / "p.json").write_text('{"resourceType": "Patient", "id": "p"}')
-    for words in (["fhir", "export", "out"], ["fhir", "import", "p.json"], ["fhir", "package", "install", "package"], ["pds", "block", "list"]):
-        with checks.check(f"{' '.join(words)} says at once that no server listens, and soon gives up"):
-            got = spinectl(*words, "--url", url)
-            assert got.returncode == 1 and "retrying for up to 3 s" in got.stderr and f"no server is available; http://127.0.0.1:{port}/" in got.stderr, got
-    with checks.check("--timeout makes it wait for a server that is starting"):
-        assert "retrying for up to 4 s" in spinectl("fhir", "export", "out", "--url", url, "--timeout", 4).stderr
+    with check(f"{' '.join(words)} says at once that no server listens, and soon gives up"):
+        got = spinectl.run(*words, "--url", url)
+        assert got.returncode == 1 and "retrying for up to 3 s" in got.stderr and f"no server is available; http://127.0.0.1:{port}/" in got.stderr, got
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    program = parser.parse_args().bin.resolve() / "spinectl"
-    processes.exit_on_signals()
-    checks = Checks("options")
-    # A port that is bound and not listening refuses connections, and no other process can take it.
-    with processes.scratch() as folder, socket.socket() as closed:
-        closed.bind(("127.0.0.1", 0))
-        environment = {name: value for name, value in os.environ.items() if not name.startswith(("SPINE_", "XDG_"))} | {"HOME": str(folder)}
-
-        def spinectl(*words):
-            return subprocess.run([program, *map(str, words)], cwd=folder, env=environment, stdin=subprocess.DEVNULL,
-                                  capture_output=True, text=True, timeout=180, check=False)
-
-        (Path(folder) / "password").write_text("a long enough password")
-        (Path(folder) / "password").chmod(0o600)
-        check_tree(checks, spinectl, closed.getsockname()[1])
-        check_no_server(checks, spinectl, closed.getsockname()[1], Path(folder))
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()
+@pytest.mark.full
+def test_timeout_extends_the_wait_for_a_server(spinectl, port):
+    """--timeout makes it wait for a server that is starting."""
+    url = f"http://127.0.0.1:{port}/fhir"
+    assert "retrying for up to 4 s" in spinectl.run("fhir", "export", "out", "--url", url, "--timeout", 4).stderr

@@ -1,22 +1,15 @@
 """docs/examples/prescriptions: its unit tests, its command line on three nodes, and releases that race a leader's death."""
 
-import argparse
 import codecs
 import re
 import shlex
 import signal
-import sys
-from pathlib import Path
 
+import pytest
 from Clients.example_support import PACKAGE, can_hide_rocksdb, run, staged, swift, without_rocksdb
-
-ROOT = Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "Cluster"))
+from Harness import ROOT
+from Harness.checks import check
 from lib import etcd, processes
-from lib.backups import endpoints
-from lib.checks import Checks
-from lib.cluster import LocalCluster
-from lib.spinectl import Spinectl
 
 EXAMPLE = ROOT / "docs/examples/prescriptions"
 PUBLISHED = ROOT.parent / "shared/nhs/eps"
@@ -64,7 +57,33 @@ class Service:
         return self.edited(EXAMPLE / f"Messages/{name}.json", {SAMPLE_ID: prescription} | (edits or {}))
 
 
-def check_readme(service):
+@pytest.fixture(scope="module")
+def hidden(module_folder):
+    """The command prefix that hides RocksDB, where that is permitted. The example is staged and built meanwhile."""
+    with staged(EXAMPLE):
+        prefix = without_rocksdb(module_folder / "whiteouts") if can_hide_rocksdb() else []
+        # Outside the check, whose time limit is too short for a build beside other tests.
+        build = swift(prefix, "build", "--build-tests")
+        with check("the package and its tests build"):
+            assert build.returncode == 0, (build.stdout + build.stderr)[-3000:]
+        yield prefix
+
+
+@pytest.fixture
+def service(hidden, clusters, folder):
+    return Service(PACKAGE / ".build/debug/prescriptions", clusters.serving(), folder)
+
+
+def test_unit_tests_pass(hidden):
+    """Its unit tests pass."""
+    tests = swift(hidden, "test", "--skip-build", EPS_MESSAGES=str(PUBLISHED))
+    assert tests.returncode == 0, (tests.stdout + tests.stderr)[-3000:]
+    for suite in ["LifecycleTests", "RaceTests", "MessageTests"] + ["PublishedMessageTests"] * PUBLISHED.is_dir():
+        assert f"Suite {suite} passed" in tests.stdout, f"{suite} did not run"
+
+
+def test_readme_session(service):
+    """The README's session prints what it shows."""
     session = re.search(r"(?ms)^```console\n(.*?)^```", (EXAMPLE / "README.md").read_text())[1]
     steps = [step.splitlines() for step in session.split("$ prescriptions ")[1:]]
     assert len(steps) >= 5, steps
@@ -74,7 +93,8 @@ def check_readme(service):
         assert found == printed, (command, found)
 
 
-def check_files(service):
+def test_invalid_files_and_encodings(service):
+    """An invalid file stops the whole command; a BOM, CRLF and UTF-16 change nothing."""
     order = service.sample("order", "SAVED")
     for content, cause in ((b"", "is empty"), (order.read_bytes()[:-30], "not valid JSON"),
                            (b" " * (2 << 20), "larger than"), (b"[" * 9999, "nested deeper")):
@@ -91,14 +111,18 @@ def check_files(service):
     assert found == ["order accepted: to-be-dispensed"] + ["order repeated: to-be-dispensed"] * 2, found
 
 
-def check_options(service):
+def test_options(service):
+    """--keyspace selects the keyspace, and invalid options are named."""
+    service.lines("send", service.sample("order", "LISTED"))
     assert service.lines("list") and not service.lines("list", "--keyspace", "fhir")
     assert "keyspace" in service.lines("list", "--keyspace", "absent", status=CLUSTER_ERROR)[0]
     assert "NHS number" in service.lines("list", "--patient", "9990000019", status=USAGE)[0]
     assert "to-be-dispensed" in service.lines("list", "--status", "lost", status=USAGE)[0]
 
 
-def check_published(service):
+@pytest.mark.skipif(not PUBLISHED.is_dir(), reason=f"put the NHS's published EPS messages in {PUBLISHED}")
+def test_published_messages(service):
+    """The published messages order, release, dispense, claim, return, withdraw and cancel."""
     def published(name):
         [path] = PUBLISHED.glob(f"*/{name}-200_OK.json")
         return path
@@ -131,7 +155,7 @@ def check_published(service):
     assert found == [story[0], "cancel accepted: cancelled"], found
 
 
-def check_race(service, ctl):
+def check_race(service):
     cluster = service.cluster
     lanes = [[f"RACE-{lane}-{number}" for number in range(PER_LANE)] for lane in range(LANES)]
     everything = [prescription for lane in lanes for prescription in lane]
@@ -144,7 +168,7 @@ def check_race(service, ctl):
         # Some racers begin at each node, so the kill breaks both direct and forwarded requests.
         command = service.command("send", *(releases[pharmacy, each] for each in lane), first=number % 3)
         racers.append((pharmacy, service.folder / f"racer-{number}.log", command))
-    leader = processes.wait_until("a leader", lambda: etcd.leader_of(cluster.nodes), 60)
+    leader = cluster.leader()
     running = [processes.start_owned(command, log) for _, log, command in racers]
 
     def progress():
@@ -180,7 +204,7 @@ def check_race(service, ctl):
 
     cluster.start([leader])
     cluster.wait_serving()
-    keys = ctl.ok("get", *endpoints(cluster), "--prefix", "--keys-only", "prescription-message/RACE").stdout
+    keys = cluster.ok("get", "--prefix", "--keys-only", "prescription-message/RACE")
     stored = re.findall(r"prescription-message/([^/]+)/(\w+)/release/", keys)
     assert sorted(stored) == sorted(winners.items()), "the stored releases are not the winners'"
     for pharmacy in PHARMACIES:
@@ -191,59 +215,12 @@ def check_race(service, ctl):
     print(f"        killed {leader.name} after {sum(at_kill)} of {len(releases)} releases; wins: {wins}")
 
 
-def check_program(checks, binaries, program, folder):
-    cluster = LocalCluster(folder / "cluster", binaries / "spined")
-    cluster.start()
-    cluster.wait_serving()
-    service = Service(program, cluster, folder)
-    with checks.check("the README's session prints what it shows"):
-        check_readme(service)
-    with checks.check("an invalid file stops the whole command; a BOM, CRLF and UTF-16 change nothing"):
-        check_files(service)
-    with checks.check("--keyspace selects the keyspace, and invalid options are named"):
-        check_options(service)
-    name = "the published messages order, release, dispense, claim, return, withdraw and cancel"
-    if PUBLISHED.is_dir():
-        with checks.check(name):
-            check_published(service)
-    else:
-        checks.skip(name, f"{PUBLISHED} is absent")
-    with checks.check(f"each of {LANES * PER_LANE} prescriptions has one winner, who is told so, while the leader is killed"):
-        check_race(service, Spinectl(binaries))
-    with checks.check("an unreachable cluster is a cluster error"):
-        cluster.stop()
-        assert service.lines("send", "Messages/order.json", status=CLUSTER_ERROR)
+def test_releases_race_while_the_leader_is_killed(service):
+    with check(f"each of {LANES * PER_LANE} prescriptions has one winner, who is told so, while the leader is killed"):
+        check_race(service)
 
 
-def check_package(checks, binaries, folder):
-    hidden = without_rocksdb(folder / "whiteouts") if can_hide_rocksdb() else []
-    # Not a check, whose time limit is too short for a build beside other tests.
-    build = swift(hidden, "build", "--build-tests")
-    if not checks.expect("the package and its tests build", build.returncode == 0, (build.stdout + build.stderr)[-3000:]):
-        return
-    with checks.check("its unit tests pass"):
-        tests = swift(hidden, "test", "--skip-build", EPS_MESSAGES=str(PUBLISHED))
-        assert tests.returncode == 0, (tests.stdout + tests.stderr)[-3000:]
-        for suite in ["LifecycleTests", "RaceTests", "MessageTests"] + ["PublishedMessageTests"] * PUBLISHED.is_dir():
-            assert f"Suite {suite} passed" in tests.stdout, f"{suite} did not run"
-    check_program(checks, binaries, PACKAGE / ".build/debug/prescriptions", folder)
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", type=Path, required=True)
-    parser.add_argument("--program", type=Path, help="test this build of the example, and skip its unit tests")
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("prescriptions")
-    with processes.scratch() as folder:
-        if options.program:
-            check_program(checks, options.bin.resolve(), options.program.resolve(), Path(folder))
-        else:
-            with staged(EXAMPLE):
-                check_package(checks, options.bin.resolve(), Path(folder))
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()
+def test_unreachable_cluster(service):
+    """An unreachable cluster is a cluster error."""
+    service.cluster.stop()
+    assert service.lines("send", "Messages/order.json", status=CLUSTER_ERROR)

@@ -1,22 +1,24 @@
-"""python3-etcd3 (Debian), a client that many Python services use, against a node of this store.
+"""python3-etcd3 (Debian), a client that many Python services use, against a node of this store."""
 
-`--etcd` runs the same steps against Debian's etcd, to try the steps themselves.
-"""
-
-import argparse
-import os
-import sys
 import threading
-from pathlib import Path
+from contextlib import closing
 
-# Its generated messages are older than the protobuf library beside it.
-os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import HOST, LocalCluster  # noqa: E402
+import pytest
+from Clients.support import new_etcd
+from Harness.checks import check
+from lib import processes
+from lib.cluster import HOST
 
 EVENT_SECONDS = 10
+
+
+@pytest.fixture(params=["spined", pytest.param("etcd", marks=pytest.mark.full)])
+def client(request, clusters, etcd3):
+    """Of an empty store. The run on etcd tests the steps themselves."""
+    cluster = (clusters.new(nodes=1) if request.param == "spined" else new_etcd(clusters, nodes=1)).serve()
+    with closing(etcd3.client(host=HOST, port=cluster.nodes[0].client_port, timeout=EVENT_SECONDS,
+                              grpc_options=[("grpc.enable_http_proxy", 0)])) as client:
+        yield client
 
 
 def put_and_get(client):
@@ -142,31 +144,7 @@ STEPS = [
 ]
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path)
-    parser.add_argument("--etcd", action="store_true", help="try the steps on Debian's etcd")
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("python3-etcd3")
-    try:
-        import etcd3
-    except ImportError:
-        checks.skip("python3-etcd3", "the package is not installed", len(STEPS))
-        checks.finish()
-    with processes.scratch() as folder:
-        cluster = LocalCluster(
-            folder, "/usr/bin/etcd" if options.etcd else options.bin / "spined", nodes=1)
-        cluster.start()
-        cluster.wait_serving()
-        client = etcd3.client(host=HOST, port=cluster.nodes[0].client_port, timeout=EVENT_SECONDS,
-                              grpc_options=[("grpc.enable_http_proxy", 0)])
-        for title, steps in STEPS:
-            with checks.check(title):
-                steps(client)
-        client.close()
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()
+def test_client_library_works(client):
+    for title, steps in STEPS:
+        with check(title):
+            steps(client)

@@ -2,53 +2,50 @@
 query join into one answer while others write, histories outlast what etcd's clients do, feeds tell each
 change once, and an answer is never older than it says (docs/client/records.md)."""
 
-import argparse
 import random
-import secrets
 import signal
 import subprocess
-import sys
 import threading
 import time
-from pathlib import Path
+from contextlib import closing
 
 import grpc
-
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, processes, records  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.timing import timing  # noqa: E402
-from lib.cluster import LocalCluster, signal_node  # noqa: E402
-from lib.records import clause, put  # noqa: E402
-
-from Clients import retention_checks  # noqa: E402
+import pytest
+from Clients.support import needs, refused
+from Harness.checks import check
+from lib import etcd, processes, records
+from lib.cluster import signal_node
+from lib.records import clause, put
+from lib.timing import timing
 
 KEYS, TERMS = 1, 2
 OUT_OF_RANGE, INVALID = grpc.StatusCode.OUT_OF_RANGE, grpc.StatusCode.INVALID_ARGUMENT
 GROUP = [clause((b"group", "prefix", b""))]
 
 
-def refused(code, text, call):
-    try:
-        answer = call()
-    except grpc.RpcError as error:
-        assert error.code() == code and text in error.details(), (error.code(), error.details())
-        return
-    raise AssertionError(f"not refused: {answer}")
-
-
 def keys(found):
     return [record["key"] for record in found]
 
 
-def check_matches(checks, client):
+@pytest.fixture
+def client(cluster):
+    with closing(cluster.connect(cluster.nodes[1])) as client:
+        yield client
+
+
+@pytest.fixture
+def chance(seed):
+    return random.Random(seed)
+
+
+def test_terms_and_clauses_match(client):
     client.write([
         put(b"p/1", b"one", [(b"family", b"ab"), (b"sex", b"f")], content_type=b"text/plain"),
         put(b"p/2", b"two", [(b"family", b"abc"), (b"sex", b"m")]),
         put(b"p/3", b"three", [(b"family", b"b"), (b"family", b"ab"), (b"sex", b"f")]),
         put(b"p/4", b"four", [(b"familyx", b"ab")])])
     family = b"family"
-    with checks.check("terms match exactly, by prefix and by range, in a stated order"):
+    with check("terms match exactly, by prefix and by range, in a stated order"):
         for match, wanted in [
                 ((family, "exact", b"ab"), [b"p/1", b"p/3"]),
                 ((family, "prefix", b"ab"), [b"p/1", b"p/3", b"p/2"]),
@@ -57,20 +54,20 @@ def check_matches(checks, client):
                 ((family, "range", {"from": b"abc"}), [b"p/2", b"p/3"]),
                 ((family, "range", {"to": b""}), []), ((b"none", "prefix", b""), [])]:
             assert keys(client.query([clause(match)])) == wanted, match
-    with checks.check("clauses narrow, alternatives widen"):
+    with check("clauses narrow, alternatives widen"):
         female, male = (b"sex", "exact", b"f"), (b"sex", "exact", b"m")
         some = (family, "prefix", b"ab")
         assert keys(client.query([clause(some), clause(female)])) == [b"p/1", b"p/3"]
         assert keys(client.query([clause(male, some)])) == [b"p/2", b"p/1", b"p/3"]
         assert client.query([clause(some), clause(female), clause(male)]) == []
-    with checks.check("keys, terms or whole records are told"):
+    with check("keys, terms or whole records are told"):
         whole = client.query([clause((family, "exact", b"abc"))])
         assert whole == [client.record(b"p/2")]
         [terms] = client.query([clause((family, "exact", b"abc"))], parts=TERMS)
         assert terms == {**whole[0], "value": b""}
         [key] = client.query([clause((family, "exact", b"abc"))], parts=KEYS)
         assert key == {**terms, "terms": []}
-    with checks.check("bad queries are told what is wrong with them"):
+    with check("bad queries are told what is wrong with them"):
         for fields, text in [
                 ({"clauses": []}, "1 to 16 clauses"), ({"clauses": [{}]}, "alternatives"),
                 ({"clauses": [{"any_of": [{"name": b"a"}]}]}, "without values"),
@@ -83,7 +80,7 @@ def check_matches(checks, client):
             refused(INVALID, text, lambda: client.records("Query", fields))
 
 
-def check_pages(checks, cluster, client, chance):
+def test_pages_form_one_answer(cluster, client, chance):
     clients = [records.Client(endpoint) for endpoint in cluster.endpoints]
     names = [b"g/%03d" % number for number in range(120)]
 
@@ -99,7 +96,7 @@ def check_pages(checks, cluster, client, chance):
 
     for _ in range(20):
         change()
-    with checks.check("pages are one answer while others write, whichever node is asked"):
+    with check("pages are one answer while others write, whichever node is asked"):
         for limit in (1, 7, 50):
             wanted = client.query(GROUP, limit=1000)
             assert len(wanted) > 50
@@ -111,7 +108,7 @@ def check_pages(checks, cluster, client, chance):
             assert len(pages) == -(-len(wanted) // limit), (len(pages), len(wanted), limit)
             assert client.query(GROUP, limit=1000) != wanted, "nothing was changed meanwhile"
             assert client.query(GROUP, limit=1000, revision=now) == wanted
-    with checks.check("a page ends at its bytes, and a large record comes alone"):
+    with check("a page ends at its bytes, and a large record comes alone"):
         client.write([put(b"big/%d" % number, bytes(300_000), [(b"big", b"")])
                       for number in range(5)])
         pages = list(client.pages([clause((b"big", "exact", b""))], bytes_max=700_000))
@@ -120,7 +117,7 @@ def check_pages(checks, cluster, client, chance):
         assert [len(page["records"]) for page in pages] == [1] * 5
     first = client.records("Query", {"clauses": GROUP, "limit": 5})
     follow = {"clauses": GROUP, "continuation": first["continuation"]}
-    with checks.check("a continuation that was changed, or is of another query, is refused"):
+    with check("a continuation that was changed, or is of another query, is refused"):
         text = "not of this query"
         for place in range(0, len(first["continuation"]), 3):
             mangled = bytearray(first["continuation"])
@@ -134,7 +131,7 @@ def check_pages(checks, cluster, client, chance):
         other = records.Client(cluster.endpoints[0], keyspace="fhir")
         refused(INVALID, text, lambda: other.records("Query", follow))
         other.close()
-    with checks.check("a past that cannot be read any more says what to do"):
+    with check("a past that cannot be read any more says what to do"):
         refused(OUT_OF_RANGE, "has not been reached", lambda: client.records(
             "Query", {"clauses": GROUP, "revision": 1 << 40}))
         client.records("Query", follow)
@@ -146,7 +143,8 @@ def check_pages(checks, cluster, client, chance):
         other.close()
 
 
-def check_history(checks, cluster, client):
+def test_history_outlasts_etcd_clients(cluster, client):
+    needs("etcdctl")
     fhir = records.Client(cluster.endpoints[0], keyspace="fhir")
 
     def write(client):
@@ -158,7 +156,7 @@ def check_history(checks, cluster, client):
         return made[::-1]
 
     made, clinical = write(client), write(fhir)
-    with checks.check("a history tells all versions, deletions as well, page by page"):
+    with check("a history tells all versions, deletions as well, page by page"):
         for limit in (1, 2, 4, 5, 100):
             assert client.versions(b"h", limit=limit) == made, limit
         assert client.versions(b"h", revision=made[2]) == made[2:]
@@ -167,7 +165,7 @@ def check_history(checks, cluster, client):
         assert page["versions"][2]["record"] == client.record(b"h", revision=made[2])
         refused(INVALID, "not of this record", lambda: client.records(
             "History", {"key": b"other", "continuation": page["continuation"]}))
-    with checks.check("no etcd client erases clinical history"):
+    with check("no etcd client erases clinical history"):
         # As etcdctl does, which speaks of `default` only; and as one that names the keyspace.
         for words in (["del", "", "--from-key"], ["compact", str(abs(made[0]))]):
             subprocess.run(["etcdctl", "--endpoints", cluster.endpoints[0], *words], check=True,
@@ -226,7 +224,8 @@ def revision_of(change):
     return (change["record"] or change["deletion"])["mod_revision"]
 
 
-def check_feed(checks, cluster, client, chance):
+@pytest.mark.full
+def test_feed_tells_each_change_once(cluster, client, chance):
     start = client.put(b"f", b"")["header"]["revision"] + 1
     last = []
     followers = [Follower(cluster, random.Random(chance.random()), start,
@@ -245,7 +244,7 @@ def check_feed(checks, cluster, client, chance):
             if "put" in write or result["existed"]:
                 written.append((write["key"], answer["revision"], "put" in write))
     last.append(answer["revision"])
-    with checks.check("a feed tells each change once and in order, resumed at any node"):
+    with check("a feed tells each change once and in order, resumed at any node"):
         for follower, wanted in zip(followers, [
                 written, [change for change in written if b"f/1" <= change[0] < b"f/3"]]):
             follower.join(90)
@@ -260,13 +259,13 @@ def check_feed(checks, cluster, client, chance):
                       if change["record"] and change["record"]["terms"])
         then = client.record(change["key"], revision=revision_of(change))
         assert change["record"] == then and then["content_type"] == b"a/b"
-    with checks.check("a feed tells how far it has come while nothing changes"):
+    with check("a feed tells how far it has come while nothing changes"):
         feed = client.feed(progress_seconds=1, timeout=20, key=b"nothing")
         assert next(feed) == {"through_revision": last[0], "changes": []}
         now = client.put(b"other", b"")["header"]["revision"]
         assert next(feed) == {"through_revision": now, "changes": []}
         feed.cancel()
-    with checks.check("a client that does not read holds nobody up, and misses nothing"):
+    with check("a client that does not read holds nobody up, and misses nothing"):
         slow = client.feed(from_revision=start, timeout=60)
         time.sleep(1)
         client.write([put(b"f/slow", bytes(1 << 20))], timeout=30)
@@ -277,7 +276,7 @@ def check_feed(checks, cluster, client, chance):
                 break
         slow.cancel()
         assert count == len(written) + 2, (count, len(written))
-    with checks.check("a feed from below the floor is told that it has been compacted"):
+    with check("a feed from below the floor is told that it has been compacted"):
         client.call("Compact", {"revision": now})
         refused(OUT_OF_RANGE, "COMPACTED", lambda: list(client.feed(from_revision=start)))
         feed = client.feed(from_revision=now, timeout=20)
@@ -285,8 +284,11 @@ def check_feed(checks, cluster, client, chance):
         feed.cancel()
 
 
-def check_staleness(checks, cluster, client):
+@pytest.mark.full
+def test_staleness_is_bounded(clusters):
     """All times are of one machine's clock here, which the nodes never compare."""
+    cluster = clusters.serving()
+    client = cluster.connect(cluster.nodes[1])
     answered = [(0.0, 0)]
     stop = threading.Event()
 
@@ -301,7 +303,7 @@ def check_staleness(checks, cluster, client):
     writer.start()
     processes.wait_until("a first write", lambda: len(answered) > 1, 30)
     clients = [records.Client(endpoint) for endpoint in cluster.endpoints]
-    with checks.check("an answer is never older than it says, nor than was allowed"):
+    with check("an answer is never older than it says, nor than was allowed"):
         local = local_in_time = 0
         until = time.monotonic() + 6
         # A slow machine gets more time to collect enough samples.
@@ -319,8 +321,8 @@ def check_staleness(checks, cluster, client):
                 assert found >= needed, (found, needed, staleness)
         timing("bounded-staleness reads served locally in 6 s, reads", local_in_time, ">", 100)
         assert local > 100, f"only {local} answers without the leader"
-    with checks.check("a node that was paused does not take its old state for a fresh one"):
-        led = processes.wait_until("a leader", lambda: etcd.leader_of(cluster.nodes, 1), 60)
+    with check("a node that was paused does not take its old state for a fresh one"):
+        led = cluster.leader()
         for turn in range(5):
             place = next(i for i in (0, 2) if cluster.nodes[i] is not led)
             clients[place].records("Get", {"key": b"count"}, timeout=30)
@@ -337,8 +339,8 @@ def check_staleness(checks, cluster, client):
             found = int(etcd.decode("GetResponse", call.result())["record"]["value"])
             needed = max(number for at, number in answered if at <= asked - 0.3)
             assert found >= needed, (turn, found, needed)
-    with checks.check("pages of a history go on where they stopped, also at a node that is behind"):
-        led = processes.wait_until("a leader", lambda: etcd.leader_of(cluster.nodes, 1), 60)
+    with check("pages of a history go on where they stopped, also at a node that is behind"):
+        led = cluster.leader()
         place = next(i for i in (0, 2) if cluster.nodes[i] is not led)
         clients[place].records("Get", {"key": b"count"}, timeout=30)
         signal_node(cluster.nodes[place], signal.SIGSTOP)
@@ -358,7 +360,7 @@ def check_staleness(checks, cluster, client):
         assert numbers[1] == numbers[0] - 1, numbers
     stop.set()
     writer.join(30)
-    with checks.check("a node alone answers as long as its state is fresh enough"):
+    with check("a node alone answers as long as its state is fresh enough"):
         alone = clients[0]
         assert alone.records("Get", {"key": b"count"})["staleness_milliseconds"] == 0
         cluster.kill(cluster.nodes[1:])
@@ -377,7 +379,7 @@ def check_staleness(checks, cluster, client):
                                         grpc.StatusCode.UNAVAILABLE), error
             else:
                 raise AssertionError(f"answered without a quorum: {narrow}")
-    with checks.check("a feed does not say for ever that nothing changes where nobody leads"):
+    with check("a feed does not say for ever that nothing changes where nobody leads"):
         try:
             for _ in clients[0].feed(timeout=30, progress_seconds=1):
                 pass
@@ -387,34 +389,3 @@ def check_staleness(checks, cluster, client):
             raise AssertionError("the feed ended well")
     for other in clients:
         other.close()
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    parser.add_argument("--seed", default=secrets.token_hex(4))
-    parser.add_argument("--base-port", type=int)
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("queries")
-    print(f"seed {options.seed}", flush=True)
-    with processes.scratch() as folder:
-        cluster = LocalCluster(Path(folder) / "queries", options.bin / "spined",
-                               base_port=options.base_port)
-        cluster.start()
-        cluster.wait_serving()
-        client = records.Client(cluster.endpoints[1])
-        check_matches(checks, client)
-        check_pages(checks, cluster, client, random.Random(options.seed))
-        check_history(checks, cluster, client)
-        retention_checks.check(checks, cluster)
-        check_feed(checks, cluster, client, random.Random(options.seed))
-        retention_checks.check_expiry(checks, cluster)
-        check_staleness(checks, cluster, client)
-        client.close()
-        cluster.kill()
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()

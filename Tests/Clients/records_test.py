@@ -2,35 +2,21 @@
 repeated to any node while answers are lost, the leader is killed and all nodes are restarted, and
 each is applied exactly once and answered alike (docs/client/sessions.md)."""
 
-import argparse
 import random
 import secrets
-import sys
 import threading
 import time
-from pathlib import Path
+from contextlib import closing
 
 import grpc
-
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, processes, records  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import LocalCluster  # noqa: E402
-from lib.records import put, token  # noqa: E402
-
-from Clients import pipeline_checks  # noqa: E402
+import pytest
+from Clients.support import refused
+from Harness.checks import check
+from lib import etcd, processes, records
+from lib.records import put, token
 
 WRITERS = 4
 PATIENCE = 60  # seconds until a request that is repeated all the time must have been answered
-
-
-def refused(code, text, call):
-    try:
-        answer = call()
-    except grpc.RpcError as error:
-        assert error.code() == code and text in error.details(), (error.code(), error.details())
-        return error.details()
-    raise AssertionError(f"not refused: {answer}")
 
 
 class Writer(threading.Thread):
@@ -77,17 +63,20 @@ class Writer(threading.Thread):
         return answers[0]
 
 
-def leader(cluster):
-    return processes.wait_until("a leader", lambda: etcd.leader_of(cluster.nodes, 1), 60)
+@pytest.fixture
+def client(cluster):
+    with closing(cluster.connect(cluster.nodes[1])) as client:
+        yield client
 
 
-def check_exactly_once(checks, cluster, seed):
+def test_requests_apply_once_while_the_leader_is_killed(cluster, seed):
+    """Each request is applied once and answered alike, over a killed leader."""
     writers = [Writer(cluster, number, random.Random(f"{seed}/{number}"))
                for number in range(WRITERS)]
     for writer in writers:
         writer.start()
     time.sleep(2)
-    killed = leader(cluster)
+    killed = cluster.leader()
     cluster.kill([killed])
     # The others have gone on, each by its own session.
     before = [len(writer.answers) for writer in writers]
@@ -101,91 +90,96 @@ def check_exactly_once(checks, cluster, seed):
         writer.stop.set()
     for writer in writers:
         writer.join(PATIENCE + 10)
-    with checks.check("each request is applied once and answered alike, over a killed leader"):
-        for writer in writers:
-            if writer.problem:
-                raise writer.problem
-            versions = [answer["results"][0]["version"] for answer in writer.answers]
-            assert versions == list(range(1, len(versions) + 1)), versions
-            found = writer.clients[0].record(writer.key)
-            assert found["version"] == len(versions), (found, len(versions))
-            assert found["mod_revision"] == writer.answers[-1]["revision"], found
-        count, sent = (sum(numbers) for numbers in zip(
-            *[(len(writer.answers), writer.sent) for writer in writers]))
-        assert sent > count * 1.2, (sent, count)
-        print(f"        {count} requests, sent {sent} times")
+    for writer in writers:
+        if writer.problem:
+            raise writer.problem
+        versions = [answer["results"][0]["version"] for answer in writer.answers]
+        assert versions == list(range(1, len(versions) + 1)), versions
+        found = writer.clients[0].record(writer.key)
+        assert found["version"] == len(versions), (found, len(versions))
+        assert found["mod_revision"] == writer.answers[-1]["revision"], found
+    count, sent = (sum(numbers) for numbers in zip(
+        *[(len(writer.answers), writer.sent) for writer in writers]))
+    assert sent > count * 1.2, (sent, count)
+    print(f"        {count} requests, sent {sent} times")
 
 
-def check_restart(checks, cluster):
-    with checks.check("a token is known after a restart of all nodes"):
-        client = records.Client(cluster.endpoints[0])
-        session = client.open_session(120)["session"]
-        request = [put(b"restart", b"1", [(b"t", b"x")])]
-        first = client.write(request, token(session, 1))
+def test_token_survives_a_restart(cluster):
+    """A token is known after a restart of all nodes."""
+    client = records.Client(cluster.endpoints[0])
+    session = client.open_session(120)["session"]
+    request = [put(b"restart", b"1", [(b"t", b"x")])]
+    first = client.write(request, token(session, 1))
+    client.close()
+    cluster.kill()
+    cluster.start()
+    cluster.wait_serving()
+    for endpoint in cluster.endpoints:
+        client = records.Client(endpoint)
+        assert client.write(request, token(session, 1), timeout=15) == first
+        assert client.record(b"restart")["version"] == 1
         client.close()
-        cluster.kill()
-        cluster.start()
-        cluster.wait_serving()
-        for endpoint in cluster.endpoints:
-            client = records.Client(endpoint)
-            assert client.write(request, token(session, 1), timeout=15) == first
-            assert client.record(b"restart")["version"] == 1
-            client.close()
 
 
-def check_tokens(checks, client):
+def test_token_reuse_is_refused(client):
     session = client.open_session(60)["session"]
-    with checks.check("the same token with another request is an error"):
+    with check("the same token with another request is an error"):
         client.write([put(b"token", b"1")], token(session, 1))
         refused(grpc.StatusCode.INVALID_ARGUMENT, "was used for another request",
                 lambda: client.write([put(b"token", b"2")], token(session, 1)))
         assert client.record(b"token")["value"] == b"1"
-    with checks.check("a token below the window is OutcomeUnknown, and not applied"):
+    with check("a token below the window is OutcomeUnknown, and not applied"):
         client.write([put(b"token", b"3")], token(session, 3, answered_through=2))
         for sequence in (1, 2):
             refused(grpc.StatusCode.ABORTED, "OutcomeUnknown",
                     lambda: client.write([put(b"token", b"late")], token(session, sequence)))
         assert client.record(b"token")["value"] == b"3"
-    with checks.check("as many answers are kept as OpenSession says"):
-        opened = client.open_session(60)
-        most = opened["answers_max"]
-        calls = [client.channel.unary_unary("/spine.v1.Records/Write").future(
-            etcd.encode("WriteRequest", {
-                "writes": [put(b"many/%d" % number, b"")],
-                "token": token(opened["session"], number)}), timeout=30)
-            for number in range(1, most + 1)]
-        for call in calls:
-            call.result()
-        full = put(b"many/full", b"")
-        text = refused(grpc.StatusCode.RESOURCE_EXHAUSTED, "raise answered_through", lambda:
-                       client.write([full], token(opened["session"], most + 1)))
-        assert "not applied" in text and client.record(b"many/full") is None
-        client.write([full], token(opened["session"], most + 1, answered_through=1))
-    with checks.check("an expired session is OutcomeUnknown, and a kept one lives"):
-        short, kept = client.open_session(1), client.open_session(1)
-        client.write([put(b"short", b"1")], token(short["session"], 1))
-        deadline = time.monotonic() + short["seconds"] + 20
-        while True:
-            client.records("KeepSession", {"session": kept["session"]})
-            leases = client.call("LeaseLeases", {})["leases"]
-            if short["session"] not in [lease["ID"] for lease in leases]:
-                break
-            assert time.monotonic() < deadline, "the session does not end"
-            time.sleep(0.2)
-        refused(grpc.StatusCode.ABORTED, "OutcomeUnknown",
-                lambda: client.write([put(b"short", b"1")], token(short["session"], 1)))
-        assert client.record(b"short")["version"] == 1
-        client.write([put(b"short", b"2")], token(kept["session"], 1))
-        refused(grpc.StatusCode.NOT_FOUND, "open another",
-                lambda: client.records("KeepSession", {"session": short["session"]}))
-        client.records("CloseSession", {"session": kept["session"]})
-        refused(grpc.StatusCode.ABORTED, "OutcomeUnknown",
-                lambda: client.write([put(b"short", b"2")], token(kept["session"], 1)))
 
 
-def check_records(checks, client):
+def test_session_keeps_a_bounded_number_of_answers(client):
+    """As many answers are kept as OpenSession says."""
+    opened = client.open_session(60)
+    most = opened["answers_max"]
+    calls = [client.channel.unary_unary("/spine.v1.Records/Write").future(
+        etcd.encode("WriteRequest", {
+            "writes": [put(b"many/%d" % number, b"")],
+            "token": token(opened["session"], number)}), timeout=30)
+        for number in range(1, most + 1)]
+    for call in calls:
+        call.result()
+    full = put(b"many/full", b"")
+    text = refused(grpc.StatusCode.RESOURCE_EXHAUSTED, "raise answered_through", lambda:
+                   client.write([full], token(opened["session"], most + 1)))
+    assert "not applied" in text and client.record(b"many/full") is None
+    client.write([full], token(opened["session"], most + 1, answered_through=1))
+
+
+def test_session_expires_unless_it_is_kept(client):
+    """An expired session is OutcomeUnknown, and a kept one lives."""
+    short, kept = client.open_session(1), client.open_session(1)
+    client.write([put(b"short", b"1")], token(short["session"], 1))
+    deadline = time.monotonic() + short["seconds"] + 20
+    while True:
+        client.records("KeepSession", {"session": kept["session"]})
+        leases = client.call("LeaseLeases", {})["leases"]
+        if short["session"] not in [lease["ID"] for lease in leases]:
+            break
+        assert time.monotonic() < deadline, "the session does not end"
+        time.sleep(0.2)
+    refused(grpc.StatusCode.ABORTED, "OutcomeUnknown",
+            lambda: client.write([put(b"short", b"1")], token(short["session"], 1)))
+    assert client.record(b"short")["version"] == 1
+    client.write([put(b"short", b"2")], token(kept["session"], 1))
+    refused(grpc.StatusCode.NOT_FOUND, "open another",
+            lambda: client.records("KeepSession", {"session": short["session"]}))
+    client.records("CloseSession", {"session": kept["session"]})
+    refused(grpc.StatusCode.ABORTED, "OutcomeUnknown",
+            lambda: client.write([put(b"short", b"2")], token(kept["session"], 1)))
+
+
+def test_records_have_terms_and_conditions(client):
     term = {"name": b"nhs", "value": b"999"}
-    with checks.check("a record is etcd's key, with terms beside"):
+    with check("a record is etcd's key, with terms beside"):
         answer = client.write([
             put(b"r/1", b"one", [(b"nhs", b"999"), (b"a", b"b")], content_type=b"text/plain"),
             put(b"r/2", b"two")])
@@ -201,7 +195,7 @@ def check_records(checks, client):
         assert (now["version"], now["terms"], now["content_type"]) == (2, [], b"")
         assert before == record
         assert client.record(b"r/none") is None
-    with checks.check("conditions on versions and on terms"):
+    with check("conditions on versions and on terms"):
         taken = client.write([put(b"r/3", b"3", [(b"nhs", b"999")], [{"term_unused": term}])])
         assert taken["conflict"] is None, taken
         again = client.write([put(b"r/4", b"4", [], [{"term_unused": term}])])
@@ -214,18 +208,21 @@ def check_records(checks, client):
         assert absent["conflict"] == {"write": 1, "condition": 0, "holder": b"",
                                       "mod_revision": sole["revision"]}, absent
         assert client.record(b"r/5") is None
-    with checks.check("two conditional creates at once make one record"):
-        for turn in range(20):
-            unique = {"name": b"unique", "value": b"%d" % turn}
-            calls = [client.channel.unary_unary("/spine.v1.Records/Write").future(
-                etcd.encode("WriteRequest", {"writes": [put(
-                    b"race/%d/%d" % (turn, number), b"", [(b"unique", b"%d" % turn)],
-                    [{"term_unused": unique}])]}), timeout=10) for number in range(4)]
-            conflicts = [etcd.decode("WriteResponse", call.result())["conflict"] for call in calls]
-            assert conflicts.count(None) == 1, conflicts
 
 
-def check_checksums(checks, client):
+def test_conditional_creates_race(client):
+    """Two conditional creates at once make one record."""
+    for turn in range(20):
+        unique = {"name": b"unique", "value": b"%d" % turn}
+        calls = [client.channel.unary_unary("/spine.v1.Records/Write").future(
+            etcd.encode("WriteRequest", {"writes": [put(
+                b"race/%d/%d" % (turn, number), b"", [(b"unique", b"%d" % turn)],
+                [{"term_unused": unique}])]}), timeout=10) for number in range(4)]
+        conflicts = [etcd.decode("WriteResponse", call.result())["conflict"] for call in calls]
+        assert conflicts.count(None) == 1, conflicts
+
+
+def test_checksums(client):
     """The worked example of docs/formats/version-row.md."""
     checksum = 0xC5B6952D
 
@@ -233,7 +230,7 @@ def check_checksums(checks, client):
         return [put(b"p1", value, [(b"nhs", b"999"), (b"born", b"1980")],
                     content_type=b"text/plain", checksum=checksum)]
 
-    with checks.check("a put that is not what its checksum says is refused, and not applied"):
+    with check("a put that is not what its checksum says is refused, and not applied"):
         refused(grpc.StatusCode.DATA_LOSS, "spine: not applied: write 0",
                 lambda: client.write(writes(b"hallo")))
         pipeline = client.pipeline(timeout=30)
@@ -241,64 +238,34 @@ def check_checksums(checks, client):
         assert pipeline.results(1)[1]["error"]["code"] == 15
         pipeline.end()
         assert client.record(b"p1") is None
-    with checks.check("a checksum is told as its writer gave it, and goes with its version"):
+    with check("a checksum is told as its writer gave it, and goes with its version"):
         client.write(writes(b"hello"))
         assert client.record(b"p1")["checksum"] == checksum
         client.put(b"p1", b"plain")
         assert client.record(b"p1")["checksum"] is None
 
 
-def check_limits(checks, client):
-    with checks.check("a value of 8 MiB is taken, one byte more is refused"):
-        value = secrets.token_bytes(1 << 20) * 8
-        client.write([put(b"large", value)], timeout=30)
-        assert client.record(b"large", timeout=30)["value"] == value
-        refused(grpc.StatusCode.INVALID_ARGUMENT, "--max-record-bytes",
-                lambda: client.write([put(b"large", value + b"x")], timeout=30))
-        refused(grpc.StatusCode.INVALID_ARGUMENT, "send fewer writes", lambda: client.write(
-            [put(b"large/%d" % number, value) for number in range(4)], timeout=30))
-    with checks.check("bad requests are told what is wrong with them"):
-        for writes, text in [
-                ([], "1 to 1000 writes"), ([{"key": b"k"}], "neither put nor delete"),
-                ([put(b"", b"")], "a key has"), ([put(b"k", b""), put(b"k", b"")], "the same key"),
-                ([put(b"k", b"", conditions=[{}])], "says nothing"),
-                ([put(b"k", b"", [(b"", b"")])], "a term's name"),
-                ([put(b"k", b"", content_type=b"\n")], "printable ASCII")]:
-            refused(grpc.StatusCode.INVALID_ARGUMENT, text, lambda: client.write(writes))
-        refused(grpc.StatusCode.INVALID_ARGUMENT, "is not above",
-                lambda: client.write([put(b"k", b"")], token(1, 0)))
-        refused(grpc.StatusCode.INVALID_ARGUMENT, "86400", lambda: client.open_session(90_000))
-        assert client.record(b"k") is None
+def test_value_size_limit(client):
+    """A value of 8 MiB is taken, one byte more is refused."""
+    value = secrets.token_bytes(1 << 20) * 8
+    client.write([put(b"large", value)], timeout=30)
+    assert client.record(b"large", timeout=30)["value"] == value
+    refused(grpc.StatusCode.INVALID_ARGUMENT, "--max-record-bytes",
+            lambda: client.write([put(b"large", value + b"x")], timeout=30))
+    refused(grpc.StatusCode.INVALID_ARGUMENT, "send fewer writes", lambda: client.write(
+        [put(b"large/%d" % number, value) for number in range(4)], timeout=30))
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    parser.add_argument("--seed", default=secrets.token_hex(4))
-    parser.add_argument("--base-port", type=int)
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("records")
-    print(f"seed {options.seed}", flush=True)
-    with processes.scratch() as folder:
-        cluster = LocalCluster(Path(folder) / "records", options.bin / "spined",
-                               base_port=options.base_port)
-        cluster.start()
-        cluster.wait_serving()
-        client = records.Client(cluster.endpoints[1])
-        check_records(checks, client)
-        check_checksums(checks, client)
-        check_tokens(checks, client)
-        check_limits(checks, client)
-        pipeline_checks.check_operations(checks, cluster, client)
-        pipeline_checks.check_limits(checks, cluster, client)
-        client.close()
-        check_exactly_once(checks, cluster, options.seed)
-        pipeline_checks.check_change_of_leader(checks, cluster, leader(cluster))
-        check_restart(checks, cluster)
-        cluster.stop()
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()
+def test_bad_requests_are_explained(client):
+    """Bad requests are told what is wrong with them."""
+    for writes, text in [
+            ([], "1 to 1000 writes"), ([{"key": b"k"}], "neither put nor delete"),
+            ([put(b"", b"")], "a key has"), ([put(b"k", b""), put(b"k", b"")], "the same key"),
+            ([put(b"k", b"", conditions=[{}])], "says nothing"),
+            ([put(b"k", b"", [(b"", b"")])], "a term's name"),
+            ([put(b"k", b"", content_type=b"\n")], "printable ASCII")]:
+        refused(grpc.StatusCode.INVALID_ARGUMENT, text, lambda: client.write(writes))
+    refused(grpc.StatusCode.INVALID_ARGUMENT, "is not above",
+            lambda: client.write([put(b"k", b"")], token(1, 0)))
+    refused(grpc.StatusCode.INVALID_ARGUMENT, "86400", lambda: client.open_session(90_000))
+    assert client.record(b"k") is None

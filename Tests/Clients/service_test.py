@@ -6,19 +6,21 @@ import signal
 import socket
 from datetime import UTC, datetime
 
+import pytest
 from Clients.daemon_support import (
-    SERVING_SECONDS,
+    NEVER,
     addresses,
     as_flags,
     curl,
-    main,
-    processes,
+    environment,
+    refusal,
     run,
     serving,
     wait_for_line,
 )
-from Clients.flags_test import NEVER, environment, refusal
-from lib.cluster import LocalCluster
+from Harness.checks import check
+from lib import processes
+from lib.cluster import SERVING_SECONDS
 
 
 class Manager:
@@ -41,28 +43,30 @@ class Manager:
         return ["env", f"NOTIFY_SOCKET={self.name}"]
 
 
-def check_first_member(checks, binaries, folder):
-    for kind, name in (("a path", folder / "notify"), ("an abstract name", f"@spine-test-{os.getpid()}")):
-        with checks.check(f"the first member of three is ready without a quorum, and reports its stop to {kind}"):
-            manager = Manager(name)
-            cluster = LocalCluster(folder / kind, binaries / "spined", wrap=manager.wrap)
-            first = cluster.nodes[0]
-            cluster.start([first])
+@pytest.mark.parametrize("kind", ["a path", "an abstract name"])
+def test_first_member_is_ready_without_a_quorum(clusters, folder, kind):
+    name = folder / "notify" if kind == "a path" else f"@spine-test-{os.getpid()}"
+    with check(f"the first member of three is ready without a quorum, and reports its stop to {kind}"):
+        manager = Manager(name)
+        cluster = clusters.new(wrap=manager.wrap)
+        first = cluster.nodes[0]
+        cluster.start([first])
+        ready = manager.until("READY")[-1]
+        if "Serving" not in ready["STATUS"]:  # a slow machine
             ready = manager.until("READY")[-1]
-            if "Serving" not in ready["STATUS"]:  # a slow machine
-                ready = manager.until("READY")[-1]
-            assert ready["READY"] == "1" and "(n1)" in ready["STATUS"], ready
-            assert "etcdserver" in curl(f"{first.client}/version")
-            first.process.terminate()
-            assert manager.until("STOPPING") == [{"STOPPING": "1", "STATUS": "Stopping"}]
-            assert first.process.wait(60) == 0
+        assert ready["READY"] == "1" and "(n1)" in ready["STATUS"], ready
+        assert "etcdserver" in curl(f"{first.client}/version")
+        first.process.terminate()
+        assert manager.until("STOPPING") == [{"STOPPING": "1", "STATUS": "Stopping"}]
+        assert first.process.wait(60) == 0
 
 
-def check_joining(checks, binaries, folder):
+@pytest.mark.full
+def test_joining_member_extends_its_timeout(binaries, folder):
     manager, first, second = Manager(folder / "notify"), addresses(), addresses()
     spinectl = [binaries / "spinectl", "member"]
     endpoint = ["--endpoints", first["listen-client-urls"]]
-    with (checks.check("a joining member extends its timeout until it has caught up, and reports its removal"),
+    with (check("a joining member extends its timeout until it has caught up, and reports its removal"),
           serving([binaries / "spined", "--name=a", f"--data-dir={folder / 'a'}", *as_flags(first)], folder / "a.log")):
         joiner = processes.start_owned(
             [binaries / "spined", "--name=b", f"--data-dir={folder / 'b'}", *as_flags(second),
@@ -81,18 +85,19 @@ def check_joining(checks, binaries, folder):
         assert joiner.wait(60) == 0
 
 
-def check_restored(checks, binaries, folder):
+@pytest.mark.full
+def test_restored_member_does_not_hold_up_its_start(binaries, clusters, folder):
+    """The first member of a restored cluster does not hold up its start while it waits for the others."""
     manager, source = Manager(folder / "notify"), addresses()
-    with checks.check("the first member of a restored cluster does not hold up its start while it waits for the others"):
-        with serving([binaries / "spined", f"--data-dir={folder / 'source'}", *as_flags(source)], folder / "log"):
-            endpoint = ["--endpoints", source["listen-client-urls"]]
-            run(binaries / "spinectl", "put", *endpoint, "k", "v")
-            run(binaries / "spinectl", "snapshot", "create", *endpoint, folder / "backup")
-        cluster = LocalCluster(folder / "restored", binaries / "spined", wrap=manager.wrap)
-        cluster.nodes[0].folder.mkdir(parents=True)
-        run(binaries / "spinectl", "snapshot", "restore", folder / "backup", "--data-dir", cluster.nodes[0].data)
-        cluster.start(cluster.nodes[:1])
-        assert "Waiting for a majority" in manager.until("READY")[-1]["STATUS"]
+    with serving([binaries / "spined", f"--data-dir={folder / 'source'}", *as_flags(source)], folder / "log"):
+        endpoint = ["--endpoints", source["listen-client-urls"]]
+        run(binaries / "spinectl", "put", *endpoint, "k", "v")
+        run(binaries / "spinectl", "snapshot", "create", *endpoint, folder / "backup")
+    cluster = clusters.new(wrap=manager.wrap)
+    cluster.nodes[0].folder.mkdir(parents=True)
+    run(binaries / "spinectl", "snapshot", "restore", folder / "backup", "--data-dir", cluster.nodes[0].data)
+    cluster.start(cluster.nodes[:1])
+    assert "Waiting for a majority" in manager.until("READY")[-1]["STATUS"]
 
 
 def entries(text):
@@ -104,53 +109,57 @@ def entries(text):
     return parsed
 
 
-def check_logs(checks, binaries, folder):
+def test_json_logs(binaries, folder):
+    """JSON logs have one object per line, warnings about flags and the service manager included."""
     urls, log, name = addresses(), folder / "log", 'Zoë "1"\\'
     command = [binaries / "spined", f"--data-dir={folder / 'data'}", f"--name={name}", *as_flags(urls)]
-    with checks.check("JSON logs have one object per line, warnings about flags and the service manager included"):
-        with serving([*command, "--log-format=json", "--max-wals=1"], log, NOTIFY_SOCKET=str(folder / "absent")):
-            pass
-        logged = entries(log.read_text())
-        assert logged[0]["level"] == "warning" and "--max-wals does nothing" in logged[0]["message"], logged[0]
-        assert [entry["fields"]["name"] for entry in logged if entry["message"] == "serving"] == [name]
-        assert [entry["level"] for entry in logged if "cannot notify" in entry["message"]] == ["warning"]
-    with checks.check("errors at the start are JSON too, wherever the format is given"):
-        file = folder / "spined.yaml"
-        file.write_text("zome: z\nlog-format: json\n")
-        for words, variables, reason in (
-                (["--log-format=json", NEVER + "\n"], {}, "neither\n must be"),
-                (["--logger", "zap", "--no-such-flag"], {}, "--no-such-flag"),
-                (["--auto-tls"], {"ETCD_LOG_FORMAT": "json"}, "--auto-tls"),
-                (["--logger=zap", "--log-level=loud"], {}, '"loud" must be'),
-                ([f"--config-file={file}"], {}, "did you mean zone?")):
-            first = entries(refusal(binaries, *words, **variables))[0]
-            assert first["level"] == "error" and reason in first["message"], first
-        assert refusal(binaries, "--logger=zap", "--log-format=text", NEVER).startswith("spined: ")
-        # etcd and release 0.1.0 start with a level in capitals.
-        assert "neither must be" in refusal(binaries, "--log-level=INFO", NEVER)
-        assert "must be text or json" in refusal(binaries, "--log-format=xml")
-    with checks.check("--log-level leaves out lower levels"):
-        log.unlink(missing_ok=True)
-        manager = Manager(folder / "notify")
-        server = processes.start_owned([*command, "--log-level=warn"], log, env=environment(NOTIFY_SOCKET=manager.name))
-        manager.until("READY")
-        assert processes.end(server) and " info " not in log.read_text(), log.read_text()
+    with serving([*command, "--log-format=json", "--max-wals=1"], log, NOTIFY_SOCKET=str(folder / "absent")):
+        pass
+    logged = entries(log.read_text())
+    assert logged[0]["level"] == "warning" and "--max-wals does nothing" in logged[0]["message"], logged[0]
+    assert [entry["fields"]["name"] for entry in logged if entry["message"] == "serving"] == [name]
+    assert [entry["level"] for entry in logged if "cannot notify" in entry["message"]] == ["warning"]
 
 
-def check_hangup(checks, binaries, folder):
+def test_start_errors_are_json(binaries, folder):
+    """Errors at the start are JSON too, wherever the format is given."""
+    file = folder / "spined.yaml"
+    file.write_text("zome: z\nlog-format: json\n")
+    for words, variables, reason in (
+            (["--log-format=json", NEVER + "\n"], {}, "neither\n must be"),
+            (["--logger", "zap", "--no-such-flag"], {}, "--no-such-flag"),
+            (["--auto-tls"], {"ETCD_LOG_FORMAT": "json"}, "--auto-tls"),
+            (["--logger=zap", "--log-level=loud"], {}, '"loud" must be'),
+            ([f"--config-file={file}"], {}, "did you mean zone?")):
+        first = entries(refusal(binaries, *words, **variables))[0]
+        assert first["level"] == "error" and reason in first["message"], first
+    assert refusal(binaries, "--logger=zap", "--log-format=text", NEVER).startswith("spined: ")
+    # etcd and release 0.1.0 start with a level in capitals.
+    assert "neither must be" in refusal(binaries, "--log-level=INFO", NEVER)
+    assert "must be text or json" in refusal(binaries, "--log-format=xml")
+
+
+def test_log_level(binaries, folder):
+    """--log-level leaves out lower levels."""
+    log = folder / "log"
+    command = [binaries / "spined", f"--data-dir={folder / 'data'}", *as_flags(addresses())]
+    manager = Manager(folder / "notify")
+    server = processes.start_owned([*command, "--log-level=warn"], log, env=environment(NOTIFY_SOCKET=manager.name))
+    manager.until("READY")
+    assert processes.end(server) and " info " not in log.read_text(), log.read_text()
+
+
+@pytest.mark.parametrize("kind", ["without", "with"])
+def test_sighup_does_not_end_it(binaries, folder, kind):
     key, log = folder / "key", folder / "log"
     key.write_text("1" * 64)
     key.chmod(0o600)
-    for kind, flags in (("without", []), ("with", [f"--encryption-key-file={key}"])):
-        urls = addresses()
-        command = [binaries / "spined", f"--data-dir={folder / kind}", *as_flags(urls), *flags]
-        with checks.check(f"SIGHUP does not end it, {kind} encryption"), serving(command, log) as server:
-            key.write_text(("2" if flags else "1") * 64)
-            server.send_signal(signal.SIGHUP)
-            run(binaries / "spinectl", "put", "--endpoints", urls["listen-client-urls"], "k", "v")
-            if flags:
-                wait_for_line(server, log, "rotat")
-
-
-if __name__ == "__main__":
-    main("service", check_first_member, check_joining, check_restored, check_logs, check_hangup)
+    flags = [f"--encryption-key-file={key}"] if kind == "with" else []
+    urls = addresses()
+    command = [binaries / "spined", f"--data-dir={folder / kind}", *as_flags(urls), *flags]
+    with check(f"SIGHUP does not end it, {kind} encryption"), serving(command, log) as server:
+        key.write_text(("2" if flags else "1") * 64)
+        server.send_signal(signal.SIGHUP)
+        run(binaries / "spinectl", "put", "--endpoints", urls["listen-client-urls"], "k", "v")
+        if flags:
+            wait_for_line(server, log, "rotat")

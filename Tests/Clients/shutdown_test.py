@@ -1,23 +1,17 @@
 """A member that stops or is removed transfers leadership first. The logs show the order of events."""
 
-import argparse
 import re
 import signal
-import sys
 import threading
-from pathlib import Path
 
 import grpc
-
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
+import pytest
+from Clients.support import needs
+from Harness.calls import PATIENCE
+from Harness.cluster import log as log_of
+from Harness.membership import id_of, wait_started
 from lib import etcd, processes
-from lib.checks import Checks
-from lib.cluster import LocalCluster, free_base_port, signal_node
-from lib.growing import PATIENCE, GrowingCluster
-
-
-def log_of(node):
-    return (node.folder / "log").read_text(errors="replace")
+from lib.cluster import signal_node
 
 
 def roles(log):
@@ -65,11 +59,17 @@ class Writer(threading.Thread):
                 self.errors.append(error.details())
 
 
-def leader(cluster):
-    return processes.wait_until("a leader", lambda: etcd.leader_of(cluster.nodes), PATIENCE)
+@pytest.fixture
+def cluster(clusters):
+    needs("etcdctl")
+    cluster = clusters.serving(flags=["--election-timeout", "2000"])
+    wait_started(cluster)
+    return cluster
 
 
-def check_rolling_restart(cluster):
+@pytest.mark.full
+def test_rolling_restart_fails_no_write(cluster):
+    """SIGTERM: each group has a new leader before the old one exits, and no write fails."""
     moved = set()
     for node, other in zip(cluster.nodes, cluster.nodes[1:] + cluster.nodes[:1], strict=True):
         writer = Writer(other)
@@ -88,10 +88,12 @@ def check_rolling_restart(cluster):
     assert len(moved) == 3, f"only these groups moved: {moved}"
 
 
-def check_frozen_follower(cluster):
-    node = leader(cluster)
+@pytest.mark.full
+def test_frozen_follower_is_passed_over(cluster):
+    """SIGTERM: a frozen follower is passed over."""
+    node = cluster.leader()
     # Between equal followers the lowest ID is tried first.
-    frozen = min((n for n in cluster.nodes if n is not node), key=lambda n: int(cluster.id_of(n), 16))
+    frozen = min((n for n in cluster.nodes if n is not node), key=lambda n: int(id_of(cluster, n), 16))
     signal_node(frozen, signal.SIGSTOP)
     try:
         led, log = terminate(cluster, node)
@@ -102,11 +104,12 @@ def check_frozen_follower(cluster):
     assert_handed_over(led, log)
 
 
-def check_removed_leader(cluster):
-    node = leader(cluster)
+def test_removed_leader_hands_over_first(cluster):
+    """A leader that is removed transfers leadership before the configuration changes."""
+    node = cluster.leader()
     others = [n for n in cluster.nodes if n is not node]
-    member, start = cluster.id_of(node), len(log_of(others[0]))
-    processes.wait_until("member remove", lambda: "removed" in cluster.ctl(
+    member, start = id_of(cluster, node), len(log_of(others[0]))
+    processes.wait_until("member remove", lambda: "removed" in cluster.etcdctl(
         "member", "remove", member, at=others, code=None), PATIENCE, 0.2)
     processes.wait_until("its exit", lambda: not node.running(), PATIENCE)
     cluster.nodes.remove(node)
@@ -118,7 +121,7 @@ def check_removed_leader(cluster):
 
 
 def check_no_peer(cluster):
-    node = leader(cluster)
+    node = cluster.leader()
     for other in cluster.nodes:
         if other is not node:
             cluster.kill([other])
@@ -126,32 +129,12 @@ def check_no_peer(cluster):
     assert "handover finished" in log, log
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    server = parser.parse_args().bin.resolve() / "spined"
-    processes.exit_on_signals()
-    checks = Checks("shutdown")
-    with processes.scratch() as folder:
-        cluster = GrowingCluster(
-            Path(folder) / "three", server, free_base_port(3), flags=["--election-timeout", "2000"])
-        cluster.start()
-        cluster.wait_started()
-        with checks.check("SIGTERM: each group has a new leader before the old one exits, and no write fails"):
-            check_rolling_restart(cluster)
-        with checks.check("SIGTERM: a frozen follower is passed over"):
-            check_frozen_follower(cluster)
-        with checks.check("a leader that is removed transfers leadership before the configuration changes"):
-            check_removed_leader(cluster)
-        with checks.check("SIGTERM: a leader without reachable peers does not wait for the timeout"):
-            check_no_peer(cluster)
-        with checks.check("SIGTERM: a single node does not wait for the timeout"):
-            single = LocalCluster(Path(folder) / "one", server, nodes=1)
-            single.start()
-            single.wait_serving()
-            check_no_peer(single)
-    checks.finish()
+@pytest.mark.full
+def test_leader_without_peers_stops_at_once(cluster):
+    """SIGTERM: a leader without reachable peers does not wait for the timeout."""
+    check_no_peer(cluster)
 
 
-if __name__ == "__main__":
-    main()
+def test_single_node_stops_at_once(clusters):
+    """SIGTERM: a single node does not wait for the timeout."""
+    check_no_peer(clusters.serving(nodes=1))

@@ -3,33 +3,22 @@
 Three real members, mutual TLS between them and towards clients, with an authority made here.
 """
 
-import argparse
 import json
-import os
-import shutil
-import ssl
 import socket
-import subprocess
-import sys
+import ssl
 import time
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from Clients import tls_certificate_checks  # noqa: E402
-from Clients import tls_policy_checks  # noqa: E402
-from lib import processes  # noqa: E402
-from lib.certificates import Authority  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import HOST, LocalCluster, free_base_port  # noqa: E402
+import grpc
+import pytest
+from Clients.support import needs, new_etcd
+from Clients.tls_support import run
+from Harness.checks import check
+from Harness.cluster import log
+from lib import processes
+from lib.certificates import Authority
+from lib.cluster import HOST, free_base_port
 
 PATIENT = json.dumps({"resourceType": "Patient", "name": [{"family": "Okafor"}]})
-
-
-def run(words, **options):
-    return subprocess.run(
-        [str(w) for w in words], capture_output=True, text=True, timeout=60,
-        stdin=subprocess.DEVNULL,
-        env={**os.environ, "ETCDCTL_API": "3", "no_proxy": HOST}, **options)
 
 
 def flags(folder, client="client", authority="ca"):
@@ -46,27 +35,39 @@ def served_serial(port, folder):
             return secure.getpeercert()["serialNumber"]
 
 
-def check_clients(checks, cluster, binaries):
+@pytest.fixture(scope="module")
+def cluster(module_clusters):
+    needs("etcdctl", "openssl", "curl")
+    return module_clusters.serving(secure=True)
+
+
+@pytest.fixture
+def foreign(folder):
+    authority = Authority(folder / "foreign")
+    authority.issue("client")
+    return authority
+
+
+def test_clients_are_served(cluster, binaries):
     tls = cluster.certificates
     secure = [n.client for n in cluster.nodes]
-    with checks.check("etcdctl writes at one member and reads at the others"):
+    with check("etcdctl writes at one member and reads at the others"):
         put = run(["etcdctl", "--endpoints", secure[0], *flags(tls), "put", "k", "v"])
         assert put.returncode == 0, put
         for endpoint in secure:
             got = run(["etcdctl", "--endpoints", endpoint, *flags(tls), "get", "k"])
             assert got.stdout == "k\nv\n", got
-    with checks.check("spinectl takes etcdctl's flags"):
+    with check("spinectl takes etcdctl's flags"):
         got = run([binaries / "spinectl", "get", "k", "--endpoints", secure[1], *flags(tls)])
         assert got.returncode == 0 and "v" in got.stdout, got
-    with checks.check("a grpcio channel over TLS"):
-        import grpc
+    with check("a grpcio channel over TLS"):
         credentials = grpc.ssl_channel_credentials(
             (tls / "ca.pem").read_bytes(), (tls / "client-key.pem").read_bytes(),
             (tls / "client.pem").read_bytes())
         with grpc.secure_channel(f"{HOST}:{cluster.nodes[2].client_port}", credentials) as channel:
             health = channel.unary_unary("/grpc.health.v1.Health/Check")
             assert health(b"", timeout=10) == b"\x08\x01"
-    with checks.check("FHIR over https, with links that say https"):
+    with check("FHIR over https, with links that say https"):
         made = run(["curl", "-s", "-i", *flags(tls), "-H", "content-type: application/fhir+json",
                     "-d", PATIENT, f"{cluster.nodes[0].fhir}/Patient"])
         location = [line.split(": ", 1)[1] for line in made.stdout.splitlines()
@@ -76,40 +77,38 @@ def check_clients(checks, cluster, binaries):
         assert json.loads(read.stdout)["name"][0]["family"] == "Okafor", read
 
 
-def check_refusals(checks, cluster, binaries, folder):
+def test_untrusted_clients_are_refused(cluster, binaries, foreign):
     tls, node = cluster.certificates, cluster.nodes[0]
-    foreign = Authority(folder / "foreign")
-    foreign.issue("client")
     spinectl = [binaries / "spinectl", "get", "k", "--timeout", "5", "--endpoints", node.client]
-    with checks.check("a client without a certificate is turned away, and told why"):
+    with check("a client without a certificate is turned away, and told why"):
         got = run([*spinectl, "--cacert", tls / "ca.pem"])
         assert got.returncode == 1 and "client certificate" in got.stderr, got
         assert run(["curl", "-s", "--cacert", tls / "ca.pem", f"{node.client}/health"]).returncode
         assert run(["curl", "-s", "--cacert", tls / "ca.pem",
                     f"{node.fhir}/metadata"]).returncode
-    with checks.check("so is one with a certificate of another authority"):
+    with check("so is one with a certificate of another authority"):
         words = ["--cacert", tls / "ca.pem", "--cert", foreign.folder / "client.pem", "--key",
                  foreign.folder / "client-key.pem"]
         got = run([*spinectl, *words])
         assert got.returncode == 1 and "certificate" in got.stderr, got
         assert run(["curl", "-s", *words, f"{node.client}/health"]).returncode
-    with checks.check("a client trusts no server of another authority"):
+    with check("a client trusts no server of another authority"):
         got = run([*spinectl, *flags(tls)[2:], "--cacert", foreign.certificate])
         assert got.returncode == 1 and "not of an authority given" in got.stderr, got
-    with checks.check("clear text on a port with TLS is answered with nothing"):
+    with check("clear text on a port with TLS is answered with nothing"):
         got = run(["curl", "-s", "--max-time", "15", f"http://{node.endpoint}/health"])
         assert got.returncode != 0 and got.stdout == "", got
         got = run([binaries / "spinectl", "get", "k", "--timeout", "5", "--endpoints",
                    node.endpoint])
         assert got.returncode == 1, got
-    with checks.check("TLS 1.1 is not spoken"):
+    with check("TLS 1.1 is not spoken"):
         words = ["openssl", "s_client", "-connect", node.endpoint, "-CAfile", tls / "ca.pem",
                  "-cert", tls / "client.pem", "-key", tls / "client-key.pem", "-cipher",
                  "DEFAULT@SECLEVEL=0"]
         assert run([*words, "-tls1_2"]).returncode == 0
         old = run([*words, "-tls1_1"])
         assert old.returncode != 0 and "alert protocol version" in old.stderr, old
-    with checks.check("who is no member by certificate says nothing to a member"):
+    with check("who is no member by certificate says nothing to a member"):
         words = ["openssl", "s_client", "-verify_return_error", "-connect",
                  f"{HOST}:{node.peer_port}", "-CAfile", tls / "peer-ca.pem", "-tls1_2"]
         assert run([*words, "-cert", tls / "peer-n2.pem", "-key",
@@ -121,47 +120,51 @@ def check_refusals(checks, cluster, binaries, folder):
                     foreign.folder / "client-key.pem"]).returncode != 0
 
 
-def check_foreign_member(checks, cluster, folder):
+@pytest.mark.full
+def test_foreign_member_is_refused(clusters, foreign):
     """A member whose certificate another authority signed is not heard, though all else fits."""
+    cluster = clusters.serving(secure=True)
     node = cluster.nodes[2]
     kept = {p: p.read_bytes() for p in (cluster.certificates / "peer-n3.pem",
                                         cluster.certificates / "peer-n3-key.pem")}
-    other = Authority(folder / "foreign")
-    with checks.check("a member with a certificate of another authority is not heard"):
+    with check("a member with a certificate of another authority is not heard"):
         cluster.stop([node])
-        for path, new in zip(kept, other.issue("n3")):
+        for path, new in zip(kept, foreign.issue("n3")):
             path.write_bytes(new.read_bytes())
         cluster.start([node])
         processes.wait_until("refuse", lambda: "refused by TLS" in
-                             (cluster.nodes[0].folder / "log").read_text(errors="replace"), 60)
+                             log(cluster.nodes[0]), 60)
         assert not cluster.serves(node)
-    with checks.check("with its own again it is, without a restart"):
+    with check("with its own again it is, without a restart"):
         for path, data in kept.items():
             path.write_bytes(data)
         cluster.wait_serving([node])
 
 
-def check_renewal(checks, cluster):
+@pytest.mark.full
+def test_certificate_is_renewed_without_a_restart(cluster):
     node, tls = cluster.nodes[0], cluster.certificates
     authority = Authority(tls)
     before = served_serial(node.client_port, tls)
-    with checks.check("a renewed certificate is shown without a restart"):
+    with check("a renewed certificate is shown without a restart"):
         authority.issue("n1")
         processes.wait_until(
             "renew", lambda: served_serial(node.client_port, tls) != before, 30, pause=0.5)
-    with checks.check("one that cannot be read leaves the one before in place"):
+    with check("one that cannot be read leaves the one before in place"):
         now = served_serial(node.client_port, tls)
         good = (tls / "n1.pem").read_bytes()
         (tls / "n1.pem").write_text("no certificate\n")
         time.sleep(1.5)
         served_serial(node.client_port, tls)
         processes.wait_until("complain", lambda: "the one before goes on" in
-                             (node.folder / "log").read_text(errors="replace"), 30)
+                             log(node), 30)
         assert served_serial(node.client_port, tls) == now
         (tls / "n1.pem").write_bytes(good)
 
 
-def check_flags(checks, binaries, folder):
+def test_inconsistent_flags_are_refused(binaries, folder):
+    """Flags that do not fit together are refused before anything is written."""
+    needs("openssl")
     authority = Authority(folder / "flags")
     certificate, key = authority.issue("server")
     _, other_key = authority.issue("other")
@@ -176,56 +179,25 @@ def check_flags(checks, binaries, folder):
         assert not (folder / "never").exists(), "a refused start left a data directory"
 
     secure, clear = f"https://{HOST}:{port}", f"http://{HOST}:{port}"
-    with checks.check("flags that do not fit together are refused before anything is written"):
-        refused("--listen-client-urls", secure, says="needs --cert-file")
-        refused("--listen-client-urls", secure, "--cert-file", certificate, says="together")
-        refused("--listen-client-urls", clear, "--cert-file", certificate, "--key-file", key,
-                says="would serve clear text")
-        refused("--listen-client-urls", secure, "--cert-file", certificate, "--key-file", key,
-                "--listen-fhir-urls", f"http://{HOST}:{port + 2}", says="would serve clear text")
-        refused("--listen-client-urls", secure, "--cert-file", certificate, "--key-file",
-                other_key, says="is not the key of")
-        refused("--listen-client-urls", secure, "--cert-file", folder / "none.pem", "--key-file",
-                key, says="none.pem")
-        refused("--listen-client-urls", secure, "--cert-file", certificate, "--key-file", key,
-                "--trusted-ca-file", key, says="holds no certificate")
+    refused("--listen-client-urls", secure, says="needs --cert-file")
+    refused("--listen-client-urls", secure, "--cert-file", certificate, says="together")
+    refused("--listen-client-urls", clear, "--cert-file", certificate, "--key-file", key,
+            says="would serve clear text")
+    refused("--listen-client-urls", secure, "--cert-file", certificate, "--key-file", key,
+            "--listen-fhir-urls", f"http://{HOST}:{port + 2}", says="would serve clear text")
+    refused("--listen-client-urls", secure, "--cert-file", certificate, "--key-file",
+            other_key, says="is not the key of")
+    refused("--listen-client-urls", secure, "--cert-file", folder / "none.pem", "--key-file",
+            key, says="none.pem")
+    refused("--listen-client-urls", secure, "--cert-file", certificate, "--key-file", key,
+            "--trusted-ca-file", key, says="holds no certificate")
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    options = parser.parse_args()
-    binaries = options.bin.resolve()
-    processes.exit_on_signals()
-    checks = Checks("TLS")
-    missing = [tool for tool in ("etcd", "etcdctl", "openssl", "curl") if not shutil.which(tool)]
-    if missing:
-        checks.skip("TLS", f"{', '.join(missing)} not installed")
-        checks.finish()
-    with processes.scratch() as folder:
-        folder = Path(folder)
-        check_flags(checks, binaries, folder)
-        cluster = LocalCluster(folder / "ours", binaries / "spined", secure=True)
-        cluster.start()
-        cluster.wait_serving()
-        check_clients(checks, cluster, binaries)
-        check_refusals(checks, cluster, binaries, folder)
-        check_renewal(checks, cluster)
-        check_foreign_member(checks, cluster, folder)
-        cluster.stop()
-        tls_certificate_checks.check(checks, binaries, folder, run)
-        tls_policy_checks.check(checks, binaries, folder, run)
-        theirs = LocalCluster(folder / "etcd", "/usr/bin/etcd", nodes=1, secure=True)
-        theirs.start()
-        theirs.wait_serving()
-        with checks.check("spinectl and SpineClient speak TLS with etcd"):
-            endpoint = ["--endpoints", theirs.nodes[0].client, *flags(theirs.certificates)]
-            assert run([binaries / "spinectl", "put", "a", "1", *endpoint]).returncode == 0
-            got = run([binaries / "spinectl", "get", "a", *endpoint])
-            assert got.returncode == 0 and "1" in got.stdout, got
-        theirs.stop()
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()
+def test_spinectl_speaks_tls_with_etcd(binaries, clusters):
+    """spinectl and SpineClient speak TLS with etcd."""
+    needs("openssl")
+    theirs = new_etcd(clusters, nodes=1, secure=True).serve()
+    endpoint = ["--endpoints", theirs.nodes[0].client, *flags(theirs.certificates)]
+    assert run([binaries / "spinectl", "put", "a", "1", *endpoint]).returncode == 0
+    got = run([binaries / "spinectl", "get", "a", *endpoint])
+    assert got.returncode == 0 and "1" in got.stdout, got

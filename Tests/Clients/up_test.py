@@ -1,22 +1,20 @@
 """`Cluster/run up` and `down`, and how spined refuses what it cannot do."""
 
-import argparse
 import hashlib
 import json
 import os
-import shutil
 import signal
 import socket
 import subprocess
 import sys
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent.parent
-sys.path.insert(0, str(ROOT / "Cluster"))
-from lib import etcd, processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import LocalCluster, free_base_port, http_get  # noqa: E402
-from lib.secured import SecuredCluster  # noqa: E402
+import pytest
+from Harness import ROOT
+from Harness.checks import check
+from lib import etcd, processes
+from lib.cluster import free_base_port, http_get
+from lib.secured import SecuredCluster
 
 KEYS = ["name", "zone", "client", "peer", "fhir", "metrics", "pid"]
 
@@ -34,66 +32,75 @@ def rows(folder):
     return json.loads((folder / "endpoints.json").read_text())
 
 
-def check_life(checks, binaries, folder):
+@pytest.fixture
+def directory(folder):
+    """For `up`, whose servers outlive the test unless `down` stops them."""
+    path = folder / "with space"
+    yield path
+    command("down", "--dir", path, "--delete")
+
+
+def test_up_and_down(binaries, directory):
     port = free_base_port(3)
-    with checks.check("up starts three zones and says where they are"):
-        said = command("up", "--bin", binaries, "--dir", folder, "--base-port", port)
-        found = rows(folder)
+    with check("up starts three zones and says where they are"):
+        said = command("up", "--bin", binaries, "--dir", directory, "--base-port", port)
+        found = rows(directory)
         assert [list(row) for row in found] == [KEYS] * 3, found
         assert [row["zone"] for row in found] == ["z1", "z2", "z3"], found
         for row in found:
             assert all(str(row[key]) in said for key in KEYS), said
             assert json.loads(http_get(f"{row['client']}/health", 5)) == {"health": "true"}
             assert http_get(f"{row['fhir']}/metadata", 5) and http_get(row["metrics"], 5)
-            node = folder / row["name"]
+            node = directory / row["name"]
             assert int((node / "pid").read_text()) == row["pid"] and (node / "log").exists()
             assert any((node / "data").iterdir())
         client = etcd.Client(f"127.0.0.1:{port}")
         client.put(b"kept", b"yes")
         client.close()
-    with checks.check("up again starts only the node that was killed"):
-        before = {row["name"]: row["pid"] for row in rows(folder)}
+    with check("up again starts only the node that was killed"):
+        before = {row["name"]: row["pid"] for row in rows(directory)}
         os.kill(before["n2"], signal.SIGKILL)
         processes.wait_until("end", lambda: not processes.is_running(
-            before["n2"], folder / "n2" / "data"), 10)
-        said = command("up", "--bin", binaries, "--dir", folder)
-        after = {row["name"]: row["pid"] for row in rows(folder)}
+            before["n2"], directory / "n2" / "data"), 10)
+        said = command("up", "--bin", binaries, "--dir", directory)
+        after = {row["name"]: row["pid"] for row in rows(directory)}
         assert "Starting n2\n" in said and after["n2"] != before["n2"], (said, before, after)
         assert all(after[name] == before[name] for name in ("n1", "n3")), (before, after)
-    with checks.check("up refuses other --nodes or --base-port for a directory in use"):
+    with check("up refuses other --nodes or --base-port for a directory in use"):
         for words in (["--nodes", 5], ["--base-port", port + 1], ["--secure"]):
-            said = command("up", "--bin", binaries, "--dir", folder, *words, code=1)
+            said = command("up", "--bin", binaries, "--dir", directory, *words, code=1)
             assert len(said.splitlines()) == 1 and words[0] in said, said
-    with checks.check("a port in use is named in one line"):
-        said = command("up", "--bin", binaries, "--dir", folder.with_name("other"), "--base-port",
+    with check("a port in use is named in one line"):
+        said = command("up", "--bin", binaries, "--dir", directory.with_name("other"), "--base-port",
                        port, code=1)
         assert len(said.splitlines()) == 1 and f"port {port} " in said, said
-    with checks.check("down stops every node and leaves the data"):
-        pids = [row["pid"] for row in rows(folder)]
-        said = command("down", "--dir", folder)
+    with check("down stops every node and leaves the data"):
+        pids = [row["pid"] for row in rows(directory)]
+        said = command("down", "--dir", directory)
         assert "Stopped n1, n2, n3" in said and "Killed" not in said, said
         assert not any(processes.command_line(pid) for pid in pids)
-        assert all(row["pid"] is None for row in rows(folder))
-        assert any((folder / "n1" / "data").iterdir())
-    with checks.check("down does not touch a process that has got the number of a node"):
+        assert all(row["pid"] is None for row in rows(directory))
+        assert any((directory / "n1" / "data").iterdir())
+    with check("down does not touch a process that has got the number of a node"):
         other = subprocess.Popen(["sleep", "60"])
-        (folder / "n1" / "pid").write_text(f"{other.pid}\n")
-        command("down", "--dir", folder)
+        (directory / "n1" / "pid").write_text(f"{other.pid}\n")
+        command("down", "--dir", directory)
         assert other.poll() is None
         other.kill()
         other.wait()
-    with checks.check("up after down serves what was written"):
-        command("up", "--bin", binaries, "--dir", folder)
+    with check("up after down serves what was written"):
+        command("up", "--bin", binaries, "--dir", directory)
         client = etcd.Client(f"127.0.0.1:{port + 20}")
         assert client.get(b"kept")["kvs"][0]["value"] == b"yes"
         client.close()
-    with checks.check("down --delete removes the data, and is content with nothing"):
-        command("down", "--dir", folder, "--delete")
-        assert not folder.exists()
-        assert "nothing to stop" in command("down", "--dir", folder)
+    with check("down --delete removes the data, and is content with nothing"):
+        command("down", "--dir", directory, "--delete")
+        assert not directory.exists()
+        assert "nothing to stop" in command("down", "--dir", directory)
 
 
-def check_secure(checks, binaries, folder):
+@pytest.mark.full
+def test_up_secure(binaries, directory):
     port = free_base_port(3)
 
     def shell(line):
@@ -109,52 +116,52 @@ def check_secure(checks, binaries, folder):
             result = shell(line)
             assert result.returncode == 0 and expected in result.stdout, result
 
-    cluster = SecuredCluster(folder, binaries, base_port=port)
-    with checks.check("up --secure prints commands that work, and no secret"):
-        said = command("up", "--bin", binaries, "--dir", folder, "--base-port", port, "--secure")
+    cluster = SecuredCluster(directory, binaries, base_port=port)
+    with check("up --secure prints commands that work, and no secret"):
+        said = command("up", "--bin", binaries, "--dir", directory, "--base-port", port, "--secure")
         run_examples(said)
         private = [*cluster.secrets.glob("*.password"), cluster.encryption_key]
         logs = said + "".join((node.folder / "log").read_text() for node in cluster.nodes)
         assert len(private) == 6 and not any(file.read_text().strip() in logs for file in private)
-        for file in (*private, *cluster.secrets.glob("*.credentials"), *folder.rglob("*key.pem")):
+        for file in (*private, *cluster.secrets.glob("*.credentials"), *directory.rglob("*key.pem")):
             assert file.stat().st_mode & 0o777 == 0o600, file
-    with checks.check("up --secure turns everything on"):
+    with check("up --secure turns everything on"):
         root, node = cluster.ctl("root"), cluster.nodes[1]
-        assert "401" in shell(f"curl -s -w '%{{http_code}}' --cacert '{folder}/tls/ca.pem' {node.fhir}/Patient").stdout[-3:]
+        assert "401" in shell(f"curl -s -w '%{{http_code}}' --cacert '{directory}/tls/ca.pem' {node.fhir}/Patient").stdout[-3:]
         assert "approval" in root.fails("auth", "disable", *cluster.connection)
         audit = root.json("audit", "status", *cluster.connection)
         assert audit["reads"] == audit["writes"] == ["default", "fhir"], audit
         assert root.json("auth", "limit", *cluster.connection)[0]["rate"] > 0
         assert b"spine_encryption_enabled 1" in cluster.get(f"{node.client}/metrics", 5)
-        assert "spine-peer://" in shell(f"openssl x509 -noout -text -in '{folder}/tls/peer-n2.pem'").stdout
+        assert "spine-peer://" in shell(f"openssl x509 -noout -text -in '{directory}/tls/peer-n2.pem'").stdout
         assert b"--fhir-handling\0strict" in Path(f"/proc/{(node.folder / 'pid').read_text().strip()}/cmdline").read_bytes()
-    with checks.check("the printed key approves a request"):
+    with check("the printed key approves a request"):
         change = ["audit", "set", "writes", *cluster.connection]
         request = root.fails(*change).split("--signing-key FILE ")[1].split()[0]
         assert f"--signing-key {cluster.approver_key}" in said
         approval = root.ok("approval", "sign", "--signing-key", cluster.approver_key, request).stdout.strip()
         root.ok("approval", "submit", approval, *cluster.connection)
         root.ok(*change)
-    with checks.check("a secured cluster comes back as it was, with or without --secure"):
+    with check("a secured cluster comes back as it was, with or without --secure"):
         for words in (["--secure"], []):
-            command("down", "--dir", folder)
-            run_examples(command("up", "--bin", binaries, "--dir", folder, *words))
+            command("down", "--dir", directory)
+            run_examples(command("up", "--bin", binaries, "--dir", directory, *words))
         assert root.json("audit", "status", *cluster.connection)["reads"] == ["fhir"]
-    with checks.check("down --delete removes the secrets"):
-        command("down", "--dir", folder, "--delete")
-        assert not folder.exists()
+    with check("down --delete removes the secrets"):
+        command("down", "--dir", directory, "--delete")
+        assert not directory.exists()
 
 
-def check_words(checks):
-    with checks.check("Cluster/run refuses unknown verbs and options with a line and the usage"):
-        for words in (["fly"], [], ["up", "--nodez", "3"], ["down", "--force"], ["test", "x"],
-                      ["demo", "--data"], ["up", "--dir"]):
-            result = subprocess.run(["bash", ROOT / "Cluster" / "run", *words],
-                                    capture_output=True, text=True, timeout=30,
-                                    stdin=subprocess.DEVNULL)
-            lines = result.stderr.splitlines()
-            assert result.returncode == 2 and lines[1].startswith("usage:"), (words, result)
-            assert lines[0].startswith("Cluster/run: "), lines
+@pytest.mark.parametrize("words", [["fly"], [], ["up", "--nodez", "3"], ["down", "--force"], ["test", "x"],
+                                   ["demo", "--data"], ["up", "--dir"]], ids=" ".join)
+def test_wrong_command_line_prints_the_usage(words):
+    """Cluster/run refuses unknown verbs and options with a line and the usage."""
+    result = subprocess.run(["bash", ROOT / "Cluster" / "run", *words],
+                            capture_output=True, text=True, timeout=30,
+                            stdin=subprocess.DEVNULL)
+    lines = result.stderr.splitlines()
+    assert result.returncode == 2 and lines[1].startswith("usage:"), (words, result)
+    assert lines[0].startswith("Cluster/run: "), lines
 
 
 def refusal(words, mention):
@@ -171,84 +178,55 @@ def contents(folder):
             for path in sorted(folder.rglob("*")) if path.is_file()}
 
 
-def check_refusals(checks, binaries, folder):
-    cluster = LocalCluster(folder, binaries / "spined", nodes=1)
+def test_spined_refuses_bad_starts(clusters):
+    cluster = clusters.new(nodes=1)
     node = cluster.nodes[0]
-    with checks.check("spined serves alone"):
+    with check("spined serves alone"):
         cluster.start()
         cluster.wait_serving()
         client = etcd.Client(node.endpoint)
         client.put(b"kept", b"yes")
-    with checks.check("an unknown flag is named"):
+    with check("an unknown flag is named"):
         refusal([*cluster.command(node), "--no-such-flag", "1"], "--no-such-flag")
-    with checks.check("a second spined on the same directory or port is refused"):
+    with check("a second spined on the same directory or port is refused"):
         refusal(cluster.command(node), "")
         assert client.get(b"kept")["count"] == 1
         client.close()
-    with checks.check("SIGTERM ends spined with 0"):
+    with check("SIGTERM ends spined with 0"):
         node.process.send_signal(signal.SIGTERM)
         assert node.process.wait(20) == 0
-    with checks.check("a port in use is named"), socket.socket() as holder:
+    with check("a port in use is named"), socket.socket() as holder:
         # The node that stopped a moment ago may have left connections in TIME_WAIT.
         holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         holder.bind(("127.0.0.1", node.client_port))
         holder.listen()
         refusal(cluster.command(node), str(node.client_port))
-    with checks.check("a data directory of another member is refused and left as it was"):
+    with check("a data directory of another member is refused and left as it was"):
         before = contents(node.data)
         words = [str(word).replace("n1=", "n9=") for word in cluster.command(node)]
         words[words.index("--name") + 1] = "n9"
         refusal(words, str(node.data))
         assert contents(node.data) == before
-    with checks.check("a node with data ignores the flags about its beginning, as etcd's do"):
-        other = LocalCluster(folder, binaries / "spined", nodes=1, base_port=node.client_port)
-        assert other.token != cluster.token
-        other.start()
-        other.wait_serving()
+    with check("a node with data ignores the flags about its beginning, as etcd's do"):
+        cluster.token = f"not-{cluster.token}"
+        cluster.serve()
         client = etcd.Client(node.endpoint)
         assert client.get(b"kept")["kvs"][0]["value"] == b"yes"
         client.close()
-        other.stop()
-    with checks.check("a member that --initial-cluster does not name is refused"):
+        cluster.stop()
+        cluster.token = cluster.token.removeprefix("not-")
+    with check("a member that --initial-cluster does not name is refused"):
         words = [str(word) for word in cluster.command(node)]
         words[words.index("--name") + 1] = "stranger"
         refusal(words, "stranger")
-    with checks.check("a URL that is none is refused"):
+    with check("a URL that is none is refused"):
         words = [str(word) for word in cluster.command(node)]
         words[words.index("--listen-client-urls") + 1] = "nonsense"
         refusal(words, "--listen-client-urls")
-    with checks.check("after all refusals it starts on its own data"):
+    with check("after all refusals it starts on its own data"):
         cluster.start()
         cluster.wait_serving()
         client = etcd.Client(node.endpoint)
         assert client.get(b"kept")["kvs"][0]["value"] == b"yes"
         client.close()
         cluster.stop()
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("local cluster commands")
-    binaries = options.bin.resolve()
-    check_words(checks)
-    with processes.scratch() as folder:
-        local = Path(folder).resolve() / "local"
-        try:
-            check_life(checks, binaries, local)
-        finally:
-            command("down", "--dir", local, "--delete")
-            shutil.rmtree(local, ignore_errors=True)
-        secured = local.with_name("with space")
-        try:
-            check_secure(checks, binaries, secured)
-        finally:
-            command("down", "--dir", secured, "--delete")
-        check_refusals(checks, binaries, Path(folder).resolve() / "alone")
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()

@@ -1,44 +1,20 @@
 """Watches of clients that are not ours against three nodes: grpcio, python3-etcd3, and etcdctl beside
 Debian's etcd."""
 
-import argparse
 import queue
 import random
 import re
-import shutil
 import subprocess
-import sys
 import threading
 import time
-from pathlib import Path
 
 import grpc
-
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.timing import timing  # noqa: E402
-from lib.cluster import LocalCluster, http_get  # noqa: E402
-
-for message, fields in {
-    "Event": {1: ("type", "int"), 2: ("kv", "KeyValue"), 3: ("prev_kv", "KeyValue")},
-    "WatchCreateRequest": {
-        1: ("key", "bytes"), 2: ("range_end", "bytes"), 3: ("start_revision", "int"),
-        4: ("progress_notify", "int"), 5: ("filters", "*int"), 6: ("prev_kv", "int"),
-        7: ("watch_id", "int"), 8: ("fragment", "int")},
-    "WatchCancelRequest": {1: ("watch_id", "int")},
-    "WatchProgressRequest": {},
-    "WatchRequest": {1: ("create_request", "WatchCreateRequest"),
-                     2: ("cancel_request", "WatchCancelRequest"),
-                     3: ("progress_request", "WatchProgressRequest")},
-    "WatchResponse": {
-        1: ("header", "ResponseHeader"), 2: ("watch_id", "int"), 3: ("created", "int"),
-        4: ("canceled", "int"), 5: ("compact_revision", "int"), 6: ("cancel_reason", "bytes"),
-        7: ("fragment", "int"), 11: ("events", "*Event")},
-    "CompactionRequest": {1: ("revision", "int"), 2: ("physical", "int")},
-    "CompactionResponse": {1: ("header", "ResponseHeader")},
-}.items():
-    etcd.MESSAGES.setdefault(message, fields)
+import pytest
+from Clients.support import needs, new_etcd, resident_bytes
+from Harness.checks import check
+from lib import etcd, processes
+from lib.cluster import http_get
+from lib.timing import timing
 
 SECONDS = 30  # how long anything may take before it counts as lost
 SLOW_BYTES_MAX = 64 << 20  # what a watcher that is not read may cost the server, caches included
@@ -129,7 +105,12 @@ def told(events):
             for one in events]
 
 
-def every_node_tells_its_watchers(cluster):
+@pytest.fixture(scope="module")
+def cluster(module_clusters):
+    return module_clusters.serving(flags=["--watch-progress-notify-interval", f"{PROGRESS_INTERVAL}s"])
+
+
+def test_every_node_tells_its_watchers(cluster):
     """Followers serve watches from what they have applied; all tell the same, in order."""
     watches = [Watch(node) for node in cluster.nodes]
     for watch in watches:
@@ -147,7 +128,7 @@ def every_node_tells_its_watchers(cluster):
         watch.close()
 
 
-def a_write_before_the_watch_is_no_news(cluster):
+def test_a_write_before_the_watch_is_no_news(cluster):
     """A watch that begins now begins behind every write that was acknowledged on the node before."""
     client = etcd.Client(cluster.nodes[1].endpoint)
     watch = Watch(cluster.nodes[1])
@@ -167,7 +148,7 @@ def a_write_before_the_watch_is_no_news(cluster):
     watch.close()
 
 
-def progress_is_told(cluster):
+def test_progress_is_told(cluster):
     client = etcd.Client(cluster.nodes[2].endpoint)
     watch = Watch(cluster.nodes[2])
     quiet = watch.create(b"quiet", progress_notify=1)["watch_id"]
@@ -182,10 +163,11 @@ def progress_is_told(cluster):
     watch.close()
 
 
-def a_slow_reader_is_bounded_and_loses_nothing(cluster):
+@pytest.mark.full
+def test_a_slow_reader_is_bounded_and_loses_nothing(clusters):
     """250 MB of events for a client that does not read, which is more than the server may grow by: it
     holds a fraction of it, and the client gets all of it once it reads. Another watcher notices nothing."""
-    node = cluster.nodes[0]
+    node = clusters.serving(nodes=1).nodes[0]
     client = etcd.Client(node.endpoint)
     slow, quick = Watch(node), Watch(node)
     slow.create(b"slow")
@@ -194,12 +176,12 @@ def a_slow_reader_is_bounded_and_loses_nothing(cluster):
     value = random.Random(7).randbytes(100_000)
     for _ in range(200):  # caches and the log's buffers are grown before the measurement
         client.put(b"warm", value)
-    before = resident_bytes(node.pid)
+    before = resident_bytes(node, "RssAnon")
     count, most = 2500, 0
     for number in range(count):
         client.put(b"slow", b"%d " % number + value)
         if number % 50 == 0:
-            most = max(most, resident_bytes(node.pid))
+            most = max(most, resident_bytes(node, "RssAnon"))
     quick.await_events(count)
     text = http_get(f"{node.client}/metrics", 5).decode()
     behind = float(re.search(r"^etcd_debugging_mvcc_slow_watcher_total (\S+)", text, re.M)[1])
@@ -221,14 +203,7 @@ def etcd_memtables():
     return 128 << 20
 
 
-def resident_bytes(pid):
-    for line in Path(f"/proc/{pid}/status").read_text().splitlines():
-        if line.startswith("RssAnon:"):
-            return int(line.split()[1]) * 1024
-    raise OSError("no RssAnon")
-
-
-def one_revision_is_one_response(cluster):
+def test_one_revision_is_one_response(cluster):
     """Without `fragment` a transaction is never split, however large; with it, it may be."""
     client = etcd.Client(cluster.nodes[0].endpoint)
     watch = Watch(cluster.nodes[0])
@@ -250,9 +225,8 @@ def one_revision_is_one_response(cluster):
     watch.close()
 
 
-def compaction_ends_what_it_must(cluster):
+def test_compaction_ends_what_it_must(cluster):
     client = etcd.Client(cluster.nodes[0].endpoint)
-    etcd.METHODS.setdefault("Compact", "KV")
     revisions = [client.put(b"c", b"%d" % number)["header"]["revision"] for number in range(6)]
     compact = client.channel.unary_unary(
         "/etcdserverpb.KV/Compact",
@@ -277,7 +251,7 @@ def compaction_ends_what_it_must(cluster):
         watch.close()
 
 
-def what_cannot_be_watched_is_refused(cluster):
+def test_what_cannot_be_watched_is_refused(cluster):
     watch = Watch(cluster.nodes[0])
     for fields, reason in [
         ({"key": b"b", "range_end": b"a"}, b"mvcc: watcher range is empty"),
@@ -293,9 +267,10 @@ def what_cannot_be_watched_is_refused(cluster):
     watch.close()
 
 
-def the_death_of_the_leader_ends_no_watch(cluster):
+@pytest.mark.full
+def test_the_death_of_the_leader_ends_no_watch(cluster):
     """Only a client that asked for it (`hasleader`) is told that there is no leader."""
-    leader = etcd.leader_of(cluster.nodes)
+    leader = cluster.leader()
     node = next(one for one in cluster.nodes if one is not leader)
     others = [one for one in cluster.nodes if one is not node]
     watch, anxious = Watch(node), Watch(node, [("hasleader", "true")])
@@ -346,7 +321,8 @@ def the_death_of_the_leader_ends_no_watch(cluster):
         one.close()
 
 
-def a_stop_ends_every_watch(cluster):
+@pytest.mark.full
+def test_a_stop_ends_every_watch(cluster):
     node = cluster.nodes[0]
     watch = Watch(node)
     watch.create(b"stop")
@@ -362,19 +338,20 @@ def a_stop_ends_every_watch(cluster):
     assert (code, details) == (grpc.StatusCode.UNAVAILABLE, "etcdserver: server stopped"), details
 
 
-def python_etcd3_watches(cluster):
-    import etcd3
-
+def test_python3_etcd3_watches(cluster, etcd3):
     node = cluster.nodes[1]
     client = etcd3.client(host="127.0.0.1", port=node.client_port)
     iterator, cancel = client.watch_prefix("p3/")
-    threading.Timer(SECONDS, cancel).start()
+    limit = threading.Timer(SECONDS, cancel)
+    limit.daemon = True
+    limit.start()
     client.put("p3/a", "1")
     client.put("elsewhere", "2")
     client.delete("p3/a")
     first, second = next(iterator), next(iterator)
     assert (first.key, first.value) == (b"p3/a", b"1")
     assert isinstance(second, etcd3.events.DeleteEvent) and second.key == b"p3/a"
+    limit.cancel()
     cancel()
     client.close()
 
@@ -392,11 +369,11 @@ ETCDCTL = [
 ]
 
 
-def etcdctl_prints_the_same(ours, theirs, etcdctl, what, doing):
+def etcdctl_prints_the_same(ours, theirs, what, doing):
     """The same watch and the same commands on both clusters, one after another."""
     printed = []
     for cluster in (theirs, ours):
-        command = [etcdctl, "--endpoints", cluster.nodes[0].endpoint]
+        command = ["etcdctl", "--endpoints", cluster.nodes[0].endpoint]
         watch = subprocess.Popen(
             [*command, *what], stdout=subprocess.PIPE, stderr=subprocess.PIPE)
         time.sleep(1)
@@ -416,60 +393,14 @@ def masked(text):
     return re.sub(r'"(cluster_id|member_id|raft_term)":\d+', r'"\1":0', text)
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("watches")
-    with processes.scratch() as folder:
-        folder = Path(folder)
-        cluster = LocalCluster(
-            folder / "spine", options.bin / "spined",
-            flags=["--watch-progress-notify-interval", f"{PROGRESS_INTERVAL}s"])
-        cluster.start()
-        cluster.wait_serving()
-        etcdctl, server = shutil.which("etcdctl"), shutil.which("etcd")
-        if etcdctl and server:
-            theirs = LocalCluster(folder / "etcd", server, nodes=1)
-            theirs.start()
-            theirs.wait_serving()
-            for one in (cluster, theirs):
-                for words in (["put", "a", "0"], ["put", "a", "0"], ["compact", "3"]):
-                    subprocess.run([etcdctl, "--endpoints", one.nodes[0].endpoint, *words],
-                                   check=True, capture_output=True, timeout=20)
-            for title, what, doing in ETCDCTL:
-                with checks.check(f"etcdctl watches {title}, as beside etcd"):
-                    etcdctl_prints_the_same(cluster, theirs, etcdctl, what, doing)
-            theirs.stop()
-        else:
-            checks.skip("etcdctl watch beside etcd", "etcd-client or etcd-server is not installed",
-                        len(ETCDCTL))
-        try:
-            import etcd3  # noqa: F401
-        except ImportError as error:
-            checks.skip("python3-etcd3 watches", error)
-        else:
-            with checks.check("python3-etcd3 watches"):
-                python_etcd3_watches(cluster)
-        for check in (
-            every_node_tells_its_watchers, a_write_before_the_watch_is_no_news, progress_is_told,
-            one_revision_is_one_response, what_cannot_be_watched_is_refused,
-            compaction_ends_what_it_must,
-            the_death_of_the_leader_ends_no_watch, a_stop_ends_every_watch,
-        ):
-            with checks.check(check.__name__.replace("_", " ")):
-                check(cluster)
-        cluster.stop()
-        # One node: what its own memory holds is what is asked.
-        alone = LocalCluster(folder / "alone", options.bin / "spined", nodes=1)
-        alone.start()
-        alone.wait_serving()
-        with checks.check("a slow reader is bounded and loses nothing"):
-            a_slow_reader_is_bounded_and_loses_nothing(alone)
-        alone.stop()
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()
+@pytest.mark.full
+def test_etcdctl_watch_prints_what_it_prints_on_etcd(clusters):
+    needs("etcdctl")
+    theirs = new_etcd(clusters, nodes=1).serve()
+    ours = clusters.serving()
+    for cluster in (ours, theirs):
+        for words in (["put", "a", "0"], ["put", "a", "0"], ["compact", "3"]):
+            cluster.etcdctl(*words, at=cluster.nodes[0])
+    for title, what, doing in ETCDCTL:
+        with check(f"etcdctl watches {title}, as beside etcd"):
+            etcdctl_prints_the_same(ours, theirs, what, doing)

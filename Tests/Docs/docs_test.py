@@ -1,20 +1,15 @@
 """Runs the README's first session, and checks the generated pages and the links and paths of docs and code."""
 
-import argparse
 import difflib
 import os
 import re
 import shlex
 import subprocess
-import sys
-import tempfile
-from pathlib import Path
 
+import pytest
 from Docs import reference
-
-ROOT = Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "Cluster"))
-from lib.checks import Checks
+from Harness import ROOT
+from Harness.checks import check
 
 TEXT_SUFFIXES = {".md", ".swift", ".py", ".sh", ".proto", ".cc", ".h", ""}
 SESSION_SECONDS = 400
@@ -46,32 +41,43 @@ def links(page):
             yield (page.parent / path).resolve() if path else page, anchor
 
 
-def check_links(checks):
-    pages = [path for path in text_files() if path.suffix == ".md"]
+@pytest.fixture(scope="module")
+def pages():
+    return [path for path in text_files() if path.suffix == ".md"]
+
+
+def test_links_resolve(pages):
     broken = [f"{page.relative_to(ROOT)}: {target}#{anchor}" for page in pages for target, anchor in links(page)
               if not target.exists() or anchor and anchor not in anchors(target)]
-    checks.expect(f"the links of {len(pages)} pages resolve", pages and not broken, "\n".join(broken))
+    with check(f"the links of {len(pages)} pages resolve"):
+        assert pages and not broken, "\n".join(broken)
 
+
+def test_every_page_is_linked(pages):
+    """Every page under docs is linked."""
     linked = {target for page in pages for target, _ in links(page) if target != page}
     orphans = [str(page.relative_to(ROOT)) for page in (ROOT / "docs").rglob("*.md")
                if page not in linked and page.parent not in linked]
-    checks.expect("every page under docs is linked", not orphans, "\n".join(orphans))
+    assert not orphans, "\n".join(orphans)
 
+
+def test_named_files_exist(pages):
+    """The files that docs and code name exist."""
     missing = [f"{path.relative_to(ROOT)}: {name}" for path in text_files()
                for name in re.findall(r"(?<![\w/.])docs/[\w/-]+\.md", path.read_text(errors="replace"))
                if not (ROOT / name).exists()]
     missing += [f"{page.relative_to(ROOT)}: {name}" for page in pages
                 for name in re.findall(r"`((?:Sources|Tests|Benchmarks)/[\w/+.-]+)`", page.read_text())
                 if not (ROOT / name).exists()]
-    checks.expect("the files that docs and code name exist", not missing, "\n".join(missing))
+    assert not missing, "\n".join(missing)
 
 
-def check_generated(checks, binaries):
-    with checks.check("the CLI and gRPC references are up to date"):
-        changes = [line for page, text in reference.pages(binaries).items()
-                   for line in difflib.unified_diff(page.read_text().splitlines(), text.splitlines(),
-                                                    str(page.relative_to(ROOT)), "generated", n=0, lineterm="")]
-        assert not changes, "\n".join([*changes[:40], f"To regenerate them, run: {reference.COMMAND} {binaries}"])
+def test_references_are_up_to_date(binaries):
+    """The CLI and gRPC references are up to date."""
+    changes = [line for page, text in reference.pages(binaries).items()
+               for line in difflib.unified_diff(page.read_text().splitlines(), text.splitlines(),
+                                                str(page.relative_to(ROOT)), "generated", n=0, lineterm="")]
+    assert not changes, "\n".join([*changes[:40], f"To regenerate them, run: {reference.COMMAND} {binaries}"])
 
 
 def shell_script(markdown, binaries):
@@ -93,40 +99,23 @@ def session_script(binaries):
     return shell_script(section, binaries)
 
 
-def check_script(checks, name, script, **variables):
-    """Runs a script in the repository's root, with a network and a temporary directory of its own."""
+def run_script(script, folder, **variables):
+    """Runs a script in the repository's root, with a network of its own and `folder` for its temporary files."""
     if subprocess.run([*ISOLATED, "true"], capture_output=True, check=False).returncode:
-        checks.skip(name, "needs permission to create namespaces")
-        return
-    with checks.check(name), tempfile.TemporaryDirectory() as folder:
-        try:
-            run = subprocess.run(
-                [*ISOLATED, "bash", "-euxo", "pipefail", "-c", script], cwd=ROOT, stdin=subprocess.DEVNULL,
-                env={**os.environ, "TMPDIR": folder, **variables}, text=True,
-                stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=SESSION_SECONDS, check=False)
-        except subprocess.TimeoutExpired as error:
-            output = (error.stdout or b"").decode(errors="replace")
-            raise AssertionError(f"{output[-3000:]}\nstill running after {SESSION_SECONDS} s") from None
-        assert run.returncode == 0, run.stdout[-3000:]
+        pytest.skip("needs permission to create namespaces: run it as root")
+    try:
+        run = subprocess.run(
+            [*ISOLATED, "bash", "-euxo", "pipefail", "-c", script], cwd=ROOT, stdin=subprocess.DEVNULL,
+            env={**os.environ, "TMPDIR": str(folder), **variables}, text=True,
+            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=SESSION_SECONDS, check=False)
+    except subprocess.TimeoutExpired as error:
+        output = (error.stdout or b"").decode(errors="replace")
+        raise AssertionError(f"{output[-3000:]}\nstill running after {SESSION_SECONDS} s") from None
+    assert run.returncode == 0, run.stdout[-3000:]
 
 
-def check_session(checks, binaries):
+def test_first_session_of_the_readme_runs(binaries, folder):
+    """The README's first session runs and prints what it says."""
     script, expectations = session_script(binaries)
     assert expectations >= 3, script
-    check_script(checks, "the README's first session runs and prints what it says", script,
-                 SPINE_CONFIGURATION=binaries.name)
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", required=True, type=Path, help=".build/debug or .build/release")
-    options = parser.parse_args()
-    checks = Checks("docs_test")
-    check_links(checks)
-    check_generated(checks, options.bin.absolute())
-    check_session(checks, options.bin.absolute())
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()
+    run_script(script, folder, SPINE_CONFIGURATION=binaries.name)

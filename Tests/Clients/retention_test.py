@@ -1,21 +1,12 @@
-"""What keyspaces keep of their past, on real processes, for queries_test.py (docs/client/records.md,
-"Retention")."""
+"""What keyspaces keep of their past, on real processes (docs/client/records.md, "Retention")."""
 
 import grpc
-
+from Clients.support import refused
+from Harness.checks import check, is_full
 from lib import processes, records
 from lib.records import put
 
 HELD = b"feed/short"
-
-
-def refused(code, text, call):
-    try:
-        answer = call()
-    except grpc.RpcError as error:
-        assert error.code() == code and text in error.details(), (error.code(), error.details())
-        return
-    raise AssertionError(f"not refused: {answer}")
 
 
 def status(client):
@@ -27,11 +18,11 @@ def versions(client, key, count):
     return [client.write([put(key, b"%d" % number)])["revision"] for number in range(count)]
 
 
-def check(checks, cluster):
+def test_hold_keeps_history(cluster):
     clients = [records.Client(endpoint) for endpoint in cluster.endpoints]
     client = clients[0]
     made = versions(client, b"kept", 6)
-    with checks.check("a hold keeps what a compaction would take, on every node"):
+    with check("a hold keeps what a compaction would take, on every node"):
         client.records("Hold", {"name": b"archive", "revision": made[2], "seconds": 3600})
         client.call("Compact", {"revision": made[5], "physical": 1}, timeout=30)
         for each in clients:
@@ -41,18 +32,23 @@ def check(checks, cluster):
             assert each.versions(b"kept") == made[:1:-1]
             assert each.record(b"kept", revision=made[3])["value"] == b"3"
             refused(grpc.StatusCode.OUT_OF_RANGE, "compacted",
-                    lambda: each.record(b"kept", revision=made[1]))
+                    lambda each=each: each.record(b"kept", revision=made[1]))
         refused(grpc.StatusCode.OUT_OF_RANGE, "compacted", lambda: client.call(
             "Range", {"key": b"kept", "revision": made[3]}))
         refused(grpc.StatusCode.OUT_OF_RANGE, "compacted", lambda: client.records(
             "Hold", {"name": b"late", "revision": made[1], "seconds": 9}))
-    with checks.check("without its hold the past goes"):
+    with check("without its hold the past goes"):
         client.records("ReleaseHold", {"name": b"archive"})
         refused(grpc.StatusCode.NOT_FOUND, "no such hold",
                 lambda: client.records("ReleaseHold", {"name": b"archive"}))
         refused(grpc.StatusCode.OUT_OF_RANGE, "compacted",
                 lambda: client.record(b"kept", revision=made[3]))
-    with checks.check("clinical history is shortened by who says so alone"):
+    for each in clients:
+        each.close()
+
+
+def test_clinical_retention_and_expiry(cluster):
+    with check("clinical history is shortened by who says so alone"):
         fhir = records.Client(cluster.endpoints[1], keyspace="fhir")
         made = versions(fhir, b"clinical", 5)
         shorter = {"policy": {"revisions": 2}}
@@ -71,19 +67,18 @@ def check(checks, cluster):
         fhir.records("SetRetention", {"policy": {"all": {}}})
         fhir.call("Compact", {"revision": made[4], "physical": 1}, timeout=30)
         assert fhir.versions(b"clinical") == made[:1:-1]
-    # Its end is seen later, by check_expiry.
     fhir.records("Hold", {"name": HELD, "seconds": 1})
     fhir.records("SetRetention", {"policy": {"revisions": 1}, "erases_history": 1})
     versions(fhir, b"clinical", 5)
     fhir.close()
-    for each in clients:
-        each.close()
+    if is_full():
+        check_expiry(cluster)
 
 
-def check_expiry(checks, cluster):
+def check_expiry(cluster):
     """Nobody asks for it: the cluster tells itself the time."""
     client = records.Client(cluster.endpoints[2], keyspace="fhir")
-    with checks.check("a hold ends by itself, and what it kept goes"):
+    with check("a hold ends by itself, and what it kept goes"):
         processes.wait_until("the end of the hold", lambda: HELD not in status(client)[1], 30)
         answer, _ = status(client)
         assert answer["history_floor"] == answer["revision"] - 1, answer

@@ -1,8 +1,12 @@
-"""`spine.v1.Records/Pipeline` on real processes, for records_test.py: many operations on one stream, each
+"""`spine.v1.Records/Pipeline` on real processes: many operations on one stream, each
 answered for itself (docs/client/records.md, "Pipeline")."""
 
-import grpc
+from contextlib import closing
 
+import grpc
+import pytest
+from Clients.support import resident_bytes
+from Harness.checks import check
 from lib import processes, records
 from lib.records import put, token
 
@@ -21,8 +25,14 @@ def codes(results):
     return {number: (result["error"] or {"code": 0})["code"] for number, result in results.items()}
 
 
-def check_operations(checks, cluster, client):
-    with checks.check("what comes in one message is answered by number, in few messages"):
+@pytest.fixture
+def client(cluster):
+    with closing(cluster.connect(cluster.nodes[1])) as client:
+        yield client
+
+
+def test_operations_on_one_stream_are_answered_each(client):
+    with check("what comes in one message is answered by number, in few messages"):
         stream = client.pipeline(timeout=60)
         stream.send({number: write(put(b"p/%d" % number, b"%d" % number)) for number in range(1, 257)})
         written = stream.results(256)
@@ -36,7 +46,7 @@ def check_operations(checks, cluster, client):
             record = read[number]["get"]["record"]
             assert record["value"] == b"%d" % number, record
             assert record["mod_revision"] == written[number]["write"]["revision"], record
-    with checks.check("an error is of its operation, and the others are done"):
+    with check("an error is of its operation, and the others are done"):
         session = client.open_session(60)["session"]
         now = client.record(b"p/1")["mod_revision"]
         stream.send({
@@ -55,30 +65,29 @@ def check_operations(checks, cluster, client):
         # The same token again, as a call of its own.
         again = client.write([put(b"p/6", b"new")], token(session, 1))
         assert again == results[6]["write"], (again, results[6])
-    with checks.check("what was sent before the end is answered after it"):
+    with check("what was sent before the end is answered after it"):
         stream.send({number: write(put(b"p/end/%d" % number, b"")) for number in range(300)})
         assert len(stream.end()) == 300
         assert stream.call.code() == grpc.StatusCode.OK
-    with checks.check("a keyspace that is not to be written is read"):
-        system = records.Client(cluster.endpoints[0], keyspace="system")
-        stream = system.pipeline(timeout=30)
-        stream.send({1: get(b"none"), 2: write(put(b"k", b""))})
-        assert codes(stream.results(2)) == {1: 0, 2: 9}
-        stream.call.cancel()
-        system.close()
+
+
+def test_read_only_keyspace_is_read(cluster):
+    """A keyspace that is not to be written is read."""
+    system = records.Client(cluster.endpoints[0], keyspace="system")
+    stream = system.pipeline(timeout=30)
+    stream.send({1: get(b"none"), 2: write(put(b"k", b""))})
+    assert codes(stream.results(2)) == {1: 0, 2: 9}
+    stream.call.cancel()
+    system.close()
 
 
 def memory(cluster):
     """Of the largest node, in bytes."""
-    def resident(node):
-        with open(f"/proc/{node.pid}/status") as status:
-            line = next(line for line in status if line.startswith("VmRSS"))
-        return int(line.split()[1]) << 10
-    return max(resident(node) for node in cluster.nodes)
+    return max(map(resident_bytes, cluster.nodes))
 
 
-def check_limits(checks, cluster, client):
-    with checks.check("beyond a thousand operations in a message the rest is not applied"):
+def test_too_many_operations_in_a_message(client):
+    with check("beyond a thousand operations in a message the rest is not applied"):
         stream = client.pipeline(timeout=60)
         stream.send({number: write(put(b"crowd/%d" % number, b"")) for number in range(1003)})
         results = stream.results(1003)
@@ -87,7 +96,7 @@ def check_limits(checks, cluster, client):
         assert b"spine: not applied:" in results[1002]["error"]["message"], results[1002]
         assert client.record(b"crowd/999") and not client.record(b"crowd/1000")
         stream.end()
-    with checks.check("a message of more operations than could be answered for ends the stream alone"):
+    with check("a message of more operations than could be answered for ends the stream alone"):
         stream = client.pipeline(timeout=60)
         stream.send({number: {} for number in range(10_001)})
         try:
@@ -97,40 +106,47 @@ def check_limits(checks, cluster, client):
             assert error.code() == grpc.StatusCode.UNAVAILABLE, error
             assert "too many operations" in error.details(), error.details()
         assert client.record(b"crowd/999")
-    with checks.check("answers that are large together come one by one"):
-        client.write([put(b"half", bytes(700 << 10))], timeout=30)
-        stream = client.pipeline(timeout=60)
-        stream.send({number: get(b"half") for number in range(4)})
-        assert len(stream.results(4)) == 4
-        assert stream.messages == 4, f"{stream.messages} messages of up to 1 MiB for 4 times 700 KiB"
-        stream.end()
-    with checks.check("a client that does not read its answers hurts only itself, and loses none"):
-        client.write([put(b"big", bytes(1 << 20))], timeout=30)
-        before = memory(cluster)
-        slow = client.pipeline(timeout=120)
-        # In several messages: the later ones wait at the client, since the stream is not read any more.
-        for part in range(10):
-            slow.send({part * 40 + number: get(b"big") for number in range(40)})
-        slow.send({1000: write(put(b"behind", b""))})
-        other = client.pipeline(timeout=60)
-        for turn in range(200):
-            other.send({turn: write(put(b"quick", b"%d" % turn)), turn + 1000: get(b"quick")})
-            assert not any(codes(other.results(2)).values())
-        other.end()
-        grown = memory(cluster) - before
-        assert grown < 200 << 20, f"{grown >> 20} MiB for answers that nobody reads"
-        results = slow.results(401)
-        assert all(results[number]["get"]["record"]["value"] == bytes(1 << 20) for number in range(400))
-        slow.end()
 
 
-def check_change_of_leader(checks, cluster, led):
+def test_large_answers_come_one_by_one(client):
+    """Answers that are large together come one by one."""
+    client.write([put(b"half", bytes(700 << 10))], timeout=30)
+    stream = client.pipeline(timeout=60)
+    stream.send({number: get(b"half") for number in range(4)})
+    assert len(stream.results(4)) == 4
+    assert stream.messages == 4, f"{stream.messages} messages of up to 1 MiB for 4 times 700 KiB"
+    stream.end()
+
+
+def test_slow_reader_is_bounded_and_loses_nothing(cluster, client):
+    """A client that does not read its answers hurts only itself, and loses none."""
+    client.write([put(b"big", bytes(1 << 20))], timeout=30)
+    before = memory(cluster)
+    slow = client.pipeline(timeout=120)
+    # In several messages: the later ones wait at the client, since the stream is not read any more.
+    for part in range(10):
+        slow.send({part * 40 + number: get(b"big") for number in range(40)})
+    slow.send({1000: write(put(b"behind", b""))})
+    other = client.pipeline(timeout=60)
+    for turn in range(200):
+        other.send({turn: write(put(b"quick", b"%d" % turn)), turn + 1000: get(b"quick")})
+        assert not any(codes(other.results(2)).values())
+    other.end()
+    grown = memory(cluster) - before
+    assert grown < 200 << 20, f"{grown >> 20} MiB for answers that nobody reads"
+    results = slow.results(401)
+    assert all(results[number]["get"]["record"]["value"] == bytes(1 << 20) for number in range(400))
+    slow.end()
+
+
+def test_stream_outlives_a_change_of_leader(cluster):
     """Writes with tokens through a node that stays, while its leader is killed: whatever has no answer is
     sent again on another stream."""
+    led = cluster.leader()
     follower = next(node for node in cluster.nodes if node is not led)
     client = records.Client(follower.endpoint)
     session = client.open_session(120)["session"]
-    with checks.check("a stream outlives a change of leader; each write is applied once"):
+    with check("a stream outlives a change of leader; each write is applied once"):
         stream = client.pipeline(timeout=120)
         operations = {number: write(put(b"moved/%d" % number, b""), token=token(session, number))
                       for number in range(1, 501)}

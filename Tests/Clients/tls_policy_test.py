@@ -1,13 +1,17 @@
-"""Part of tls_test.py: revocation lists, allowed names, cipher suites and CA reloads on the client and FHIR ports."""
+"""Revocation lists, allowed names, cipher suites and CA reloads on the client and FHIR ports."""
 
 import socket
 import ssl
 
-from Clients import tls_certificate_checks
+import pytest
+from Clients.support import needs
+from Clients.tls_support import Certificates, run, trust_own_file
+from Harness.checks import check
+from Harness.cluster import log
 from Harness.revocation import make_list, replace
 from lib import processes
 from lib.certificates import Authority
-from lib.cluster import HOST, LocalCluster, free_base_port
+from lib.cluster import HOST, free_base_port
 
 V12, V13 = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3
 BOM = b"\xef\xbb\xbf"
@@ -39,25 +43,19 @@ def serves(node, context):
 
 
 def wait_logged(node, text):
-    processes.wait_until(text, lambda: text in (node.folder / "log").read_text(errors="replace"), 30)
+    processes.wait_until(text, lambda: text in log(node), 30)
 
 
 def on_windows(text):
     return BOM + text.replace(b"\n", b"\r\n")
 
 
-class OneMember(LocalCluster):
-    """Trusts trusted.pem for clients. ca.pem is for Python's client."""
-
-    def __init__(self, folder, binaries):
-        super().__init__(folder, binaries / "spined", nodes=1, secure=True)
-        self.trusted = self.certificates / "trusted.pem"
-
-    def security(self, node):
-        return [self.trusted if word == self.certificates / "ca.pem" else word for word in super().security(node)]
+@pytest.fixture(autouse=True)
+def installed():
+    needs("openssl")
 
 
-def check_bad_flags(checks, binaries, folder, run):
+def test_bad_flags_stop_the_start(binaries, folder):
     authority, other = Authority(folder), Authority(folder, "other")
     # The same name as the trusted CA, with another key.
     namesake = Authority(folder / "namesake")
@@ -72,7 +70,7 @@ def check_bad_flags(checks, binaries, folder, run):
         assert got.returncode == 1 and says in got.stderr, got
         assert not (folder / "never").exists()
 
-    with checks.check("a missing, damaged, foreign or delta CRL stops the start"):
+    with check("a missing, damaged, foreign or delta CRL stops the start"):
         refused(*trusting, "--client-crl-file", crl, says=f"{crl}: No such file")
         pem, der = make_list(authority.certificate), make_list(authority.certificate, der=True)
         for content, says in [
@@ -84,7 +82,7 @@ def check_bad_flags(checks, binaries, folder, run):
                 (make_list(authority.certificate, options=["-crlexts", "delta"]), "critical extension")]:
             crl.write_bytes(content)
             refused(*trusting, "--client-crl-file", crl, says=says)
-    with checks.check("a restriction that cannot be enforced stops the start"):
+    with check("a restriction that cannot be enforced stops the start"):
         refused("--client-crl-file", crl, says="--client-crl-file needs --trusted-ca-file")
         refused("--peer-crl-file", crl, says="--peer-crl-file needs --peer-trusted-ca-file")
         refused("--client-cert-allowed-hostname=a", says="--client-cert-allowed-hostname needs --trusted-ca-file")
@@ -95,10 +93,11 @@ def check_bad_flags(checks, binaries, folder, run):
         refused("--tls-min-version=TLS1.1", says="must be TLS1.2 or TLS1.3")
 
 
-def check_revocation(checks, binaries, folder):
-    cluster = OneMember(folder, binaries)
+def test_revocation_lists(clusters, folder):
+    cluster = clusters.new(nodes=1, secure=True)
+    trust_own_file(cluster)
     node, tls, crl = cluster.nodes[0], cluster.certificates, folder / "list.crl"
-    made = tls_certificate_checks.Certificates(tls)
+    made = Certificates(tls)
     made.bundle("ca", "root")
     made.issue("issuing", "root", "p521", "authority")
     made.issue("unlisted", "root", kind="authority")
@@ -112,16 +111,16 @@ def check_revocation(checks, binaries, folder):
     cluster.flags = ["--client-crl-file", crl]
     cluster.start()
     cluster.wait_serving()
-    with checks.check("a certificate in a DER CRL is refused, over TLS 1.2 and 1.3"):
+    with check("a certificate in a DER CRL is refused, over TLS 1.2 and 1.3"):
         for version in (V12, V13):
             assert serves(node, context_for(tls, "early", version)) is False
             assert serves(node, context_for(tls, "late", version))
         wait_logged(node, "is revoked by")
-    with checks.check("with a CRL, a certificate's issuer must be in the CA file"):
+    with check("with a CRL, a certificate's issuer must be in the CA file"):
         assert serves(node, context_for(tls, "below"))
         assert serves(node, context_for(tls, "hidden")) is False
         wait_logged(node, "its issuer is not in")
-    with checks.check("a new CRL, in PEM with BOM and CRLF, ends open connections and resumed sessions"):
+    with check("a new CRL, in PEM with BOM and CRLF, ends open connections and resumed sessions"):
         late = context_for(tls, "late")
         connections = [connect(late, port) for port in (node.client_port, node.fhir_port)]
         session, bystander = connections[0].session, connect(context_for(tls, "client"), node.client_port)
@@ -139,58 +138,52 @@ def check_revocation(checks, binaries, folder):
             part = bystander.recv(4096)
             assert part, "the connection of a valid certificate was closed"
             received += part
-    with checks.check("a damaged or deleted CRL is logged, and the previous one stays in force"):
+    with check("a damaged or deleted CRL is logged, and the previous one stays in force"):
         replace(crl, b"junk")
         wait_logged(node, "keeping the previous ones: cannot use the CRL")
         crl.unlink()
         wait_logged(node, "keeping the previous ones: cannot read")
         assert serves(node, context_for(tls, "late")) is False and serves(node, context_for(tls, "client"))
-    with checks.check("revoking an intermediate CA revokes its certificates; an overdue CRL applies, with a warning"):
+    with check("revoking an intermediate CA revokes its certificates; an overdue CRL applies, with a warning"):
         dates = ["-crl_lastupdate", "20200101000000Z", "-crl_nextupdate", "20200102000000Z"]
-        assert "past its next update" not in (node.folder / "log").read_text(errors="replace")
+        assert "past its next update" not in log(node)
         replace(crl, make_list(root, [tls / "issuing.pem"], dates))
         processes.wait_until("the refusal", lambda: serves(node, context_for(tls, "below")) is False, 30)
         wait_logged(node, "past its next update")
-    cluster.kill()
 
 
-def check_names_and_reload(checks, binaries, folder):
-    cluster = OneMember(folder, binaries)
+@pytest.mark.full
+def test_allowed_names_ciphers_and_ca_reload(clusters):
+    cluster = clusters.new(nodes=1, secure=True)
+    trusted = trust_own_file(cluster)
     node, tls = cluster.nodes[0], cluster.certificates
     old, new = Authority(tls), Authority(tls, "new-ca")
     old.issue("wildcard", "subjectAltName=DNS:*.apps.test")
     old.issue("elsewhere", "subjectAltName=DNS:pas.other.test")
     old.issue("pas.apps.test", "basicConstraints=CA:FALSE")
     new.issue("newcomer")
-    cluster.trusted.write_bytes(old.certificate.read_bytes())
+    trusted.write_bytes(old.certificate.read_bytes())
     cluster.flags = [f"--client-cert-allowed-hostname=pas.apps.test, {HOST}",
                      "--cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"]
     cluster.start()
     cluster.wait_serving()
-    with checks.check("--client-cert-allowed-hostname matches alternative names, not the common name"):
+    with check("--client-cert-allowed-hostname matches alternative names, not the common name"):
         for client, expected in (("client", True), ("wildcard", True), ("elsewhere", False), ("pas.apps.test", False)):
             assert serves(node, context_for(tls, client)) is expected, client
-    with checks.check("--cipher-suites restricts TLS 1.2"):
+    with check("--cipher-suites restricts TLS 1.2"):
         for cipher, expected in (("CHACHA20-POLY1305", True), ("AES256-GCM-SHA384", True), ("AES128-GCM-SHA256", False)):
             assert serves(node, context_for(tls, "client", V12, f"ECDHE-ECDSA-{cipher}")) is expected, cipher
-    with checks.check("a CA is added and another removed without a restart, also for resumed sessions"):
+    with check("a CA is added and another removed without a restart, also for resumed sessions"):
         newcomer, client = context_for(tls, "newcomer"), context_for(tls, "client")
         assert serves(node, newcomer) is False
-        replace(cluster.trusted, on_windows(new.certificate.read_bytes()) + on_windows(old.certificate.read_bytes()))
+        replace(trusted, on_windows(new.certificate.read_bytes()) + on_windows(old.certificate.read_bytes()))
         processes.wait_until("the new CA", lambda: serves(node, newcomer), 30)
         session = connect(client, node.client_port).session
         assert connect(client, node.client_port, session).session_reused
-        replace(cluster.trusted, new.certificate.read_bytes())
+        replace(trusted, new.certificate.read_bytes())
         processes.wait_until("the old CA's removal", lambda: serves(node, client) is False, 30)
         assert connect(client, node.client_port, session) is None
-    with checks.check("an empty CA file leaves the previous CAs in force"):
-        replace(cluster.trusted, b"")
+    with check("an empty CA file leaves the previous CAs in force"):
+        replace(trusted, b"")
         wait_logged(node, "keeping the previous ones")
         assert serves(node, newcomer) and serves(node, client) is False
-    cluster.kill()
-
-
-def check(checks, binaries, folder, run):
-    check_bad_flags(checks, binaries, folder / "policy-flags", run)
-    check_revocation(checks, binaries, folder / "revocation")
-    check_names_and_reload(checks, binaries, folder / "reload")
