@@ -144,6 +144,8 @@ STEPS = [
 ]
 
 
+# The library's watch thread raises when its channel is closed.
+@pytest.mark.filterwarnings("ignore:Exception in thread etcd3_watch")
 def test_client_library_works(client):
     for title, steps in STEPS:
         with check(title):

@@ -175,7 +175,8 @@ def test_revisions_are_never_issued_twice(source, clusters, folder):
         (copy / "lost+found").mkdir()
         (folder / "link").symlink_to(copy)
         digest = (point / "manifest.sha256").read_text()[:64].upper()
-        result = first.cluster.run("snapshot", "restore", f"{folder}/link/", "-o", "json", "--manifest-sha256", f"sha256:{digest[:32]} {digest[32:]}", code=0)
+        result = first.cluster.run("snapshot", "restore", f"{folder}/link/", "-o", "json",
+                                   "--manifest-sha256", f"sha256:{digest[:32]} {digest[32:]}", code=0)
         assert all(word in result.stderr for word in ("warning", ".DS_Store", "notes.txt")), result
         assert [k["revision"] for k in json.loads(result.stdout)] == [lost - 1, lost_version - 1]
     second = Site(clusters)

@@ -338,6 +338,8 @@ def test_a_stop_ends_every_watch(cluster):
     assert (code, details) == (grpc.StatusCode.UNAVAILABLE, "etcdserver: server stopped"), details
 
 
+# The library's watch thread raises when its channel is closed.
+@pytest.mark.filterwarnings("ignore:Exception in thread etcd3_watch")
 def test_python3_etcd3_watches(cluster, etcd3):
     node = cluster.nodes[1]
     client = etcd3.client(host="127.0.0.1", port=node.client_port)
