@@ -261,9 +261,9 @@ def test_feed_tells_each_change_once(cluster, client, chance):
         assert change["record"] == then and then["content_type"] == b"a/b"
     with check("a feed tells how far it has come while nothing changes"):
         feed = client.feed(progress_seconds=1, timeout=20, key=b"nothing")
-        assert next(feed) == {"through_revision": last[0], "changes": []}
+        assert next(feed) == {"through_revision": last[0], "changes": [], "position": b""}
         now = client.put(b"other", b"")["header"]["revision"]
-        assert next(feed) == {"through_revision": now, "changes": []}
+        assert next(feed) == {"through_revision": now, "changes": [], "position": b""}
         feed.cancel()
     with check("a client that does not read holds nobody up, and misses nothing"):
         slow = client.feed(from_revision=start, timeout=60)
