@@ -1,33 +1,30 @@
 """`spinectl doctor` and `debug bundle` on real clusters with real faults (docs/operations/doctor.md)."""
 
-import argparse
 import base64
 import json
 import os
-import shutil
 import signal
 import ssl
 import subprocess
-import sys
 import urllib.request
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / "Cluster"), str(ROOT / "Tests/Durability")]
-from Durability.clock_test import ShiftedCluster
-from Durability.stall_test import SYNCS, delayed, leader
+import pytest
+from Durability.clock_test import serve_with_shiftable_clocks, shift
+from Durability.stall_test import SYNCS, delayed
+from Durability.tracing import require_strace
+from Harness.calls import PATIENCE
+from Harness.checks import check
 from lib import processes
 from lib.backups import endpoints, make_identity
 from lib.certificates import Authority
-from lib.checks import Checks
-from lib.cluster import LocalCluster
 from lib.secured import SecuredCluster, write_secret
 from lib.spinectl import Spinectl
 
-PATIENCE = 90
 # These depend on the machine's own disk.
 DISKS = "disk-space,disk-latency"
 DEVELOPMENT = "authentication,tls,backups"
+SKIP = f"{DISKS},{DEVELOPMENT}"
+N3_LOST = {"critical members n3", "warning quorum -", "warning zones -"}
 MARKER = "zq7marker"
 
 
@@ -60,8 +57,8 @@ class Doctor:
         return last
 
 
-def status(report, check):
-    return next(outcome["status"] for outcome in report["checks"] if outcome["name"] == check)
+def status(report, name):
+    return next(outcome["status"] for outcome in report["checks"] if outcome["name"] == name)
 
 
 def unpack(archive):
@@ -73,91 +70,126 @@ def unpack(archive):
     return {str(file.relative_to(folder / "spine-debug")): file.read_bytes() for file in folder.rglob("*") if file.is_file()}
 
 
-def check_faults(checks, binaries, folder):
-    cluster, ctl = ShiftedCluster(folder, binaries), Spinectl(binaries)
-    cluster.start()
-    cluster.wait_serving()
-    first = ["--endpoints", cluster.endpoints[0]]
-    doctor, skip = Doctor(ctl, *first), f"{DISKS},{DEVELOPMENT}"
-
-    with checks.check("a development cluster lacks authentication, TLS and backups, which can be skipped"):
-        doctor.finds({"critical authentication -", "warning tls -", "critical backups -"})
-        text = ctl.fails("doctor", *first)
-        assert "CRITICAL backups:" in text and "spinectl backup enable" in text and "docs/operations/backup.md" in text
-        assert status(doctor.finds(set(), skip=skip), "backups") == "skipped"
-        assert "no check is named backup;" in ctl.fails("doctor", *first, "--skip", "backup")
-
-    with checks.check("a wrong clock is found on a member that --endpoints does not name"):
-        cluster.shift(cluster.nodes[2], 3600)
-        report = doctor.finds({"critical clocks n3"}, skip=skip)
-        assert "60 min ahead" in report["findings"][0]["summary"], report
-    cluster.shift(cluster.nodes[2], 0)
-
-    with checks.check("a held upgrade and a member at an older level are found"):
-        older = LocalCluster(folder / "older", binaries / "spined")
-        command = older.command
-        older.command = lambda node: command(node) + (["--max-cluster-level", "1"] if node.name == "n2" else [])
-        older.start()
-        older.wait_serving()
-        ctl.ok("upgrade", "hold", *endpoints(older))
-        report = Doctor(ctl, *endpoints(older)).finds({"warning versions -"}, skip=skip)
-        assert ["level 1: n2" in report["findings"][0]["summary"], "held" in report["findings"][1]["summary"]] == [True] * 2
-        report = Doctor(ctl, "--endpoints", f"{cluster.endpoints[0]},{older.endpoints[0]}").finds({"warning members -"}, skip=skip)
-        assert "another cluster" in report["findings"][0]["summary"], report
-        older.kill()
-
-    if shutil.which("strace"):
-        slow = next(node for node in cluster.nodes[1:] if node != leader(cluster.nodes))
-        with checks.check("a replica that stops applying lags"), delayed(slow, "futex", 600, thread="spine-apply"):
-            for number in range(3):
-                ctl.ok("put", *first, f"key{number}", "value")
-            doctor.finds({f"warning lag {slow.name}"}, "--timeout", 4, skip=skip, among_others=True)
-        with checks.check("slow syncs are found"), delayed(slow, SYNCS, 0.2):
-            for number in range(10):
-                ctl.ok("put", "--endpoints", slow.endpoint, f"key{number}", "value")
-            doctor.finds({f"warning disk-latency {slow.name}"}, skip="disk-space", among_others=True)
-    else:
-        checks.skip("lag and slow syncs", "strace is not installed", 2)
-
-    lost = {"critical members n3", "warning quorum -", "warning zones -"}
-    with checks.check("a member that hangs is unreachable, and its checks are not passed"):
-        processes.suspend(cluster.nodes[2].pid)
-        report = doctor.finds(lost, "--timeout", 4, skip=skip)
-        assert [status(report, check) for check in ("lag", "replicas", "certificates")] == ["incomplete"] * 3, report
-    os.kill(cluster.nodes[2].pid, signal.SIGCONT)
-
-    with checks.check("a killed member is found, and after its restart nothing is"):
-        cluster.kill(cluster.nodes[2:])
-        doctor.finds(lost, skip=skip)
-        cluster.start()
-        report = doctor.finds(set(), skip=skip)
-        assert "disk-latency" not in [gap["check"] for gap in doctor.report(skip="disk-space")["unchecked"]]
-
-    with checks.check("with no member running, nothing passes"):
-        cluster.kill()
-        report = doctor.finds({"critical members -"})
-        assert "passed" not in [outcome["status"] for outcome in report["checks"]], report
+@pytest.fixture(scope="module")
+def shiftable(module_clusters):
+    return serve_with_shiftable_clocks(module_clusters.new())
 
 
-def check_one_zone(checks, binaries, folder):
-    with checks.check("voters in one zone, and an exceeded quota, are found"):
-        cluster, ctl = LocalCluster(folder, binaries / "spined", flags=["--quota-backend-bytes", 4 << 20]), Spinectl(binaries)
-        for node in cluster.nodes:
-            node.zone = "z1"
-        cluster.start()
-        cluster.wait_serving()
-        doctor, skip = Doctor(ctl, *endpoints(cluster)), f"{DISKS},{DEVELOPMENT}"
-        assert "all voters are in zone z1" in doctor.finds({"warning zones -"}, skip=skip)["findings"][0]["summary"]
-        processes.wait_until(
-            "the alarm", lambda: ctl.run("put", *endpoints(cluster), "k", os.urandom(60_000).hex()).returncode, PATIENCE, 0)
-        assert "NOSPACE" in doctor.report(skip=skip)["findings"][0]["summary"]
-        cluster.kill()
+@pytest.fixture
+def development(shiftable):
+    """A shared cluster. Members that an earlier test killed run again."""
+    return shiftable.serve()
 
 
-def check_bundle(checks, cluster, folder):
-    ctl = cluster.ctl("operator")
+@pytest.fixture
+def doctor(development, spinectl):
+    return Doctor(spinectl, "--endpoints", development.endpoints[0])
+
+
+def test_a_development_cluster(doctor, spinectl):
+    """a development cluster lacks authentication, TLS and backups, which can be skipped"""
+    doctor.finds({"critical authentication -", "warning tls -", "critical backups -"})
+    text = spinectl.fails("doctor", *doctor.options)
+    assert "CRITICAL backups:" in text and "spinectl backup enable" in text and "docs/operations/backup.md" in text
+    assert status(doctor.finds(set(), skip=SKIP), "backups") == "skipped"
+    assert "no check is named backup;" in spinectl.fails("doctor", *doctor.options, "--skip", "backup")
+
+
+def test_a_wrong_clock(development, doctor, request):
+    """a wrong clock is found on a member that --endpoints does not name"""
+    request.addfinalizer(lambda: shift(development, development.nodes[2], 0))
+    shift(development, development.nodes[2], 3600)
+    report = doctor.finds({"critical clocks n3"}, skip=SKIP)
+    assert "60 min ahead" in report["findings"][0]["summary"], report
+
+
+@pytest.mark.full
+def test_a_held_upgrade_and_a_foreign_member(development, clusters, spinectl):
+    """a held upgrade and a member at an older level are found"""
+    older = clusters.new()
+    older.extra["n2"] = ["--max-cluster-level", "1"]
+    older.serve().ok("upgrade", "hold")
+    report = Doctor(spinectl, *endpoints(older)).finds({"warning versions -"}, skip=SKIP)
+    assert ["level 1: n2" in report["findings"][0]["summary"], "held" in report["findings"][1]["summary"]] == [True] * 2
+    both = f"{development.endpoints[0]},{older.endpoints[0]}"
+    report = Doctor(spinectl, "--endpoints", both).finds({"warning members -"}, skip=SKIP)
+    assert "another cluster" in report["findings"][0]["summary"], report
+
+
+@pytest.mark.full
+def test_lag_and_slow_syncs(development, doctor):
+    require_strace()
+    leader = development.leader()
+    slow = next(node for node in development.nodes[1:] if node is not leader)
+    with check("a replica that stops applying lags"), delayed(slow, "futex", 600, thread="spine-apply"):
+        for number in range(3):
+            development.ok("put", f"key{number}", "value", at=development.nodes[0])
+        doctor.finds({f"warning lag {slow.name}"}, "--timeout", 4, skip=SKIP, among_others=True)
+    with check("slow syncs are found"), delayed(slow, SYNCS, 0.2):
+        for number in range(10):
+            development.ok("put", f"key{number}", "value", at=slow)
+        doctor.finds({f"warning disk-latency {slow.name}"}, skip="disk-space", among_others=True)
+
+
+@pytest.mark.full
+def test_a_member_that_hangs(development, doctor, request):
+    """a member that hangs is unreachable, and its checks are not passed"""
+    request.addfinalizer(lambda: os.kill(development.nodes[2].pid, signal.SIGCONT))
+    processes.suspend(development.nodes[2].pid)
+    report = doctor.finds(N3_LOST, "--timeout", 4, skip=SKIP)
+    assert [status(report, name) for name in ("lag", "replicas", "certificates")] == ["incomplete"] * 3, report
+
+
+def test_a_killed_member(development, doctor):
+    """a killed member is found, and after its restart nothing is"""
+    development.kill(development.nodes[2:])
+    doctor.finds(N3_LOST, skip=SKIP)
+    development.start()
+    doctor.finds(set(), skip=SKIP)
+    assert "disk-latency" not in [gap["check"] for gap in doctor.report(skip="disk-space")["unchecked"]]
+
+
+def test_no_member_runs(development, doctor):
+    """with no member running, nothing passes"""
+    development.kill()
+    report = doctor.finds({"critical members -"})
+    assert "passed" not in [outcome["status"] for outcome in report["checks"]], report
+
+
+@pytest.mark.full
+def test_one_zone_and_an_exceeded_quota(clusters, spinectl):
+    """voters in one zone, and an exceeded quota, are found"""
+    cluster = clusters.new(flags=["--quota-backend-bytes", 4 << 20])
+    for node in cluster.nodes:
+        node.zone = "z1"
+    doctor = Doctor(spinectl, *endpoints(cluster.serve()))
+    assert "all voters are in zone z1" in doctor.finds({"warning zones -"}, skip=SKIP)["findings"][0]["summary"]
+    processes.wait_until("the alarm", lambda: cluster.run("put", "k", os.urandom(60_000).hex()).returncode, PATIENCE, 0)
+    assert "NOSPACE" in doctor.report(skip=SKIP)["findings"][0]["summary"]
+
+
+def serve_secured(clusters):
+    cluster = clusters.serving(SecuredCluster)
+    cluster.enable_access_control({"operator": ["operator"]}, limits=False, two_person=False)
+    cluster.ctl("root").ok("backup", "enable", *cluster.connection, "--repository", cluster.folder / "backups",
+                           "--recipient", make_identity(cluster.folder / "identity"))
+    return cluster
+
+
+@pytest.fixture(scope="module")
+def secured(module_clusters):
+    return serve_secured(module_clusters)
+
+
+def first_member(cluster):
+    return ["--endpoints", cluster.endpoints[0], "--cacert", cluster.certificates / "ca.pem"]
+
+
+@pytest.mark.full
+def test_a_bundle(secured, folder):
+    cluster, ctl = secured, secured.ctl("operator")
     bundle = ["debug", "bundle", *cluster.connection, "--output"]
-    with checks.check("a bundle has every member's state and logs, and no record or secret"):
+    with check("a bundle has every member's state and logs, and no record or secret"):
         root, token = cluster.ctl("root"), cluster.fhir_token()
         root.ok("put", *cluster.connection, f"{MARKER}-key", f"{MARKER}-value")
         ctl.fails("get", *cluster.connection, f"{MARKER}-denied")
@@ -185,7 +217,7 @@ def check_bundle(checks, cluster, folder):
                    *[cluster.password_file(user).read_text().strip() for user in ("root", "operator")]]
         assert not [(name, secret) for name, data in files.items() for secret in secrets if secret.encode() in data]
 
-    with checks.check("a bundle overwrites nothing, and takes no other file for a log"):
+    with check("a bundle overwrites nothing, and takes no other file for a log"):
         before, listing = archive.read_bytes(), set(folder.iterdir())
         assert "already exists" in ctl.fails(*bundle, archive) and archive.read_bytes() == before
         assert "No such file" in ctl.fails(*bundle, folder / "absent" / "b.tar.gz")
@@ -198,7 +230,7 @@ def check_bundle(checks, cluster, folder):
         assert full.returncode == 1 and "File too large" in full.stderr, full
         assert set(folder.iterdir()) == listing
 
-    with checks.check("of a long log, a bundle takes the last whole lines and says so"):
+    with check("of a long log, a bundle takes the last whole lines and says so"):
         line = b"2026-01-01T00:00:00+0000 info spined: [NodeRuntime] a line\n"
         (folder / "long").write_bytes(line * 700_000 + b"the end\n")
         assert "left out" in ctl.ok(*bundle, folder / "long.tar.gz", "--log", folder / "long").stderr
@@ -206,37 +238,35 @@ def check_bundle(checks, cluster, folder):
         assert log.startswith(line) and log.endswith(b"the end\n") and 15 << 20 < len(log) <= 16 << 20
 
 
-def check_secured(checks, binaries, folder):
-    cluster = SecuredCluster(folder / "cluster", binaries)
-    cluster.start()
-    cluster.wait_serving()
-    cluster.enable_access_control({"operator": ["operator"]}, limits=False, two_person=False)
-    root, ctl = cluster.ctl("root"), cluster.ctl("operator")
-    root.ok("backup", "enable", *cluster.connection, "--repository", folder / "backups", "--recipient",
-            make_identity(folder / "identity"))
-    first = ["--endpoints", cluster.endpoints[0], "--cacert", cluster.certificates / "ca.pem"]
-    doctor = Doctor(ctl, *first)
-
-    with checks.check("a secured cluster with backups has no finding, for a user who may read no key"):
+@pytest.mark.full
+def test_a_secured_cluster(secured, binaries):
+    first = first_member(secured)
+    doctor = Doctor(secured.ctl("operator"), *first)
+    with check("a secured cluster with backups has no finding, for a user who may read no key"):
         doctor.finds(set())
         assert not doctor.report(skip="lag")["unchecked"]
 
-    with checks.check("without a user, the checks that need one are not passed"):
+    with check("without a user, the checks that need one are not passed"):
         nobody = Spinectl(binaries, {"SPINE_CREDENTIALS_FILE": "", "SPINE_USER": "", "SPINE_PASSWORD": ""})
         report = Doctor(nobody, *first).report()
         assert not report["findings"] and "--credentials" in report["unchecked"][0]["reason"], report
         assert (status(report, "zones"), status(report, "authentication")) == ("incomplete", "passed"), report
 
-    check_bundle(checks, cluster, folder)
 
-    with checks.check("a certificate that expires tomorrow is found"):
+@pytest.mark.full
+def test_an_expiring_certificate_and_a_lost_quorum(clusters, folder):
+    cluster = serve_secured(clusters)
+    ctl, first = cluster.ctl("operator"), first_member(cluster)
+    doctor = Doctor(ctl, *first)
+    doctor.finds(set())
+    with check("a certificate that expires tomorrow is found"):
         cluster.stop(cluster.nodes[1:2])
         Authority(cluster.certificates).issue("n2", days=1)
         cluster.start()
         summary = doctor.finds({"critical certificates n2"})["findings"][0]["summary"]
         assert summary == "the client certificate of n2 expires in 24 hours", summary
 
-    with checks.check("without a quorum, doctor logs in and reports it, and a bundle lists what is missing"):
+    with check("without a quorum, doctor logs in and reports it, and a bundle lists what is missing"):
         cluster.kill(cluster.nodes[1:])
         report = doctor.report("--timeout", 6)
         critical = [f for f in report["findings"] if f["severity"] == "critical" and f["check"] != "backups"]
@@ -248,19 +278,3 @@ def check_secured(checks, binaries, folder):
         missing = " ".join(entry["item"] for entry in json.loads(files["manifest.json"])["missing"])
         assert "members/n2-" in missing and "upgrade.json" in missing and b"no quorum" in files["doctor.txt"], missing
         assert [name for name in files if name.endswith("/status.json")]
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", type=Path, required=True)
-    binaries = parser.parse_args().bin.resolve()
-    processes.exit_on_signals()
-    checks = Checks("doctor")
-    for part in (check_faults, check_one_zone, check_secured):
-        with processes.scratch() as folder:
-            part(checks, binaries, Path(folder))
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()

@@ -1,25 +1,23 @@
-"""One flipped bit at the start of a table in the last level: every scan is complete or fails, and the node
-reports the damage (docs/formats/storage-engine.md, "Scans over damaged tables")."""
+"""One flipped bit within a table, or at the start of one in the last level: every scan is complete or fails, and the
+node reports the damage (docs/formats/storage-engine.md, "Scans over damaged tables")."""
 
-import argparse
 import os
 import random
 import re
 import shutil
 import subprocess
-import sys
 import urllib.error
-from pathlib import Path
 
 import grpc
-
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
+import pytest
+from Harness.checks import check
+from Harness.cluster import log
 from lib import etcd, processes
-from lib.checks import Checks
-from lib.cluster import LocalCluster, http_get
+from lib.cluster import http_get
 
 # Enough for two tables of up to 64 MiB in the last level.
 KEYS = 1200
+KEYS_OF_ONE_TABLE = 100
 VALUE_BYTES = 100_000
 SECONDS = 120
 LAST_LEVEL = 6
@@ -32,9 +30,9 @@ def key(number):
     return b"key/%05d" % number
 
 
-def load(node):
+def load(node, keys):
     client = etcd.Client(node.endpoint)
-    for number in random.Random(1).sample(range(KEYS), KEYS):
+    for number in random.Random(1).sample(range(keys), keys):
         client.put(key(number), os.urandom(VALUE_BYTES), timeout=SECONDS)
     client.close()
 
@@ -55,8 +53,7 @@ def stop_without_pending_compaction(cluster, node):
         return len(tables(node, 0)) < COMPACTION_TRIGGER and len(tables(node, LAST_LEVEL)) >= 2
 
     for _ in range(3):
-        cluster.start()
-        cluster.wait_serving()
+        cluster.serve()
         processes.wait_until("the end of compaction", is_settled, SECONDS)
         cluster.stop()
         if is_settled():
@@ -89,44 +86,41 @@ def reports_corruption(node):
     return False
 
 
-def check_reads(checks, node, client):
+def check_reads(node, client, keys):
     everything = {"range_end": b"key0", "timeout": SECONDS}
-    with checks.check("a range over the damage fails"):
+    with check("a range over the damage fails"):
         assert is_refused(lambda: client.get(b"key/", keys_only=1, **everything))
-    with checks.check("/health reports it, and the log names the table"):
+    with check("/health reports it, and the log names the table"):
         processes.wait_until("an unhealthy node", lambda: reports_corruption(node), 30)
-        assert re.search(r"critical.*\d+\.sst", (node.folder / "log").read_text())
-    with checks.check("a count and a hash fail"):
+        assert re.search(r"critical.*\d+\.sst", log(node))
+    with check("a count and a hash fail"):
         assert is_refused(lambda: client.get(b"key/", count_only=1, **everything))
         assert is_refused(lambda: client.call("HashKV", {}, timeout=SECONDS))
-    with checks.check("keys on both sides of the damage are served"):
-        for number in (0, KEYS - 1):
+    with check("keys on both sides of the damage are served"):
+        for number in (0, keys - 1):
             assert len(client.get(key(number), timeout=SECONDS)["kvs"][0]["value"]) == VALUE_BYTES
 
 
-def check_backups(checks, node, client, spinectl):
-    def snapshot(*words):
-        return subprocess.run([spinectl, "snapshot", *words], check=False, capture_output=True, text=True, timeout=300)
-
-    with checks.check("snapshot create fails and leaves nothing that verifies"):
+def check_backups(spinectl, node, client):
+    with check("snapshot create fails and leaves nothing that verifies"):
         point = node.folder / "point"
-        created = snapshot("create", point, "--endpoints", node.endpoint)
+        created = spinectl.run("snapshot", "create", point, "--endpoints", node.endpoint)
         assert created.returncode != 0 and "damaged" in created.stderr, created
-        assert snapshot("verify", point).returncode != 0
-    with checks.check("an etcd snapshot fails"):
+        assert spinectl.run("snapshot", "verify", point).returncode != 0
+    with check("an etcd snapshot fails"):
         save = client.channel.unary_stream("/etcdserverpb.Maintenance/Snapshot")
         assert is_refused(lambda: sum(1 for _ in save(b"", timeout=300)))
 
 
-def check_deletes(checks, client):
+def check_deletes(client, keys):
     def is_intact(first):
         try:
             return client.get(key(first), range_end=key(first + 20), count_only=1, timeout=SECONDS)["count"] == 20
         except grpc.RpcError:
             return False
 
-    with checks.check("a delete of 20 keys across the damage fails and deletes nothing"):
-        first = next(first for first in range(0, KEYS, 20) if not is_intact(first))
+    with check("a delete of 20 keys across the damage fails and deletes nothing"):
+        first = next(first for first in range(0, keys, 20) if not is_intact(first))
         revision = client.get(key(0), serializable=1, timeout=SECONDS)["header"]["revision"]
         try:
             deleted = client.delete(key(first), range_end=key(first + 20), timeout=SECONDS)["deleted"]
@@ -138,33 +132,28 @@ def check_deletes(checks, client):
         assert client.get(key(0), serializable=1, timeout=SECONDS)["header"]["revision"] == revision
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("damaged scans")
+def damage_the_only_table(cluster, node):
+    cluster.stop()
+    table = max((node.data / "state").glob("*.sst"), key=lambda path: path.stat().st_size)
+    flip_bit(table, table.stat().st_size // 2)
+
+
+def damage_the_last_level(cluster, node):
     if not shutil.which("ldb"):
-        checks.skip("scans over a damaged table", "rocksdb-tools is not installed", 7)
-        checks.finish()
-    with processes.scratch() as folder:
-        cluster = LocalCluster(Path(folder) / "scans", options.bin / "spined", nodes=1, flags=FLAGS)
-        node = cluster.nodes[0]
-        cluster.start()
-        cluster.wait_serving()
-        load(node)
-        stop_without_pending_compaction(cluster, node)
-        flip_bit(tables(node, LAST_LEVEL)[1], 500)
-        cluster.start()
-        cluster.wait_serving()
-        client = etcd.Client(node.endpoint)
-        check_reads(checks, node, client)
-        check_backups(checks, node, client, options.bin / "spinectl")
-        check_deletes(checks, client)
-        client.close()
-        cluster.stop()
-    checks.finish()
+        pytest.skip("scans over a damaged table: install rocksdb-tools")
+    stop_without_pending_compaction(cluster, node)
+    flip_bit(tables(node, LAST_LEVEL)[1], 500)
 
 
-if __name__ == "__main__":
-    main()
+@pytest.mark.parametrize("keys, damage", [
+    pytest.param(KEYS_OF_ONE_TABLE, damage_the_only_table, id="within-a-table"),
+    pytest.param(KEYS, damage_the_last_level, id="between-tables", marks=pytest.mark.full)])
+def test_a_scan_over_damage_fails(clusters, spinectl, keys, damage):
+    cluster = clusters.serving(nodes=1, flags=FLAGS)
+    node = cluster.nodes[0]
+    load(node, keys)
+    damage(cluster, node)
+    client = cluster.serve().client()
+    check_reads(node, client, keys)
+    check_backups(spinectl, node, client)
+    check_deletes(client, keys)

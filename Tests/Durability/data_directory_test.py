@@ -1,23 +1,26 @@
 """The data directory: volumes that are mounted before the first start, and private file modes."""
 
-import argparse
 import contextlib
 import os
 import stat
 import subprocess
-import sys
 from pathlib import Path
 
 import grpc
-
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
+import pytest
+from Durability.nodes import INSTALLED, KEPT, metric, segments
+from Harness.checks import check
 from lib import etcd, processes
-from lib.checks import Checks
-from lib.cluster import LocalCluster
-from Durability.snapshot_test import INSTALLED, KEPT, metric, segments
 
 WAIT_SECONDS = 180
 FLAGS = ["--log-bytes-kept", str(KEPT), "--disk-reserve-bytes", str(4 << 20)]
+
+
+@pytest.fixture(autouse=True)
+def no_umask():
+    before = os.umask(0)
+    yield
+    os.umask(before)
 
 
 def volume(stack, path):
@@ -85,17 +88,16 @@ def catch_up(cluster, node):
         assert client.get(b"bulk", timeout=WAIT_SECONDS)["count"] == 1
 
 
-def check_modes(checks, folder, spined):
-    cluster = LocalCluster(folder, spined, flags=FLAGS)
+def test_files_are_private(clusters):
+    cluster = clusters.new(flags=FLAGS)
     node = cluster.nodes[2]
     node.data.mkdir(parents=True, mode=0o755)
-    with checks.check("with umask 0, everything is private during and after a catch-up"):
-        cluster.start()
-        cluster.wait_serving()
+    with check("with umask 0, everything is private during and after a catch-up"):
+        cluster.serve()
         cluster.kill([node])
         leave_behind(cluster, node)
         catch_up(cluster, node)
-    with checks.check("a start corrects the modes that earlier versions left"):
+    with check("a start corrects the modes that earlier versions left"):
         cluster.kill([node])
         (node.data / "state.damaged").mkdir()
         (node.data / "state.damaged" / "000007.sst").touch()
@@ -105,11 +107,11 @@ def check_modes(checks, folder, spined):
         cluster.start([node])
         cluster.wait_serving()
         assert_private(node)
-    cluster.kill()
 
 
-def check_volumes(checks, folder, spined):
-    cluster = LocalCluster(folder, spined, flags=FLAGS)
+@pytest.mark.full
+def test_log_and_state_may_be_volumes(clusters):
+    cluster = clusters.new(flags=FLAGS)
     first, second, third = cluster.nodes
     with contextlib.ExitStack() as stack:
         for path in (first.data, first.data / "log", third.data / "state"):
@@ -120,56 +122,34 @@ def check_volumes(checks, folder, spined):
         link(second.data / "log")
         link(second.data / "state")
         stack.callback(cluster.kill)
-        with checks.check("log/ and state/ may be mounted, linked or empty at the first start"):
-            cluster.start()
-            cluster.wait_serving()
+        with check("log/ and state/ may be mounted, linked or empty at the first start"):
+            cluster.serve()
             processes.wait_until("a reserve on each volume", lambda: all(
                 (path / "reserve").exists() for path in (first.data / "log", third.data / "state")), WAIT_SECONDS)
-        if not all(node.running() for node in cluster.nodes):
-            return
-        with checks.check("a member whose state/ is a volume catches up by snapshot"):
+        with check("a member whose state/ is a volume catches up by snapshot"):
             cluster.kill([third])
             leave_behind(cluster, third)
             catch_up(cluster, third)
         for node in (third, second):
-            with checks.check(f"{node.name} sets its state aside on the volume, and rebuilds it"):
+            with check(f"{node.name} sets its state aside on the volume, and rebuilds it"):
                 cluster.kill([node])
                 mark = node.data / "rebuild"
                 mark.touch(0o600)
                 catch_up(cluster, node)
                 processes.wait_until("the rebuild", lambda mark=mark: not mark.exists(), WAIT_SECONDS)
-        with checks.check("all restart on their volumes"):
+        with check("all restart on their volumes"):
             cluster.kill()
-            cluster.start()
-            cluster.wait_serving()
+            cluster.serve()
 
 
-def check_refusals(checks, folder, spined):
-    for name in ("log/segment-0000000000000001.log", "state/CURRENT"):
-        with checks.check(f"{name} without an identity is refused and left alone"):
-            cluster = LocalCluster(folder / name.split("/")[0], spined, nodes=1)
-            node = cluster.nodes[0]
-            (node.data / name).parent.mkdir(parents=True)
-            (node.data / name).write_text("of another node")
-            cluster.start()
-            assert node.process.wait(WAIT_SECONDS) == 1 and "no identity" in node.log_tail(), node.log_tail()
-            assert (node.data / name).read_text() == "of another node"
-            assert not (node.data / "identity").exists()
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    spined = parser.parse_args().bin / "spined"
-    processes.exit_on_signals()
-    checks = Checks("data directory")
-    with processes.scratch() as folder:
-        os.umask(0)
-        check_modes(checks, Path(folder) / "modes", spined)
-        check_volumes(checks, Path(folder) / "volumes", spined)
-        check_refusals(checks, Path(folder) / "refusals", spined)
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()
+@pytest.mark.parametrize("name", ["log/segment-0000000000000001.log", "state/CURRENT"])
+def test_data_without_an_identity_is_refused(clusters, name):
+    with check(f"{name} without an identity is refused and left alone"):
+        cluster = clusters.new(nodes=1)
+        node = cluster.nodes[0]
+        (node.data / name).parent.mkdir(parents=True)
+        (node.data / name).write_text("of another node")
+        cluster.start()
+        assert node.process.wait(WAIT_SECONDS) == 1 and "no identity" in node.log_tail(), node.log_tail()
+        assert (node.data / name).read_text() == "of another node"
+        assert not (node.data / "identity").exists()

@@ -1,25 +1,21 @@
 """What members may not do after a failure: a paused leader, a member that lost its disk, a lost zone."""
 
-import argparse
 import json
 import os
-import re
 import shutil
 import signal
-import subprocess
-import sys
 import threading
 import time
-from pathlib import Path
 
 import grpc
-
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.timing import timing  # noqa: E402
-from lib.cluster import LocalCluster  # noqa: E402
-from lib.failover import KeyWriter  # noqa: E402
+import pytest
+from Durability.nodes import metric
+from Harness.calls import failure
+from Harness.checks import check
+from Harness.cluster import log
+from lib import etcd, processes
+from lib.failover import KeyWriter
+from lib.timing import timing
 
 # Longer than any request of the leader's own clients may take (5 s and two election timeouts).
 PAUSE_SECONDS = 9
@@ -27,25 +23,14 @@ READS = 1000
 PAUSES = 5
 
 
-def started(folder, program):
-    cluster = LocalCluster(folder, program)
-    cluster.start()
-    cluster.wait_serving()
-    return cluster
-
-
-def leader(cluster, nodes):
-    found = []
-    processes.wait_until("a leader", lambda: found.append(etcd.leader_of(nodes)) or found[-1], 20)
-    return found[-1]
-
-
-def check_paused_leader(checks, folder, program):
+@pytest.mark.full
+def test_a_paused_leader_serves_no_stale_read(clusters, request):
     """SIGSTOP under load, as a machine that is suspended; then it must not answer from the past."""
-    cluster = started(folder, program)
-    paused = leader(cluster, cluster.nodes)
+    cluster = clusters.serving()
+    paused = cluster.leader()
     others = [node for node in cluster.nodes if node is not paused]
     stop = threading.Event()
+    request.addfinalizer(stop.set)
     # Several writers on the leader, so that requests wait in it when it is paused.
     writers = [KeyWriter(f"w{i}", [paused, *others], stop) for i in range(8)]
     for writer in writers:
@@ -56,7 +41,7 @@ def check_paused_leader(checks, folder, program):
     client = etcd.Client(others[0].endpoint)
     client.put(b"paused", b"written meanwhile")
     os.kill(paused.pid, signal.SIGCONT)
-    with checks.check("a leader that was paused never answers a linearizable read from the past"):
+    with check("a leader that was paused never answers a linearizable read from the past"):
         resumed = etcd.Client(paused.endpoint)
         deadline = time.monotonic() + 3
         answers = 0
@@ -76,7 +61,7 @@ def check_paused_leader(checks, folder, program):
     stop.set()
     for writer in writers:
         writer.join(20)
-    with checks.check("it goes on, and nothing acknowledged is lost"):
+    with check("it goes on, and nothing acknowledged is lost"):
         assert paused.running(), f"it ended:\n{paused.log_tail()}"
         cluster.wait_serving()
         acknowledged = sum(len(writer.acknowledged) for writer in writers)
@@ -84,21 +69,16 @@ def check_paused_leader(checks, folder, program):
         assert acknowledged > 100, f"only {acknowledged} writes"
         assert not lost, f"{len(lost)} of {acknowledged}: {lost[:5]}"
     client.close()
-    cluster.stop()
 
 
-def messages_for_a_read(cluster, node):
+def messages_for_a_read(node):
     """What the node's groups send to others, for each of many reads in a row; heartbeats, too."""
-    def sent():
-        metrics = cluster.get(f"{node.client}/metrics", 5).decode()
-        return int(re.search(r"^spine_raft_messages_total (\d+)$", metrics, re.M)[1])
-
     client = etcd.Client(node.endpoint)
-    before = sent()
+    before = metric(node, "spine_raft_messages_total")
     for _ in range(READS):
         client.get(b"leased")
     client.close()
-    return (sent() - before) / READS
+    return (metric(node, "spine_raft_messages_total") - before) / READS
 
 
 def written(node, key):
@@ -112,26 +92,25 @@ def written(node, key):
         client.close()
 
 
-def check_leader_leases(checks, folder, program):
+@pytest.mark.full
+def test_leader_leases_save_messages_and_serve_no_stale_read(clusters):
     """A leader that answers reads by itself must know when it may not (docs/operations/leader-leases.md)."""
-    cluster = started(folder, program)
-    with checks.check("leader leases are switched on member by member, and reads then need no messages"):
-        without = messages_for_a_read(cluster, leader(cluster, cluster.nodes))
+    cluster = clusters.serving()
+    with check("leader leases are switched on member by member, and reads then need no messages"):
+        without = messages_for_a_read(cluster.leader())
         assert without >= 2, f"{without} messages for a read that asks two others"
         cluster.flags = ["--leader-lease-drift-ppm", "10000"]
         for node in cluster.nodes:
-            cluster.stop([node])
-            cluster.start([node])
-            cluster.wait_serving([node])
+            cluster.restart(node)
         # Until its first heartbeats are answered, or while the machine is too busy for them, a leader asks.
         processes.wait_until(
             "reads that need no messages",
-            lambda: messages_for_a_read(cluster, leader(cluster, cluster.nodes)) < 0.5, 60)
-    with checks.check("a leader whose lease ran out while it was paused answers nothing from the past"):
+            lambda: messages_for_a_read(cluster.leader()) < 0.5, 60)
+    with check("a leader whose lease ran out while it was paused answers nothing from the past"):
         answers = 0
         for number in range(PAUSES):
             key = f"written/{number}".encode()
-            paused = leader(cluster, cluster.nodes)
+            paused = cluster.leader()
             other = next(node for node in cluster.nodes if node is not paused)
             clients = [etcd.Client(paused.endpoint) for _ in range(8)]
             for client in clients:
@@ -152,12 +131,11 @@ def check_leader_leases(checks, folder, program):
             for client in clients:
                 client.close()
         assert answers, "it answered nothing"
-    cluster.stop()
 
 
-def check_lost_disk(checks, folder, program):
+def test_a_member_that_lost_its_disk_does_not_vote(clusters):
     """A member with an empty disk would vote for a leader that lacks what it once acknowledged."""
-    cluster = started(folder, program)
+    cluster = clusters.serving()
     first, second, third = cluster.nodes
     client = etcd.Client(second.endpoint)
     client.put(b"before", b"1")
@@ -168,49 +146,31 @@ def check_lost_disk(checks, folder, program):
     cluster.kill([second, third])
     shutil.rmtree(third.data)
     cluster.start([first, third])
-    with checks.check("a member that lost its disk is stopped with one line that says why"):
+    with check("a member that lost its disk is stopped with one line that says why"):
         processes.wait_until("the end of the emptied member", lambda: not third.running(), 30)
         assert third.process.wait(5) == 1, third.process.returncode
         assert "had another data directory" in third.log_tail(), third.log_tail()
-    with checks.check("what it acknowledged before is served by the others, and by nobody less"):
+    with check("what it acknowledged before is served by the others, and by nobody less"):
         alone = etcd.Client(first.endpoint)
-        try:
-            answer = alone.get(b"before", timeout=9)
-            raise AssertionError(f"a linearizable read without a quorum: {answer}")
-        except grpc.RpcError:
-            pass
+        failure(alone.get, b"before", timeout=9)
         cluster.start([second])
         processes.wait_until("a quorum", lambda: etcd.leader_of([first, second]), 30)
         kept = list(alone.all(b"kept/", b"kept0"))
         assert len(kept) == 50, f"{len(kept)} of 50"
         alone.close()
-    cluster.stop()
 
 
-def refused(client, key):
-    """Why a write that nobody acknowledges ends."""
-    try:
-        client.put(key, b"x", timeout=20)
-    except grpc.RpcError as error:
-        return error.details()
-    raise AssertionError("it was acknowledged in one zone only")
-
-
-def check_lost_zone(checks, folder, binaries):
+@pytest.mark.full
+def test_writes_wait_for_a_lost_zone(clusters):
     """Two of three members stand in one zone: what only they have may be lost with it (docs/operations/zones.md)."""
-    cluster = LocalCluster(folder, binaries / "spined")
+    cluster = clusters.new()
     first, second, alone = cluster.nodes
     second.zone = first.zone
-    cluster.start()
-    cluster.wait_serving()
+    cluster.serve()
 
     def zones(*words, code=0):
         """The answer; what is said of a refusal; None: `code` is None, and it was refused."""
-        result = subprocess.run(
-            [binaries / "spinectl", "zones", *words, "-o", "json",
-             "--endpoints", f"{first.endpoint},{second.endpoint}"],
-            capture_output=True, text=True, timeout=60)
-        assert code is None or result.returncode == code, f"{words}: {result}"
+        result = cluster.run("zones", *words, "-o", "json", at=[first, second], code=code)
         if result.returncode == 0:
             return json.loads(result.stdout)
         return None if code is None else result.stderr
@@ -221,62 +181,42 @@ def check_lost_zone(checks, folder, binaries):
         return any(line in cluster.get(f"{n.client}/metrics", 5).decode() for n in (first, second))
 
     def logged(text):
-        return any(text in (n.folder / "log").read_text(errors="replace") for n in (first, second))
+        return any(text in log(n) for n in (first, second))
 
     client = etcd.Client(first.endpoint)
-    with checks.check("where two of three members share a zone, writes wait for the other one by themselves"):
+    with check("where two of three members share a zone, writes wait for the other one by themselves"):
         processes.wait_until("the rule", lambda: zones()["in_force"] == 2, 30)
         found = zones()
         assert (found["met"], found["overridden"], found["assured"]) == (True, False, 2), found
         assert [row["members"] for row in found["zones"]] == [["n1", "n2"], ["n3"]], found
         client.put(b"zones", b"two", timeout=20)
-    with checks.check("more zones than there are, and a zone without members, are refused"):
+    with check("more zones than there are, and a zone without members, are refused"):
         assert "stand in 2 zones" in zones("require", "3", code=1)
         assert "no member stands in that zone" in zones("prefer", "nowhere", code=1)
     processes.suspend(alone.pid)
-    with checks.check("without the other zone nothing is acknowledged, and clients and operators are told why"):
-        said = refused(client, b"waiting")
+    with check("without the other zone nothing is acknowledged, and clients and operators are told why"):
+        _, said = failure(client.put, b"waiting", b"x", timeout=20)
         assert "until it is in 2 zones" in said, said
         found = zones()
         assert (found["met"], found["overridden"]) == (False, False), found
         assert logged("writes wait for a zone")
         processes.wait_until("the metric", lambda: measured("spine_zone_rule_met", 0), 10)
-    with checks.check("an operator lets writes go on, for all to see"):
+    with check("an operator lets writes go on, for all to see"):
         assert zones("override")["overridden"]
         client.put(b"zones", b"one", timeout=20)
         assert logged("the zone rule is overridden")
         processes.wait_until("the metric", lambda: measured("spine_zone_rule_overridden", 1), 10)
-    with checks.check("that cannot be ended while every write would wait"):
+    with check("that cannot be ended while every write would wait"):
         assert "every write would wait" in zones("restore", code=1)
         client.put(b"zones", b"one still", timeout=20)
     os.kill(alone.pid, signal.SIGCONT)
-    with checks.check("it is ended once the zone is back, and holds again"):
+    with check("it is ended once the zone is back, and holds again"):
         found = processes.wait_until("its end", lambda: zones("restore", code=None), 60, pause=0.5)
         assert (found["in_force"], found["met"], found["overridden"]) == (2, True, False), found
         client.put(b"zones", b"two again", timeout=20)
     processes.suspend(alone.pid)
-    with checks.check("as it did before"):
-        said = refused(client, b"waiting")
+    with check("as it did before"):
+        _, said = failure(client.put, b"waiting", b"x", timeout=20)
         assert "until it is in 2 zones" in said, said
     os.kill(alone.pid, signal.SIGCONT)
     client.close()
-    cluster.stop()
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("failures")
-    with processes.scratch() as folder:
-        program = options.bin / "spined"
-        check_paused_leader(checks, Path(folder) / "paused", program)
-        check_leader_leases(checks, Path(folder) / "leases", program)
-        check_lost_disk(checks, Path(folder) / "lost", program)
-        check_lost_zone(checks, Path(folder) / "zone", options.bin)
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()

@@ -1,21 +1,18 @@
 """Damage to the data of a member: rows that are gone although every checksum is right, and bytes flipped in its
 tables, its MANIFEST and its log, there also while it runs. It is repaired from the others or refused, never
-served (docs/operations/integrity.md). With --encrypted the members encrypt their directories."""
+served (docs/operations/integrity.md)."""
 
-import argparse
 import os
 import re
 import shutil
 import subprocess
-import sys
-from pathlib import Path
 
 import grpc
-
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import LocalCluster, http_get  # noqa: E402
+import pytest
+from Durability.nodes import follower, metric, segments
+from Harness.checks import check
+from Harness.cluster import log
+from lib import etcd, processes
 
 KEYS = 300
 CORRUPT = 2
@@ -27,13 +24,25 @@ VALUE_BYTES = 12_000
 LOG_IS_DAMAGED = "the log is damaged"
 
 
+@pytest.fixture(params=["plain", "encrypted"])
+def flags(request, folder):
+    if request.param == "plain":
+        return []
+    (folder / "key").write_bytes(os.urandom(32))
+    return ["--encryption-key-file", folder / "key"]
+
+
+def filled(clusters, flags=()):
+    cluster = clusters.serving(flags=["--corrupt-check-time", "1s", *flags])
+    for number in range(KEYS):
+        cluster.client().put(key(number), os.urandom(500), timeout=20)
+    # A linearizable read: every member has applied the keys.
+    cluster.wait_serving()
+    return cluster
+
+
 def key(number):
     return b"key/%d" % number
-
-
-def metric(node, name):
-    text = http_get(f"{node.client}/metrics", 10).decode()
-    return float(re.search(rf"^{re.escape(name)} (\S+)$", text, re.M)[1])
 
 
 def refusal(node, method, *arguments, **fields):
@@ -55,11 +64,6 @@ def alarms(node):
                 for alarm in client.call("Alarm", {"action": 0})["alarms"]}
     finally:
         client.close()
-
-
-def follower(cluster):
-    leader = processes.wait_until("a leader", lambda: etcd.leader_of(cluster.nodes, 1), 30)
-    return next(node for node in cluster.nodes if node is not leader)
 
 
 def ldb(node, *words):
@@ -106,15 +110,19 @@ def check_equal(cluster):
     assert len(found) == 1, found
 
 
-def check_lost_row(checks, cluster):
+@pytest.mark.full
+@pytest.mark.skipif(not shutil.which("ldb"), reason="rows lost in silence: install rocksdb-tools")
+def test_a_lost_row_is_found_and_repaired(clusters):
+    """Not encrypted: ldb, which removes the row, cannot open an encrypted state."""
+    cluster = filled(clusters)
     victim = follower(cluster)
-    leader = etcd.leader_of(cluster.nodes)
+    leader = cluster.leader()
     away = next(node for node in cluster.nodes if node not in (victim, leader))
     cluster.stop([victim])
     lose_row(victim, key(7))
     cluster.stop([away])
     cluster.start([victim])
-    with checks.check("two members that differ are not read, and nobody writes, without a third"):
+    with check("two members that differ are not read, and nobody writes, without a third"):
         for node in (victim, leader):
             def is_refused():
                 code, text = refusal(node, "get", key(7), serializable=1) or (None, "")
@@ -124,33 +132,37 @@ def check_lost_row(checks, cluster):
         processes.wait_until("the alarms", lambda: len(alarms(leader)) == 2, 20)
         assert {kind for _, kind in alarms(leader)} == {CORRUPT}, alarms(leader)
     cluster.start([away])
-    with checks.check("with the third the one that lost a row is rebuilt, and the alarms end"):
+    with check("with the third the one that lost a row is rebuilt, and the alarms end"):
         processes.wait_until("a rebuild", lambda: metric(victim, "spine_state_rebuilds_total") == 1, 20)
         processes.wait_until("no alarms", lambda: not alarms(leader), 20)
         assert metric(leader, "spine_state_rebuilds_total") == 0
         check_equal(cluster)
 
 
-def check_tables(checks, cluster):
+@pytest.mark.full
+def test_a_damaged_table_is_repaired(clusters, flags):
+    cluster = filled(clusters, flags)
     victim = follower(cluster)
     cluster.stop([victim])
     tables = sorted((victim.data / "state").glob("*.sst"), key=lambda path: path.stat().st_size)
     # Among the records of clients: what a start reads stands at both ends.
     flip(tables[-1], lambda size: [size // 2])
     cluster.start([victim])
-    with checks.check("a member whose tables rot says so and ends"):
+    with check("a member whose tables rot says so and ends"):
         processes.wait_until("the end", lambda: not victim.running(), 20)
         assert "The next start takes the state from the other members" in victim.log_tail(), \
             victim.log_tail()
     cluster.start([victim])
-    with checks.check("its next start takes the state from the others"):
+    with check("its next start takes the state from the others"):
         check_equal(cluster)
         processes.wait_until("the damaged state's removal",
                              lambda: not (victim.data / "state.damaged").exists(), 20)
         assert not (victim.data / "rebuild").exists()
 
 
-def check_manifest(checks, cluster):
+@pytest.mark.full
+def test_a_damaged_manifest_is_repaired(clusters, flags):
+    cluster = filled(clusters, flags)
     victim = follower(cluster)
     cluster.stop([victim])
     manifest = next((victim.data / "state").glob("MANIFEST-*"))
@@ -158,9 +170,9 @@ def check_manifest(checks, cluster):
     start = 4096 if manifest.read_bytes().startswith(b"SPINEENC") else 0
     flip(manifest, lambda size: [(start + size) // 2])
     cluster.start([victim])
-    with checks.check("a member whose MANIFEST rots takes the state from the others at once"):
+    with check("a member whose MANIFEST rots takes the state from the others at once"):
         check_equal(cluster)
-        assert "it is set aside" in (victim.folder / "log").read_text()
+        assert "it is set aside" in log(victim)
 
 
 def mark(number):
@@ -191,10 +203,6 @@ def check_values(nodes, count):
     assert len(hashes) == 1, hashes
 
 
-def segments(node):
-    return sorted((node.data / "log").glob("segment-*.log"))
-
-
 def long_entries(segment):
     """An offset inside each value, also an encrypted one: the middle of a run of sectors that continue a batch
     (docs/formats/log-segment.md, "Sector")."""
@@ -214,10 +222,9 @@ def damaged_entries(node):
                for name in ("system", "default", "fhir"))
 
 
-def check_log(checks, folder, program, flags):
-    cluster = LocalCluster(folder, program, flags=SHORT_LOG + flags)
-    cluster.start()
-    cluster.wait_serving()
+@pytest.mark.full
+def test_a_damaged_log_is_repaired(clusters, flags):
+    cluster = clusters.serving(flags=SHORT_LOG + flags)
     write(cluster.nodes[0], range(KEYS))
     victim = follower(cluster)
     other, third = (node for node in cluster.nodes if node is not victim)
@@ -229,13 +236,13 @@ def check_log(checks, folder, program, flags):
     flip_values(before[1])
     flip_values(before[-1])
     cluster.start([victim])
-    with checks.check("a member whose log rots is repaired from the others"):
+    with check("a member whose log rots is repaired from the others"):
         cluster.wait_serving([victim])
         processes.wait_until("the lost entries", lambda: damaged_entries(victim) == 0, 20)
-        assert LOG_IS_DAMAGED in (victim.folder / "log").read_text()
+        assert LOG_IS_DAMAGED in log(victim)
         assert segments(victim)[0] == before[0], "the log was cut off instead"
     cluster.stop([third])
-    with checks.check("with only one other its log makes a majority, and nothing is lost"):
+    with check("with only one other its log makes a majority, and nothing is lost"):
         cluster.wait_serving([victim, other])
         write(victim, range(KEYS, KEYS + 5))
         check_values([victim, other], KEYS + 5)
@@ -245,25 +252,22 @@ def check_log(checks, folder, program, flags):
     cluster.stop([victim, other])
     cluster.start([victim, other])
     cluster.wait_serving([victim, other])
-    leader = processes.wait_until("a leader", lambda: etcd.leader_of([victim, other], 1), 30)
+    leader = cluster.leader()
     # One of the entries that the third member lacks.
     segment, place = [(path, place) for path in segments(leader) for place in long_entries(path)][-5]
     flip(segment, lambda size: [place])
     cluster.start([third])
-    with checks.check("a leader that meets rot as it reads for a member that is behind is repaired, too"):
+    with check("a leader that meets rot as it reads for a member that is behind is repaired, too"):
         cluster.wait_serving()
         check_values(cluster.nodes, KEYS + 25)
         assert metric(leader, "spine_damage_found_total") > 0, "it met none"
         assert damaged_entries(leader) == 0
-        assert (victim.folder / "log").read_text().count(LOG_IS_DAMAGED) == 1, "its next start found more"
-    cluster.stop()
+        assert log(victim).count(LOG_IS_DAMAGED) == 1, "its next start found more"
 
 
-def check_log_alone(checks, folder, program, flags):
-    cluster = LocalCluster(folder, program, nodes=1, flags=SHORT_LOG + flags)
+def test_a_single_member_refuses_a_damaged_log(clusters, flags):
+    cluster = clusters.serving(nodes=1, flags=SHORT_LOG + flags)
     node = cluster.nodes[0]
-    cluster.start()
-    cluster.wait_serving()
     write(node, range(9))
     cluster.stop()
     segment = segments(node)[0]
@@ -271,7 +275,7 @@ def check_log_alone(checks, folder, program, flags):
     shutil.copy(segment, sound)
     flip_values(segment)
     cluster.start()
-    with checks.check("a cluster's only member refuses a log that rots, and changes nothing"):
+    with check("a cluster's only member refuses a log that rots, and changes nothing"):
         processes.wait_until("the end", lambda: not node.running(), 20)
         for words in ("must neither vote nor serve", "restore the newest recovery point"):
             assert words in node.log_tail(), node.log_tail()
@@ -279,42 +283,3 @@ def check_log_alone(checks, folder, program, flags):
         cluster.start()
         cluster.wait_serving()
         check_values([node], 9)
-    cluster.stop()
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    parser.add_argument("--encrypted", action="store_true")
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("integrity, encrypted" if options.encrypted else "integrity")
-    with processes.scratch() as folder:
-        flags = []
-        if options.encrypted:
-            (Path(folder) / "key").write_bytes(os.urandom(32))
-            flags = ["--encryption-key-file", Path(folder) / "key"]
-        cluster = LocalCluster(Path(folder) / "integrity", options.bin / "spined",
-                               flags=["--corrupt-check-time", "1s", *flags])
-        cluster.start()
-        cluster.wait_serving()
-        client = etcd.Client(cluster.nodes[0].endpoint)
-        for number in range(KEYS):
-            client.put(key(number), os.urandom(500))
-        client.close()
-        # ldb, which removes the row, cannot open an encrypted state.
-        if not options.encrypted:
-            if shutil.which("ldb"):
-                check_lost_row(checks, cluster)
-            else:
-                checks.skip("rows lost in silence", "rocksdb-tools is not installed", 2)
-        check_tables(checks, cluster)
-        check_manifest(checks, cluster)
-        cluster.stop()
-        check_log(checks, Path(folder) / "log", options.bin / "spined", flags)
-        check_log_alone(checks, Path(folder) / "alone", options.bin / "spined", flags)
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()

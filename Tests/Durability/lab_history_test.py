@@ -1,17 +1,15 @@
 """The lab's check accepts linearizable histories, and rejects each kind of doctored one."""
 
-import argparse
 import random
-import sys
 from dataclasses import replace
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib.checks import Checks
+import pytest
+from Harness.checks import check
 from netlab import report, verify
 from netlab.operations import Change, Operation
 
 SEEDS = 40
+APIS = ("kv", "fhir")
 
 
 def generated(api, seed):
@@ -84,32 +82,31 @@ def doctored(api):
     ]
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", help="unused")
-    parser.parse_args()
-    checks = Checks("lab-history")
-    for api in ("kv", "fhir"):
-        with checks.check(f"{api}: {SEEDS} generated histories pass, and fail when a read gets another value"):
-            for seed in range(SEEDS):
-                operations, changes = generated(api, seed)
-                assert verify.problems(api, operations, {"n1": changes}) == [], seed
-                chance = random.Random(seed)
-                read = chance.choice([operation for operation in operations if operation.kind == "read"])
-                read.value = chance.choice([change.value for change in changes if change.value != read.value])
-                assert verify.problems(api, operations, {"n1": changes}), seed
-        for name, operations, stored, complaint in doctored(api):
-            found = verify.problems(api, operations, stored)
-            checks.expect(f"{api}: {name} is found", any(complaint in problem for problem in found), found)
-    with checks.check("the longest gap counts only acknowledged writes, and includes both ends of the window"):
+@pytest.mark.parametrize("api", APIS)
+def test_generated_histories_pass_until_a_read_is_changed(api):
+    with check(f"{api}: {SEEDS} generated histories pass, and fail when a read gets another value"):
+        for seed in range(SEEDS):
+            operations, changes = generated(api, seed)
+            assert verify.problems(api, operations, {"n1": changes}) == [], seed
+            chance = random.Random(seed)
+            read = chance.choice([operation for operation in operations if operation.kind == "read"])
+            read.value = chance.choice([change.value for change in changes if change.value != read.value])
+            assert verify.problems(api, operations, {"n1": changes}), seed
+
+
+@pytest.mark.parametrize("api, name, operations, stored, complaint", [
+    pytest.param(api, *case, id=f"{api}: {case[0]}") for api in APIS for case in doctored(api)])
+def test_a_doctored_history_is_rejected(api, name, operations, stored, complaint):
+    with check(f"{api}: {name} is found"):
+        found = verify.problems(api, operations, stored)
+        assert any(complaint in problem for problem in found), found
+
+
+def test_the_longest_gap():
+    with check("the longest gap counts only acknowledged writes, and includes both ends of the window"):
         operations = [Operation("kv", zone, kind, "a", completed - 0.01, completed, outcome)
                       for zone, kind, completed, outcome in [
                           ("z1", "put", 0, "ok"), ("z1", "put", 11, "ok"), ("z1", "read", 12, "ok"),
                           ("z1", "put", 13, "unknown"), ("z1", "swap", 14, "conflict"), ("z2", "swap", 16, "ok")]]
         figures = report.figures(operations, began=10, healed=15, ended=18)
         assert (figures.longest_gap_ms, figures.longest_gap_by_zone_ms) == (5000, {"z1": 7000, "z2": 6000}), figures
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()

@@ -1,6 +1,5 @@
 """The lab on this build: a few faults, its failures, its options and its clean-up (docs/operations/lab.md)."""
 
-import argparse
 import json
 import os
 import shutil
@@ -9,19 +8,29 @@ import subprocess
 import sys
 from pathlib import Path
 
-CLUSTER = Path(__file__).resolve().parent.parent.parent / "Cluster"
-sys.path.insert(0, str(CLUSTER))
+import pytest
+from Harness import ROOT
+from Harness.checks import check
 from lib import processes
-from lib.checks import Checks
 from netlab import sandbox
 from netlab.commands import LabError
 
 PATIENCE = 120
 
 
+@pytest.fixture
+def lab_folder(folder):
+    try:
+        sandbox.require_root()
+        sandbox.require_tools(list(sandbox.TOOL_PACKAGES))
+    except LabError as error:
+        pytest.skip(str(error))
+    return folder / "a lab"
+
+
 def command(binaries, folder, *words):
     """With a load that a debug build can take beside other tests."""
-    return [sys.executable, "-B", CLUSTER / "lab.py", "--bin", binaries, "--dir", folder,
+    return [sys.executable, "-B", ROOT / "Cluster/lab.py", "--bin", binaries, "--dir", folder,
             "--seconds", "3", "--rate", "5", "--timeout", "5", *words]
 
 
@@ -53,69 +62,70 @@ def host_state():
         ["findmnt", "--submounts", "/run"], ["cat", "/proc/sys/net/ipv4/ip_forward"])]
 
 
-def check_faults(checks, binaries, folder):
-    with checks.check("faults pass on both stores, with their evidence, figures and table"):
-        done = run(command(binaries, folder, "--only", "one-way,replace,wrong-clock"))
+def test_faults_pass_or_fail_with_evidence(binaries, lab_folder):
+    with check("faults pass on both stores, with their evidence, figures and table"):
+        done = run(command(binaries, lab_folder, "--only", "one-way,replace,wrong-clock"))
         assert done.returncode == 0, done.stdout + done.stderr
-        assert [(trial["fault"], trial["store"], list(trial["apis"])) for trial in trials(folder)] == [
+        assert [(trial["fault"], trial["store"], list(trial["apis"])) for trial in trials(lab_folder)] == [
             ("one-way", "spine", ["kv", "fhir"]), ("one-way", "etcd", ["kv"]), ("replace", "spine", ["kv", "fhir"]),
             ("replace", "etcd", ["kv"]), ("wrong-clock", "spine", ["kv", "fhir"])]
-        for figures in (figures for trial in trials(folder) for figures in trial["apis"].values()):
+        for figures in (figures for trial in trials(lab_folder) for figures in trial["apis"].values()):
             assert {"read ok", "put ok", "swap ok"} <= set(figures["outcomes"]), figures
             assert f" {figures['longest_gap_ms']:,} (" in done.stdout, done.stdout
-        assert "leadership moved" in trials(folder)[0]["evidence"]
+        assert "leadership moved" in trials(lab_folder)[0]["evidence"]
         assert done.stdout.count("not measured") == 1 and done.stdout.endswith("lab: 5 passed, 0 failed\n"), done.stdout
-        assert not list(folder.glob("*/data"))
+        assert not list(lab_folder.glob("*/data"))
 
-    with checks.check("serializable reads of the member that is cut off fail the lab, which keeps the data"):
-        done = run(command(binaries, folder, "--only", "zone-cut", "--no-etcd", "--serializable-reads",
+    with check("serializable reads of the member that is cut off fail the lab, which keeps the data"):
+        done = run(command(binaries, lab_folder, "--only", "zone-cut", "--no-etcd", "--serializable-reads",
                            "--seconds", "20"))
-        [trial] = trials(folder)
+        [trial] = trials(lab_folder)
         cut_off = trial["evidence"].split("moved from n")[1][0]
         assert done.returncode == 1 and all(problem.startswith("kv: ") for problem in trial["problems"]), trial
         stale = [problem for problem in trial["problems"] if "went back" in problem]
         assert any(f'"zone": "z{cut_off}"' in problem for problem in stale), trial
-        assert [data.parent.name for data in folder.glob("*/data")] == ["zone-cut-spine"]
+        assert [data.parent.name for data in lab_folder.glob("*/data")] == ["zone-cut-spine"]
 
-    with checks.check("a fault that has no effect fails the lab"):
-        mocks = folder.with_name("mocks")
+    with check("a fault that has no effect fails the lab"):
+        mocks = lab_folder.with_name("mocks")
         mocks.mkdir()
         (mocks / "nft").write_text(f'#!/bin/sh\nsed "s/mod 100 < 10/mod 100 < 0/" | {shutil.which("nft")} "$@"\n')
         (mocks / "nft").chmod(0o755)
-        done = run(command(binaries, folder, "--only", "packet-loss", "--no-etcd"), f"{mocks}:{os.environ['PATH']}")
+        done = run(command(binaries, lab_folder, "--only", "packet-loss", "--no-etcd"), f"{mocks}:{os.environ['PATH']}")
         assert done.returncode == 1 and "the fault had no effect" in done.stdout, done.stdout + done.stderr
 
 
-def check_clean_up(checks, binaries, folder):
-    for stop, fault, tool in ((signal.SIGINT, "delay-20ms", "wirefilter"), (signal.SIGKILL, "disk-stall", "strace")):
-        with checks.check(f"{stop.name} during {fault} leaves no process, link, rule or mount"):
-            before = host_state()
-            words = command(binaries, folder, "--only", fault, "--no-etcd", "--seconds", "100")
-            lab = processes.start_owned(words, folder.with_name("lab.log"))
+@pytest.mark.parametrize("stop, fault, tool", [
+    (signal.SIGINT, "delay-20ms", "wirefilter"), (signal.SIGKILL, "disk-stall", "strace")], ids=["SIGINT", "SIGKILL"])
+def test_an_interrupted_lab_leaves_nothing(binaries, lab_folder, stop, fault, tool):
+    with check(f"{stop.name} during {fault} leaves no process, link, rule or mount"):
+        before = host_state()
+        words = command(binaries, lab_folder, "--only", fault, "--no-etcd", "--seconds", "100")
+        lab = processes.start_owned(words, lab_folder.with_name("lab.log"))
 
-            def programs(lab=lab):
-                return {pid: line[0] for pid in descendants(lab.pid) if (line := processes.command_line(pid))}
+        def programs():
+            return {pid: line[0] for pid in descendants(lab.pid) if (line := processes.command_line(pid))}
 
-            processes.wait_until(tool, lambda tool=tool: tool in programs().values(), PATIENCE, pause=0.5)
-            started = programs()
-            assert list(started.values()).count(str(binaries / "spined")) == 3, started
-            assert host_state() == before
-            assert "another lab is running" in run(words).stderr
-            lab.send_signal(stop)
-            code = lab.wait(PATIENCE)
-            if stop == signal.SIGINT:
-                assert code == 130 and not list(folder.glob("*/data")), code
-                assert not any(map(processes.command_line, started))
-            processes.wait_until(
-                "their end", lambda started=started: not any(map(processes.command_line, started)), PATIENCE)
-            assert host_state() == before
+        processes.wait_until(tool, lambda: tool in programs().values(), PATIENCE, pause=0.5)
+        started = programs()
+        assert list(started.values()).count(str(binaries / "spined")) == 3, started
+        assert host_state() == before
+        assert "another lab is running" in run(words).stderr
+        lab.send_signal(stop)
+        code = lab.wait(PATIENCE)
+        if stop == signal.SIGINT:
+            assert code == 130 and not list(lab_folder.glob("*/data")), code
+            assert not any(map(processes.command_line, started))
+        processes.wait_until(
+            "their end", lambda: not any(map(processes.command_line, started)), PATIENCE)
+        assert host_state() == before
 
 
-def check_refusals(checks, binaries, folder):
-    precious = folder.with_name("precious")
+def test_bad_options_and_missing_tools_are_refused(binaries, lab_folder):
+    precious = lab_folder.with_name("precious")
     precious.mkdir()
     (precious / "file").write_text("not a package")
-    lab = command(binaries, folder, "--only", "zone-cut")
+    lab = command(binaries, lab_folder, "--only", "zone-cut")
     # In a new user namespace without a mapping, the user ID is not 0.
     for name, words, path, code, message in [
         ("an unknown fault", [*lab, "--only", "pause,flood"], None, 2, "unknown fault 'flood'"),
@@ -126,28 +136,8 @@ def check_refusals(checks, binaries, folder):
         ("a missing tool", lab, str(precious), 1, "iproute2 nftables etcd-server"),
         ("a user other than root", ["unshare", "--user", *lab], None, 1, "needs root"),
     ]:
-        done = run(words, path)
-        checks.expect(f"{name} is refused", done.returncode == code and message in done.stderr, done)
-    checks.expect("the other files are intact", os.listdir(precious) == ["file"])
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", type=Path, required=True)
-    binaries = parser.parse_args().bin.resolve()
-    processes.exit_on_signals()
-    checks = Checks("lab")
-    try:
-        sandbox.require_root()
-        sandbox.require_tools(list(sandbox.TOOL_PACKAGES))
-    except LabError as error:
-        checks.skip("lab", error)
-        checks.finish()
-    with processes.scratch() as scratch:
-        for check in (check_refusals, check_faults, check_clean_up):
-            check(checks, binaries, Path(scratch) / "a lab")
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()
+        with check(f"{name} is refused"):
+            done = run(words, path)
+            assert done.returncode == code and message in done.stderr, done
+    with check("the other files are intact"):
+        assert os.listdir(precious) == ["file"]

@@ -1,21 +1,16 @@
 """Leases on real processes, while leaders are killed and stand still (docs/client/leases.md): none expires
 before its time after its last acknowledged keep-alive, and each expires. `Cluster/run bench timing` checks how late."""
 
-import argparse
 import os
 import signal
-import sys
 import threading
 import time
-from pathlib import Path
 
 import grpc
-
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.timing import timing  # noqa: E402
-from lib.cluster import LocalCluster  # noqa: E402
+import pytest
+from Harness.checks import check
+from lib import etcd, processes
+from lib.timing import timing
 
 # Of the default settings: another leader is there within two of them (docs/client/leases.md).
 ELECTION_SECONDS = 1.0
@@ -46,7 +41,7 @@ class Holder(threading.Thread):
         self.lease, self.seconds = lease, seconds
         self.clients = [etcd.Client(endpoint) for endpoint in cluster.endpoints]
         self.promised_until = 0
-        self.acknowledged = 0
+        self.acknowledged = []  # the seconds that each keep-alive brought
         self.lost_at = None
         self.stop = threading.Event()
 
@@ -60,8 +55,7 @@ class Holder(threading.Thread):
                 self.lost_at = time.monotonic()
                 return
             if brought:
-                assert brought == self.seconds, (brought, self.seconds)
-                self.acknowledged += 1
+                self.acknowledged.append(brought)
                 self.promised_until = max(self.promised_until, sent + brought)
 
 
@@ -91,13 +85,6 @@ class Watcher(threading.Thread):
                 self.gone_at.setdefault(lease, now)
 
 
-def leader(cluster):
-    found = []
-    processes.wait_until(
-        "a leader", lambda: found.append(etcd.leader_of(cluster.nodes, 1)) or found[-1], 30)
-    return found[-1]
-
-
 def grant(cluster, lease, seconds):
     """When the grant was sent."""
     client = etcd.Client(cluster.endpoints[lease % len(cluster.endpoints)])
@@ -108,7 +95,8 @@ def grant(cluster, lease, seconds):
     return sent
 
 
-def check_faults(checks, cluster):
+@pytest.mark.full
+def test_renewed_leases_outlive_their_leaders(cluster, request):
     """Leases are kept alive while the leader is killed, stands still, and comes back."""
     terms = {lease: (4, 6, 10)[lease % 3] for lease in range(1, 10)}
     for lease, seconds in terms.items():
@@ -116,14 +104,14 @@ def check_faults(checks, cluster):
     holders = [Holder(cluster, lease, seconds) for lease, seconds in terms.items()]
     watcher = Watcher(cluster, terms)
     for thread in [*holders, watcher]:
+        request.addfinalizer(thread.stop.set)
         thread.start()
     time.sleep(2)
-    killed = leader(cluster)
+    killed = cluster.leader()
     cluster.kill([killed])
     time.sleep(4)
-    cluster.start([killed])
-    cluster.wait_serving([killed])
-    paused = leader(cluster)
+    cluster.serve([killed])
+    paused = cluster.leader()
     os.kill(paused.pid, signal.SIGSTOP)
     time.sleep(7)  # longer than the shortest leases
     os.kill(paused.pid, signal.SIGCONT)
@@ -132,15 +120,17 @@ def check_faults(checks, cluster):
         holder.stop.set()
     for holder in holders:
         holder.join(10)
-    with checks.check("leases outlive a killed leader and one that stands still"):
+    with check("leases outlive a killed leader and one that stands still"):
         lost = [holder.lease for holder in holders if holder.lost_at and holder.seconds == 10]
         assert not lost, f"{lost} of 10 s, kept alive every 1.7 s"
-        assert all(holder.acknowledged for holder in holders)
+        for holder in holders:
+            assert set(holder.acknowledged) == {holder.seconds}
     last = max(holder.promised_until for holder in holders)
-    processes.wait_until("the end of all leases", lambda: len(watcher.gone_at) == len(terms),
-                         max(0, last - time.monotonic()) + 20)
+    with check("each expired once its keep-alives stopped"):
+        processes.wait_until("the end of all leases", lambda: len(watcher.gone_at) == len(terms),
+                             max(0, last - time.monotonic()) + 20)
     watcher.stop.set()
-    with checks.check("none expired before its time after its last acknowledged keep-alive"):
+    with check("none expired before its time after its last acknowledged keep-alive"):
         early = {holder.lease: watcher.gone_at[holder.lease] - holder.promised_until
                  for holder in holders
                  if watcher.gone_at[holder.lease] < holder.promised_until}
@@ -148,43 +138,42 @@ def check_faults(checks, cluster):
         assert watcher.lists > 100, watcher.lists
     late = [watcher.gone_at[holder.lease] - holder.promised_until for holder in holders
             if not holder.lost_at]
-    checks.ok("each expired once its keep-alives stopped")  # the wait above raises otherwise
     timing("longest delay of a lease's expiry, s", max(late), "<=", LATE_SECONDS)
-    with checks.check("their keys went with them"):
-        client = etcd.Client(leader(cluster).endpoint)
+    with check("their keys went with them"):
+        client = etcd.Client(cluster.leader().endpoint)
         assert not client.get(b"held/", range_end=b"held0")["kvs"]
         client.close()
 
 
-def check_unkept(checks, cluster):
+def test_a_lease_whose_leader_dies_ends_and_not_early(cluster, request):
     """The leader is killed half way: the next one gives the lease its whole time again."""
     seconds = 4
     sent = grant(cluster, 21, seconds)
     watcher = Watcher(cluster, [21])
+    request.addfinalizer(watcher.stop.set)
     watcher.start()
     time.sleep(seconds / 2)
-    killed = leader(cluster)
+    killed = cluster.leader()
     cluster.kill([killed])
     processes.wait_until("the end of the lease", lambda: watcher.gone_at, 30)
     watcher.stop.set()
     took = watcher.gone_at[21] - sent
     most = seconds / 2 + 3 * ELECTION_SECONDS + seconds + LATE_SECONDS
-    checks.expect(f"a lease of {seconds} s whose leader dies half way ends, and not early "
-                  f"({took:.1f} s)", seconds <= took, took)
+    with check(f"a lease of {seconds} s whose leader dies half way ends, and not early ({took:.1f} s)"):
+        assert seconds <= took
     timing(f"lifetime of a lease of {seconds} s whose leader dies half way, s", took, "<=", most)
-    cluster.start([killed])
-    cluster.wait_serving([killed])
+    cluster.serve([killed])
 
 
-def check_restart(checks, cluster):
+@pytest.mark.full
+def test_a_lease_outlives_a_crash_of_all_nodes(cluster):
     """All nodes at once: the leases are there again, with all their time."""
     grant(cluster, 31, 5)
     cluster.kill()
     began = time.monotonic()
-    cluster.start()
-    cluster.wait_serving()
+    cluster.serve()
     client = etcd.Client(cluster.endpoints[0])
-    with checks.check("a lease outlives a crash of all nodes, and then ends"):
+    with check("a lease outlives a crash of all nodes, and then ends"):
         answer = client.call("LeaseTimeToLive", {"ID": 31, "keys": 1})
         assert answer["grantedTTL"] == 5 and answer["keys"] == [b"held/31"], answer
         processes.wait_until(
@@ -194,13 +183,13 @@ def check_restart(checks, cluster):
     client.close()
 
 
-def check_stream(checks, cluster):
+def test_keep_alives_of_one_stream_are_answered_in_order(cluster):
     """More keep-alives at once than a stream may have under way, of leases that are there or not."""
     grant(cluster, 41, 60)
     for node in cluster.nodes:
         client = etcd.Client(node.endpoint)
         asked = [(41, 60) if i % 3 else (42, 0) for i in range(700)]
-        with checks.check(f"{node.name} answers 700 keep-alives of one stream in their order"):
+        with check(f"{node.name} answers 700 keep-alives of one stream in their order"):
             call = client.stream("LeaseKeepAlive", iter([{"ID": lease} for lease, _ in asked]),
                                  timeout=120)
             answers = [(answer["ID"], answer["TTL"]) for answer in call]
@@ -211,58 +200,35 @@ def check_stream(checks, cluster):
     client.close()
 
 
-def check_many(checks, cluster):
+@pytest.mark.full
+def test_many_leases_end_at_once(cluster):
     """A new leader's clock begins for all leases at once, so they end at once: as late as the log is
     slow, and no request waits for all of them."""
-    client = etcd.Client(leader(cluster).endpoint)
+    client = etcd.Client(cluster.leader().endpoint)
     seconds = 15
     pending = [client.begin("LeaseGrant", {"ID": 1000 + i, "TTL": seconds}, timeout=30)
                for i in range(MANY)]
     for call in pending:
         call.result()
     client.close()
-    killed = leader(cluster)
+    killed = cluster.leader()
     cluster.kill([killed])
-    client = etcd.Client(leader(cluster).endpoint)
+    client = etcd.Client(cluster.leader().endpoint)
     began = time.monotonic()
     slowest, first_gone = 0, None
-    while True:
-        count = len(client.call("LeaseLeases", {}, timeout=10)["leases"])
-        now = time.monotonic()
-        if first_gone is None and count < MANY:
-            first_gone = now
-        if not count:
-            break
-        client.put(b"beside", b"1")
-        slowest = max(slowest, time.monotonic() - now)
-        assert now - began < 90, "they do not end"
+    with check(f"{MANY} leases that end at once are all removed, and puts succeed meanwhile"):
+        while True:
+            count = len(client.call("LeaseLeases", {}, timeout=10)["leases"])
+            now = time.monotonic()
+            if first_gone is None and count < MANY:
+                first_gone = now
+            if not count:
+                break
+            client.put(b"beside", b"1")
+            slowest = max(slowest, time.monotonic() - now)
+            assert now - began < 90, "they do not end"
     took = time.monotonic() - first_gone
-    checks.ok(f"{MANY} leases that end at once are all removed, and puts succeed meanwhile")
     timing(f"removal of {MANY} leases that expire at once, s", took, "<", 10)
     timing("slowest put during that removal, s", slowest, "<", 5)
     client.close()
-    cluster.start([killed])
-    cluster.wait_serving([killed])
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("leases")
-    with processes.scratch() as folder:
-        cluster = LocalCluster(Path(folder) / "leases", options.bin / "spined")
-        cluster.start()
-        cluster.wait_serving()
-        check_faults(checks, cluster)
-        check_unkept(checks, cluster)
-        check_restart(checks, cluster)
-        check_stream(checks, cluster)
-        check_many(checks, cluster)
-        cluster.stop()
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()
+    cluster.serve([killed])

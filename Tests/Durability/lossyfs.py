@@ -5,15 +5,14 @@ import os
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 import time
 from pathlib import Path
 
+from lib import processes
+
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
-sys.path.insert(0, str(ROOT / "Cluster"))
-from lib import processes  # noqa: E402
 
 MOUNT_SECONDS = 60  # for mounting, and for unmounting
 
@@ -35,8 +34,11 @@ def build():
     if flags.returncode:
         raise Unusable("libfuse3 is not installed (package libfuse3-dev)")
     program.parent.mkdir(exist_ok=True)
-    subprocess.run(["cc", "-O2", "-Wall", "-Wextra", "-Werror", "-std=gnu11", "-o", program, source,
+    # Tests that run side by side must not start a program that is half written.
+    built = program.with_name(f"lossyfs.{os.getpid()}")
+    subprocess.run(["cc", "-O2", "-Wall", "-Wextra", "-Werror", "-std=gnu11", "-o", built, source,
                     *flags.stdout.split()], check=True, timeout=120)
+    built.replace(program)
     return program
 
 

@@ -4,14 +4,12 @@ import collections
 import fcntl
 import mmap
 import os
-import sys
-import tempfile
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
-from Durability import lossyfs  # noqa: E402
-from lib import processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
+import pytest
+from Durability import lossyfs
+from Harness.checks import check
+
+pytestmark = pytest.mark.usefixtures("needs_lossyfs")
 
 ROUNDS = 24
 FIRST_SEED = 1000
@@ -88,11 +86,8 @@ def crash(folder, seed, lie=False):
         disk.mount(seed, lie_about_sync=lie)
         exercise(disk.mount_point)
         disk.cut_power()
-        try:
+        with pytest.raises(OSError):
             os.listdir(disk.mount_point / "two")
-            raise AssertionError("an operation succeeded after the power was cut")
-        except OSError:
-            pass
         disk.unmount()
     finally:
         disk.detach()
@@ -137,8 +132,8 @@ def kept(state):
     }
 
 
-def locks_exclude(folder):
-    """Two processes cannot both hold a POSIX lock, and an unlinked open file stays readable."""
+def test_locks_and_unlinked_files(folder):
+    """locks exclude other processes; unlinked files stay open"""
     disk = lossyfs.Disk(folder)
     try:
         disk.mount(1)
@@ -162,39 +157,24 @@ def locks_exclude(folder):
         disk.detach()
 
 
-def main():
-    processes.exit_on_signals()
-    checks = Checks("power-loss layer")
-    reason = lossyfs.why_unusable()
-    if reason:
-        checks.skip("power-loss layer", reason, 5)
-        checks.finish()
+def test_a_crash_keeps_what_was_synced_and_may_take_the_rest(folder):
     seen = collections.defaultdict(collections.Counter)
-    with checks.check(f"what was synced survives {ROUNDS} crashes (seeds from {FIRST_SEED})"):
+    with check(f"what was synced survives {ROUNDS} crashes (seeds from {FIRST_SEED})"):
         for seed in range(FIRST_SEED, FIRST_SEED + ROUNDS):
-            with tempfile.TemporaryDirectory() as folder:
-                state = crash(folder, seed)
-                lost = [name for name, is_kept in kept(state).items() if not is_kept]
-                assert not lost, f"seed {seed} lost {lost}"
-                for name, outcome in outcomes(state).items():
-                    seen[name][outcome] += 1
-    for name, counts in seen.items():
-        print(f"        {name}: {dict(counts)}")
-    checks.expect("what was not synced ends in more than one way each",
-                  seen and all(len(counts) > 1 for counts in seen.values()), dict(seen))
-    checks.expect("an unsynced overwrite is torn between sectors at times",
-                  seen["overwrite"]["no"], seen["overwrite"])
-    with checks.check("with --lie-about-sync everything written is lost, whatever the seed"):
-        for seed in range(FIRST_SEED, FIRST_SEED + 8):
-            with tempfile.TemporaryDirectory() as folder:
-                state = crash(folder, seed, lie=True)
-                assert not any(kept(state).values()), f"seed {seed} kept {kept(state)}"
-                assert contents(state / "overwritten") == OLD, f"seed {seed} kept an overwrite"
-    with checks.check("locks exclude other processes; unlinked files stay open"):
-        with tempfile.TemporaryDirectory() as folder:
-            locks_exclude(folder)
-    checks.finish()
+            state = crash(folder / str(seed), seed)
+            lost = [name for name, is_kept in kept(state).items() if not is_kept]
+            assert not lost, f"seed {seed} lost {lost}"
+            for name, outcome in outcomes(state).items():
+                seen[name][outcome] += 1
+    with check("what was not synced ends in more than one way each"):
+        assert seen and all(len(counts) > 1 for counts in seen.values()), dict(seen)
+    with check("an unsynced overwrite is torn between sectors at times"):
+        assert seen["overwrite"]["no"], seen["overwrite"]
 
 
-if __name__ == "__main__":
-    main()
+def test_a_disk_that_lies_about_sync_keeps_nothing(folder):
+    """with --lie-about-sync everything written is lost, whatever the seed"""
+    for seed in range(FIRST_SEED, FIRST_SEED + 8):
+        state = crash(folder / str(seed), seed, lie=True)
+        assert not any(kept(state).values()), f"seed {seed} kept {kept(state)}"
+        assert contents(state / "overwritten") == OLD, f"seed {seed} kept an overwrite"

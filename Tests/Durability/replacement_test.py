@@ -1,31 +1,26 @@
 """The members of a cluster are replaced one after the other, its leader among them, while a service writes and
 reads through SpineClient and sees no error (docs/operations/membership.md).
 
-    replacement_test.py --bin DIR [--replacements N]
-
 Each member is removed, ends, and a new one with an empty directory takes its place at the same address. The
 log is cut behind what it would need: its state comes as a group snapshot.
 """
 
-import argparse
 import json
 import os
 import statistics
 import subprocess
-import sys
 import time
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, processes, watchdog  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import free_base_port, http_get  # noqa: E402
-from lib.growing import PATIENCE, GrowingCluster  # noqa: E402
+from Durability.nodes import KEPT, metric
+from Harness.calls import PATIENCE, eventually
+from Harness.checks import check, sized
+from Harness.membership import id_of, wait_started, wait_voting
+from lib import watchdog
 
-LOG_BYTES_KEPT = 8 << 20
 VALUE_BYTES = 64_000
 RECORDS = 500  # four times what the log keeps
-QUIET_SECONDS = 5
+QUIET_SECONDS = sized(2, 5)
+REPLACEMENTS = sized(1, 3)
 
 
 def replace(cluster, victim):
@@ -33,71 +28,48 @@ def replace(cluster, victim):
     begun = time.monotonic()
     others = [node for node in cluster.nodes if node is not victim]
     # The answer may come too late under load; the removal goes on.
-    cluster.ctl("member", "remove", cluster.id_of(victim), at=others, code=None)
-    processes.wait_until(f"the end of {victim.name}", lambda: not victim.running(), PATIENCE)
+    cluster.etcdctl("member", "remove", id_of(cluster, victim), at=others, code=None)
+    eventually(f"the end of {victim.name}", lambda: not victim.running(), 0.05)
     victim.process.wait(PATIENCE)
     cluster.nodes.remove(victim)
     node = cluster.new_node(like=victim)
-    cluster.add(node)
+    cluster.add_with_etcdctl(node)
     cluster.start([node])
-    cluster.wait_voting(node)
-    cluster.wait_started()
+    wait_voting(cluster, node)
+    wait_started(cluster)
     return time.monotonic() - begun
 
 
-def snapshots_received(node):
-    text = http_get(f"{node.client}/metrics", 10).decode()
-    return float(text.split("\nspine_network_snapshot_received_bytes_total ")[1].split("\n")[0])
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    parser.add_argument("--replacements", type=int, default=3)
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("replacement")
-    binaries = options.bin.resolve()
-    with processes.scratch() as folder:
-        cluster = GrowingCluster(
-            Path(folder) / "replaced", binaries / "spined", free_base_port(3 + options.replacements),
-            flags=["--log-bytes-kept", str(LOG_BYTES_KEPT)])
-        cluster.start()
-        cluster.wait_started()
-        client = etcd.Client(cluster.nodes[0].endpoint)
-        for number in range(RECORDS):
-            client.put(b"there/%d" % number, os.urandom(VALUE_BYTES), timeout=20)
-        client.close()
-        load = subprocess.Popen(
-            [binaries / "clientload", "--endpoints", ",".join(node.endpoint for node in cluster.nodes)],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        with watchdog.limit(PATIENCE):
-            assert load.stdout.readline() == "ready\n"
-        begun = time.monotonic()
-        time.sleep(QUIET_SECONDS)
-        took, received, led = [], [], 0
-        with checks.check(f"{options.replacements} members are replaced under load, each by a group snapshot"):
-            for number in range(options.replacements):
-                # The leader first, then whoever has been there longest.
-                leader = processes.wait_until("a leader", lambda: etcd.leader_of(cluster.nodes), PATIENCE)
-                victim = leader if number % 3 == 0 else cluster.nodes[0]
-                led += victim is leader
-                took.append(replace(cluster, victim))
-                received.append(snapshots_received(cluster.nodes[-1]))
-            assert min(received) > RECORDS * VALUE_BYTES, received
-        changed = time.monotonic() - begun
-        figures = json.loads(load.communicate(timeout=PATIENCE)[0].splitlines()[-1])
-        with checks.check("a service that writes and reads through SpineClient sees no error"):
-            assert not figures["wrong"], f"{len(figures['wrong'])}: {figures['wrong'][:5]}"
-            assert figures["reads"] == sum(figures["writes"]) > 100, figures
-        quiet = figures["writes"][1:QUIET_SECONDS]
-        during = figures["writes"][QUIET_SECONDS:int(changed)]
-        print(f"{options.replacements} members replaced, {led} of them leaders, in {statistics.median(took):.1f} s "
-              f"each in the median; {sum(figures['writes'])} writes: {statistics.mean(quiet):.0f} a second before, "
-              f"{statistics.mean(during):.0f} meanwhile; the slowest request took {max(figures['slowest']):.0f} ms")
-        cluster.stop()
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()
+def test_members_are_replaced_under_load(clusters, binaries, request):
+    cluster = clusters.serving(flags=["--log-bytes-kept", str(KEPT)])
+    wait_started(cluster)
+    for number in range(RECORDS):
+        cluster.client().put(b"there/%d" % number, os.urandom(VALUE_BYTES), timeout=20)
+    load = subprocess.Popen(
+        [binaries / "clientload", "--endpoints", ",".join(node.endpoint for node in cluster.nodes)],
+        stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    request.addfinalizer(load.kill)
+    with watchdog.limit(PATIENCE):
+        assert load.stdout.readline() == "ready\n"
+    begun = time.monotonic()
+    time.sleep(QUIET_SECONDS)
+    took, received, led = [], [], 0
+    with check(f"{REPLACEMENTS} members are replaced under load, each by a group snapshot"):
+        for number in range(REPLACEMENTS):
+            # The leader first, then whoever has been there longest.
+            leader = cluster.leader()
+            victim = leader if number % 3 == 0 else cluster.nodes[0]
+            led += victim is leader
+            took.append(replace(cluster, victim))
+            received.append(metric(cluster.nodes[-1], "spine_network_snapshot_received_bytes_total"))
+        assert min(received) > RECORDS * VALUE_BYTES, received
+    changed = time.monotonic() - begun
+    figures = json.loads(load.communicate(timeout=PATIENCE)[0].splitlines()[-1])
+    with check("a service that writes and reads through SpineClient sees no error"):
+        assert not figures["wrong"], f"{len(figures['wrong'])}: {figures['wrong'][:5]}"
+        assert figures["reads"] == sum(figures["writes"]) > 100, figures
+    quiet = figures["writes"][1:QUIET_SECONDS]
+    during = figures["writes"][QUIET_SECONDS:int(changed)] or [0]
+    print(f"{REPLACEMENTS} members replaced, {led} of them leaders, in {statistics.median(took):.1f} s "
+          f"each in the median; {sum(figures['writes'])} writes: {statistics.mean(quiet):.0f} a second before, "
+          f"{statistics.mean(during):.0f} meanwhile; the slowest request took {max(figures['slowest']):.0f} ms")

@@ -2,29 +2,22 @@
 group snapshots, whoever is killed on the way and whenever, and then all members hold the same. The log
 stays short meanwhile (docs/formats/group-snapshot.md)."""
 
-import argparse
 import os
 import random
-import re
 import shutil
 import signal
-import sys
 import threading
 import time
-from pathlib import Path
 
 import grpc
+import pytest
+from Durability.nodes import INSTALLED, KEPT, follower, leave_behind, metric
+from Durability.tracing import why_unusable
+from Harness.checks import check, skip_check
+from lib import etcd, processes
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import LocalCluster, http_get  # noqa: E402
-from Durability.sync_order import why_unusable  # noqa: E402
-
-KEPT = 8 << 20  # bytes of log, the least that spined takes
 VALUE = 60_000
 WATCHED = b"watched/"
-INSTALLED = "etcd_network_snapshot_receive_total_duration_seconds_count"
 
 
 class Load:
@@ -106,11 +99,6 @@ class Watch(threading.Thread):
         self.client.close()
 
 
-def metric(node, name):
-    text = http_get(f"{node.client}/metrics", 10).decode()
-    return float(re.search(rf"^{re.escape(name)} (\S+)$", text, re.M)[1])
-
-
 def log_bytes(node):
     total = 0
     for file in (node.data / "log").glob("segment-*.log"):
@@ -119,22 +107,6 @@ def log_bytes(node):
         except FileNotFoundError:
             pass  # removed meanwhile
     return total
-
-
-def follower(cluster):
-    leader = processes.wait_until("a leader", lambda: etcd.leader_of(cluster.nodes, 1), 30)
-    return next(node for node in cluster.nodes if node is not leader)
-
-
-def segments(node):
-    return sorted(file.name for file in (node.data / "log").glob("segment-*.log"))
-
-
-def leave_behind(cluster, victim):
-    """Waits until the others have removed every segment that they write now."""
-    newest = {node.name: segments(node)[-1] for node in cluster.nodes if node is not victim}
-    processes.wait_until("the log's going on", lambda: all(
-        segments(node)[0] > newest[node.name] for node in cluster.nodes if node is not victim), 120)
 
 
 def events(node, first, last, key=b"\0", range_end=b"\0"):
@@ -170,7 +142,7 @@ def state(node, first, last):
     return found
 
 
-def check_paused(checks, cluster, load):
+def check_paused(cluster, load):
     """A follower stands still, with a watcher on it, while the log goes on without it."""
     paused = follower(cluster)
     watch = Watch(paused)
@@ -181,18 +153,18 @@ def check_paused(checks, cluster, load):
     leave_behind(cluster, paused)
     leave_behind(cluster, paused)
     os.kill(paused.pid, signal.SIGCONT)
-    with checks.check("a follower that stood still catches up by snapshot, under load"):
+    with check("a follower that stood still catches up by snapshot, under load"):
         processes.wait_until("an installation", lambda: metric(paused, INSTALLED) > 0, 60)
         cluster.wait_serving([paused])
     load.avoided.clear()
-    with checks.check("its watcher is told every event, once and in order"):
+    with check("its watcher is told every event, once and in order"):
         client = etcd.Client(cluster.nodes[0].endpoint)
         last = client.put(WATCHED + b"last", b"1")["header"]["revision"]
         client.close()
         processes.wait_until("the last event", lambda: watch.error or watch.events[-1]["kv"][
             "mod_revision"] >= last, 60)
         assert not watch.error, watch.error
-        leader = etcd.leader_of(cluster.nodes)
+        leader = cluster.leader()
         told = [event["kv"] for event in watch.events if event["kv"]["mod_revision"] <= last]
         wanted = [event["kv"] for event in events(
             leader, 1, last, WATCHED, etcd.prefix_end(WATCHED))]
@@ -209,7 +181,7 @@ def gathers(node, since):
         return False  # removed meanwhile
 
 
-def check_kills(checks, cluster, load, chance, wraps):
+def check_kills(cluster, load, chance):
     """The receiver is killed at any moment, and at the two that matter most; then its source."""
     victim = follower(cluster)
     others = [node for node in cluster.nodes if node is not victim]
@@ -231,7 +203,7 @@ def check_kills(checks, cluster, load, chance, wraps):
     met = start_and_kill(victim)
     reason = why_unusable()
     if reason:
-        checks.skip("kills during the installation", reason, 2)
+        skip_check("kills during the installation", reason)
     else:
         for call, title in [
                 ("link", "killed while the engine takes the files in, it has the old state"),
@@ -240,23 +212,23 @@ def check_kills(checks, cluster, load, chance, wraps):
             trace = victim.folder / f"trace-{call}"
             # What the kill before has left would be removed by the same call.
             shutil.rmtree(incoming, ignore_errors=True)
-            wraps[victim.name] = [
+            tracer = [
                 "strace", "-f", "-qq", "-e", "trace=link,unlink", "-e", "signal=none",
                 "-P", incoming / "1-2.sst", "-e", f"inject={call}:signal=SIGKILL", "-o", trace,
                 "setpriv", "--pdeathsig", "KILL", "--"]
+            cluster.wrap = lambda node: tracer
             cluster.start([victim])
-            with checks.check(title):
+            with check(title):
                 processes.wait_until("the end", lambda: not victim.running(), 90)
                 assert f" {call}(" in trace.read_text(), victim.log_tail()
-        del wraps[victim.name]
-        cluster.start([victim])
-        cluster.wait_serving([victim])
+        cluster.wrap = lambda node: []
+        cluster.serve([victim])
         cluster.kill([victim])
         leave_behind(cluster, victim)
     source = chance.choice(others)
     met += start_and_kill(source)
     cluster.start([source])
-    with checks.check("kills of receiver and source delay a snapshot, and no more"):
+    with check("kills of receiver and source delay a snapshot, and no more"):
         assert met, "no kill came while one was under way"
         cluster.wait_serving()
         processes.wait_until("an installation", lambda: metric(victim, INSTALLED), 60)
@@ -264,7 +236,7 @@ def check_kills(checks, cluster, load, chance, wraps):
     load.avoided.clear()
 
 
-def check_equal(checks, cluster, first):
+def check_equal(cluster, first):
     client = etcd.Client(cluster.nodes[0].endpoint)
     last = client.put(b"last", b"1")["header"]["revision"]
     client.close()
@@ -273,44 +245,33 @@ def check_equal(checks, cluster, first):
     states = {node.name: state(node, first, last) for node in cluster.nodes}
     wanted = states.pop(cluster.nodes[0].name)
     sizes = {part: len(content) for part, content in wanted.items()}
-    with checks.check(f"all members hold the same: {sizes}"):
+    with check(f"all members hold the same: {sizes}"):
         assert all(sizes.values()), sizes
         for name, found in states.items():
             for part, content in found.items():
                 assert content == wanted[part], f"{part} of {name}: {len(content)}"
-    with checks.check("their logs are as short as they are to be"):
+    with check("their logs are as short as they are to be"):
         for node in cluster.nodes:
             processes.wait_until(f"a short log of {node.name}, which has {log_bytes(node)} bytes",
                                  lambda: log_bytes(node) <= KEPT, 60)
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 30))
-    parser.add_argument("--base-port", type=int)
-    options = parser.parse_args()
-    print(f"seed {options.seed}", flush=True)
-    chance = random.Random(options.seed)
-    processes.exit_on_signals()
-    checks = Checks("group snapshots")
-    wraps = {}
-    with processes.scratch() as folder:
-        cluster = LocalCluster(
-            Path(folder) / "snapshots", options.bin / "spined", base_port=options.base_port,
-            wrap=lambda node: wraps.get(node.name, []), flags=["--log-bytes-kept", str(KEPT)])
-        cluster.start()
-        cluster.wait_serving()
-        load = Load(cluster, options.seed)
-        check_paused(checks, cluster, load)
-        # From now on there is less to copy.
-        load.compacts = True
-        check_kills(checks, cluster, load, chance, wraps)
-        load.stop()
-        check_equal(checks, cluster, load.floor)
-        cluster.stop()
-    checks.finish()
+@pytest.fixture
+def load(clusters, seed):
+    made = Load(clusters.serving(flags=["--log-bytes-kept", str(KEPT)]), seed)
+    yield made
+    made.stop()
 
 
-if __name__ == "__main__":
-    main()
+def test_a_paused_follower_catches_up(load):
+    check_paused(load.cluster, load)
+
+
+@pytest.mark.full
+def test_members_are_equal_after_snapshots_and_kills(load, seed):
+    check_paused(load.cluster, load)
+    # From now on there is less to copy.
+    load.compacts = True
+    check_kills(load.cluster, load, random.Random(seed))
+    load.stop()
+    check_equal(load.cluster, load.floor)

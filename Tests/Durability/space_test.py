@@ -1,23 +1,18 @@
 """Too little room: the alarm NOSPACE stops writes before a disk is full, reads and deletions go on, and
 writes come back with the space. And what is compacted by itself gives space back."""
 
-import argparse
 import errno
 import json
 import os
 import subprocess
-import sys
 import threading
 import time
 import urllib.error
-from pathlib import Path
 
 import grpc
-
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import LocalCluster  # noqa: E402
+import pytest
+from Harness.checks import check
+from lib import etcd, processes
 
 NO_SPACE = (grpc.StatusCode.RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded")
 DEACTIVATE, NOSPACE = 2, 1
@@ -117,60 +112,60 @@ def health(cluster, query=""):
         return json.loads(error.read())
 
 
-def check_disk(checks, binaries, folder):
-    """A small file system of its own beneath one member of three."""
-    disk = folder / "disk"
-    disk.mkdir()
+@pytest.fixture
+def disk(folder):
+    """A small file system."""
+    path = folder / "disk"
+    path.mkdir()
     mounted = subprocess.run(
-        ["mount", "-t", "tmpfs", "-o", f"size={DISK}", "tmpfs", disk], capture_output=True, timeout=60)
+        ["mount", "-t", "tmpfs", "-o", f"size={DISK}", "tmpfs", path], capture_output=True, timeout=60)
     if mounted.returncode != 0:
-        return checks.skip("a full disk", "file systems cannot be mounted here", 8)
-    cluster = LocalCluster(
-        folder / "small", binaries / "spined",
+        pytest.skip("a full disk: file systems cannot be mounted here; run as root")
+    yield path
+    subprocess.run(["umount", "-l", path], check=True, timeout=60)
+
+
+@pytest.mark.full
+def test_a_full_disk_of_one_member_stops_only_writes(disk, clusters):
+    cluster = clusters.serving(
         data_root=lambda node: disk if node.name == "n1" else node.folder,
         flags=["--disk-reserve-bytes", str(RESERVE), "--log-bytes-kept", str(8 * MIB)])
-    try:
-        cluster.start()
-        cluster.wait_serving()
-        first, second = (etcd.Client(node.endpoint) for node in cluster.nodes[:2])
-        first.put(b"kept", b"1")
-        ballast = disk / "ballast"
-        with checks.check("a disk that another program fills stops writes everywhere"):
-            wait_reserve(disk)
-            with open(ballast, "wb") as file:
-                os.posix_fallocate(file.fileno(), 0, free_bytes(disk) - RESERVE // 8)
-            wait_refused(first)
-            wait_refused(second)
-            assert health(cluster) == {"health": "false", "reason": "ALARM NOSPACE"}
-            assert health(cluster, "?exclude=NOSPACE") == {"health": "true"}
-        with checks.check("meanwhile reads, deletions and compaction go on"):
-            assert first.get(b"kept")["kvs"][0]["value"] == b"1"
-            assert first.delete(b"kept")["deleted"] == 1
-            first.call("Compact", {"revision": first.status()["header"]["revision"]})
-        with checks.check("the member says who has no space"):
-            errors = second.status()["errors"]
-            member = first.status()["header"]["member_id"]
-            assert errors == [f"memberID:{member} alarm:NOSPACE ".encode()], errors
-        with checks.check("writes come back with the space, without an operator"):
-            ballast.unlink()
-            wait_taken(first)
-            wait_taken(second)
-            assert second.status()["errors"] == []
-        check_no_byte_free(checks, cluster, disk, ballast)
-        with checks.check("a disk that fills by writes never stops the member"):
-            written = 0
-            while refusal(second.put, b"filler/%d" % written, os.urandom(MIB)) is None:
-                written += 1
-                assert written * MIB < DISK, "more was taken than there is room for"
-            wait_refused(second)
-            assert reserve_bytes(disk) > 0 and cluster.nodes[0].running(), cluster.nodes[0].log_tail()
-            assert len(list(first.all(b"filler/", b"filler0", page=20))) == written
-    finally:
-        cluster.stop()
-        subprocess.run(["umount", "-l", disk], check=False, timeout=60)
+    first, second = (etcd.Client(node.endpoint) for node in cluster.nodes[:2])
+    first.put(b"kept", b"1")
+    ballast = disk / "ballast"
+    with check("a disk that another program fills stops writes everywhere"):
+        wait_reserve(disk)
+        with open(ballast, "wb") as file:
+            os.posix_fallocate(file.fileno(), 0, free_bytes(disk) - RESERVE // 8)
+        wait_refused(first)
+        wait_refused(second)
+        assert health(cluster) == {"health": "false", "reason": "ALARM NOSPACE"}
+        assert health(cluster, "?exclude=NOSPACE") == {"health": "true"}
+    with check("meanwhile reads, deletions and compaction go on"):
+        assert first.get(b"kept")["kvs"][0]["value"] == b"1"
+        assert first.delete(b"kept")["deleted"] == 1
+        first.call("Compact", {"revision": first.status()["header"]["revision"]})
+    with check("the member says who has no space"):
+        errors = second.status()["errors"]
+        member = first.status()["header"]["member_id"]
+        assert errors == [f"memberID:{member} alarm:NOSPACE ".encode()], errors
+    with check("writes come back with the space, without an operator"):
+        ballast.unlink()
+        wait_taken(first)
+        wait_taken(second)
+        assert second.status()["errors"] == []
+    check_no_byte_free(cluster, disk, ballast)
+    with check("a disk that fills by writes never stops the member"):
+        written = 0
+        while refusal(second.put, b"filler/%d" % written, os.urandom(MIB)) is None:
+            written += 1
+            assert written * MIB < DISK, "more was taken than there is room for"
+        wait_refused(second)
+        assert reserve_bytes(disk) > 0 and cluster.nodes[0].running(), cluster.nodes[0].log_tail()
+        assert len(list(first.all(b"filler/", b"filler0", page=20))) == written
 
 
-def check_no_byte_free(checks, cluster, disk, ballast):
+def check_no_byte_free(cluster, disk, ballast):
     """Another program takes what writes have left alone, too."""
     full, other = cluster.nodes[:2]
     client = etcd.Client(other.endpoint)
@@ -178,7 +173,7 @@ def check_no_byte_free(checks, cluster, disk, ballast):
     wait_reserve(disk)
     traffic = Traffic(cluster.nodes)
     try:
-        with checks.check("without a free byte on its disk a member refuses writes, and nothing else"):
+        with check("without a free byte on its disk a member refuses writes, and nothing else"):
             processes.wait_until("load", lambda: len(traffic.taken) > 100, 20)
             fill(ballast)
             for node in cluster.nodes:
@@ -193,7 +188,7 @@ def check_no_byte_free(checks, cluster, disk, ballast):
             processes.wait_until("need of the reserve", lives_on_reserve, 60)
             assert traffic.refusals == {NO_SPACE}, traffic.refusals
             assert not traffic.unread, traffic.unread[:5]
-        with checks.check("it takes writes again without a restart, and has lost none"):
+        with check("it takes writes again without a restart, and has lost none"):
             ballast.unlink()
             for node in cluster.nodes:
                 wait_taken(etcd.Client(node.endpoint))
@@ -206,7 +201,7 @@ def check_no_byte_free(checks, cluster, disk, ballast):
                 assert found.issuperset(traffic.taken), node.name
     finally:
         traffic.stop()
-    with checks.check("a member starts without a free byte on its disk"):
+    with check("a member starts without a free byte on its disk"):
         fill(ballast)
         wait_refused(client)
         cluster.kill([full])
@@ -221,64 +216,54 @@ def check_no_byte_free(checks, cluster, disk, ballast):
         wait_taken(etcd.Client(full.endpoint))
 
 
-def check_quota(checks, binaries, folder):
-    cluster = LocalCluster(
-        folder / "quota", binaries / "spined", nodes=1,
-        flags=["--quota-backend-bytes", str(8 * MIB), "--auto-compaction-retention", "4s",
-               "--max-txn-ops", "2", "--max-request-bytes", str(2 * MIB)])
-    try:
-        cluster.start()
-        cluster.wait_serving()
-        client = etcd.Client(cluster.nodes[0].endpoint)
-        with checks.check("what is older than --auto-compaction-retention is compacted"):
-            old = client.put(b"key", b"1")["header"]["revision"]
-            client.put(b"key", b"2")
-            processes.wait_until("compaction", lambda: "compacted" in str(
-                refusal(client.get, b"key", revision=old)), 20)
-        with checks.check("--max-txn-ops and --max-request-bytes are kept"):
-            put = {"request_put": {"key": b"a"}}
-            assert "too many operations" in refusal(client.txn, success=[put] * 3)[1]
-            assert refusal(client.put, b"large", bytes(2 * MIB - 5)) is None
-            assert "too large" in refusal(client.put, b"large", bytes(2 * MIB + 1))[1]
-        with checks.check("above its quota a member takes no more"):
-            for number in range(12):
-                refusal(client.put, b"filler/%d" % number, os.urandom(MIB))
-            wait_refused(client)
-            assert client.status()["dbSizeQuota"] == 8 * MIB
-        with checks.check("which a restart does not change, and an operator does"):
-            cluster.stop()
-            cluster.start()
-            # A connection that was refused once is tried again only while somebody calls.
-            processes.wait_until(
-                "port", lambda: refusal(etcd.Client(cluster.nodes[0].endpoint).status) is None, 20)
-            client = etcd.Client(cluster.nodes[0].endpoint)
-            assert refusal(client.put, b"key", b"3") == NO_SPACE
-            client.delete(b"filler/", range_end=b"filler0")
-            client.call("Compact", {"revision": client.status()["header"]["revision"],
-                                    "physical": 1}, 30)
-            alarms = client.call("Alarm", {})["alarms"]
-            assert [a["alarm"] for a in alarms] == [NOSPACE], alarms
-            processes.wait_until(
-                "room", lambda: client.status()["dbSize"] < 7 * MIB, 60)
-            client.call("Alarm", {"action": DEACTIVATE, **alarms[0]})
-            assert refusal(client.put, b"key", b"3") is None
-            time.sleep(1)
-            assert refusal(client.put, b"key", b"4") is None
-    finally:
-        cluster.stop()
+@pytest.fixture
+def limited(clusters):
+    return clusters.serving(nodes=1, flags=[
+        "--quota-backend-bytes", str(8 * MIB), "--auto-compaction-retention", "4s",
+        "--max-txn-ops", "2", "--max-request-bytes", str(2 * MIB)])
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("space")
-    with processes.scratch() as folder:
-        check_disk(checks, options.bin, Path(folder))
-        check_quota(checks, options.bin, Path(folder))
-    checks.finish()
+def test_old_history_is_compacted(limited):
+    client = limited.client()
+    with check("what is older than --auto-compaction-retention is compacted"):
+        old = client.put(b"key", b"1")["header"]["revision"]
+        client.put(b"key", b"2")
+        processes.wait_until("compaction", lambda: "compacted" in str(
+            refusal(client.get, b"key", revision=old)), 20)
 
 
-if __name__ == "__main__":
-    main()
+def test_request_limits_are_kept(limited):
+    client = limited.client()
+    with check("--max-txn-ops and --max-request-bytes are kept"):
+        put = {"request_put": {"key": b"a"}}
+        assert "too many operations" in refusal(client.txn, success=[put] * 3)[1]
+        assert refusal(client.put, b"large", bytes(2 * MIB - 5)) is None
+        assert "too large" in refusal(client.put, b"large", bytes(2 * MIB + 1))[1]
+
+
+def test_the_quota_stops_writes_until_an_operator_acts(limited):
+    client = limited.client()
+    with check("above its quota a member takes no more"):
+        for number in range(12):
+            refusal(client.put, b"filler/%d" % number, os.urandom(MIB))
+        wait_refused(client)
+        assert client.status()["dbSizeQuota"] == 8 * MIB
+    with check("which a restart does not change, and an operator does"):
+        limited.stop()
+        limited.start()
+        # A connection that was refused once is tried again only while somebody calls.
+        processes.wait_until(
+            "port", lambda: refusal(etcd.Client(limited.nodes[0].endpoint).status) is None, 20)
+        client = etcd.Client(limited.nodes[0].endpoint)
+        assert refusal(client.put, b"key", b"3") == NO_SPACE
+        client.delete(b"filler/", range_end=b"filler0")
+        client.call("Compact", {"revision": client.status()["header"]["revision"],
+                                "physical": 1}, 30)
+        alarms = client.call("Alarm", {})["alarms"]
+        assert [a["alarm"] for a in alarms] == [NOSPACE], alarms
+        processes.wait_until(
+            "room", lambda: client.status()["dbSize"] < 7 * MIB, 60)
+        client.call("Alarm", {"action": DEACTIVATE, **alarms[0]})
+        assert refusal(client.put, b"key", b"3") is None
+        time.sleep(1)
+        assert refusal(client.put, b"key", b"4") is None

@@ -1,24 +1,23 @@
 """Members whose log or state machine stalls, on real processes (docs/operations/stalls.md). strace(1) attaches to a
 running node and delays its system calls."""
 
-import argparse
 import queue
 import re
 import shutil
 import subprocess
-import sys
 import threading
 import time
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import grpc
-
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import LocalCluster, free_base_port  # noqa: E402
-from lib.growing import GrowingCluster, in_sync  # noqa: E402
+import pytest
+from Durability.nodes import metric
+from Durability.tracing import require_strace
+from Harness.checks import check
+from Harness.cluster import log
+from Harness.membership import promote, wait_started
+from lib import etcd, processes
 
 PATIENCE = 30
 SYNCS = "fsync,fdatasync"
@@ -61,11 +60,14 @@ def delayed(node, calls, seconds, thread=None):
         tracer.wait(PATIENCE)
 
 
-def metric(cluster, node, name):
-    text = cluster.get(f"{node.client}/metrics", PATIENCE).decode()
-    found = re.search(rf"^{re.escape(name)} (\d+)$", text, re.MULTILINE)
-    assert found, f"{node.name} has no metric {name}"
-    return int(found[1])
+@pytest.fixture(autouse=True)
+def needs_strace():
+    require_strace()
+
+
+def stalled_in(part, node):
+    # The apply thread stops where it waits for work.
+    return delayed(node, SYNCS, 600) if part == "log" else delayed(node, "futex", 600, thread="spine-apply")
 
 
 def leader(nodes):
@@ -123,56 +125,58 @@ def leases(client):
     return [lease["ID"] for lease in retried("the leases", lambda: client.call("LeaseLeases", {}))["leases"]]
 
 
-def check_stalled_leader(checks, cluster, spinectl, part, stall):
+@pytest.mark.full
+@pytest.mark.parametrize("part", ["log", "apply"])
+def test_a_stalled_leader_hands_over(clusters, request, part):
+    cluster = clusters.serving()
     stalled = leader(cluster.nodes)
     others = [node for node in cluster.nodes if node is not stalled]
     client, direct = etcd.Client(others[0].endpoint), etcd.Client(stalled.endpoint)
     member = direct.status()["header"]["member_id"]
     direct.close()
     # Refused until the member has registered its zone, shortly after its first start.
-    prefer = [spinectl, "--endpoints", stalled.endpoint, "zones", "prefer", stalled.zone]
     processes.wait_until("the zone is preferred",
-                         lambda: subprocess.run(prefer, capture_output=True, timeout=PATIENCE).returncode == 0, PATIENCE)
+                         lambda: cluster.run("zones", "prefer", stalled.zone, at=stalled).returncode == 0, PATIENCE)
     renewers = []
     for node in (stalled, others[0]):
         renewers.append(Renewer(node, grant(client)))
+        request.addfinalizer(renewers[-1].stop.set)
         renewers[-1].start()
-    with stall(stalled):
+    with stalled_in(part, stalled):
         abandoned = grant(client)
-        with checks.check(f"{part}: the stalled leader hands over, and says so"):
+        with check(f"{part}: the stalled leader hands over, and says so"):
             leader(others)
-            log = (stalled.folder / "log").read_text()
-            assert re.search(f"cause={part} .*giving up leadership", log), log[-2000:]
-            assert metric(cluster, stalled, "spine_stall_handovers_total") > 0
-            assert metric(cluster, stalled, f"spine_groups_{part}_stalled") > 0
-        with checks.check(f"{part}: a lease that nobody renews expires"):
+            assert re.search(f"cause={part} .*giving up leadership", log(stalled))
+            assert metric(stalled, "spine_stall_handovers_total") > 0
+            assert metric(stalled, f"spine_groups_{part}_stalled") > 0
+        with check(f"{part}: a lease that nobody renews expires"):
             processes.wait_until("its expiry", lambda: abandoned not in leases(client), PATIENCE)
-        with checks.check(f"{part}: renewed leases survive, through the stalled node and another"):
+        with check(f"{part}: renewed leases survive, through the stalled node and another"):
             for renewer in renewers:
                 renewer.finish()
-        with checks.check(f"{part}: the majority takes writes, and the preferred zone does not lead"):
+        with check(f"{part}: the majority takes writes, and the preferred zone does not lead"):
             for number in range(LARGE_PUTS if part == "log" else 3):
                 retried(f"put {number}", lambda: client.put(b"large", bytes(1_000_000)))
             assert leader(cluster.nodes) is not stalled
-        with checks.check(f"{part}: a transfer to the stalled node is refused"):
+        with check(f"{part}: a transfer to the stalled node is refused"):
             leading = etcd.Client(leader(others).endpoint)
             refusal = leading.begin("MoveLeader", {"targetID": member}, PATIENCE).exception()
             leading.close()
             assert refusal and "bad leader transferee" in refusal.details(), refusal
-    with checks.check(f"{part}: after the stall the node catches up, and the preferred zone leads"):
+    with check(f"{part}: after the stall the node catches up, and the preferred zone leads"):
         cluster.wait_serving()
         assert leader([stalled]) is stalled
         processes.wait_until(
-            "the gauge falls", lambda: metric(cluster, stalled, f"spine_groups_{part}_stalled") == 0, PATIENCE)
-    for renewer in renewers:
-        renewer.stop.set()
+            "the gauge falls", lambda: metric(stalled, f"spine_groups_{part}_stalled") == 0, PATIENCE)
     client.close()
 
 
-def check_all_slow(checks, cluster):
+@pytest.mark.full
+def test_a_leader_stays_when_all_disks_are_slow(clusters):
+    cluster = clusters.serving()
     leading = leader(cluster.nodes)
     client = etcd.Client(leading.endpoint)
-    with checks.check("when every sync of every node takes 1.5 s, the leader stays"):
+    with check("when every sync of every node takes 1.5 s, the leader stays"):
         term = client.status()["raftTerm"]
         with ExitStack() as stack:
             for node in cluster.nodes:
@@ -185,68 +189,39 @@ def check_all_slow(checks, cluster):
     client.close()
 
 
-def check_promotion(checks, cluster):
+@pytest.mark.full
+@pytest.mark.skipif(not shutil.which("etcdctl"), reason="install etcd-client")
+def test_a_stalled_learner_is_not_promoted(clusters):
+    cluster = clusters.serving()
     client = etcd.Client(leader(cluster.nodes).endpoint)
-    with checks.check("a learner is promoted only once it has applied its log"):
-        cluster.wait_started()
+    with check("a learner is promoted only once it has applied its log"):
+        wait_started(cluster)
         learner = cluster.new_node()
-        member = cluster.add(learner, "--learner")
+        member = cluster.add_with_etcdctl(learner, "--learner")
         cluster.start([learner])
-        cluster.wait_started()
-        with delayed(learner, "futex", 600, thread="spine-apply"):
+        wait_started(cluster)
+        with stalled_in("apply", learner):
             retried("a put", lambda: client.put(b"unapplied", b"1"))
             processes.wait_until(
                 "the stall", lambda: "storage has stalled" in learner.log_tail(20), PATIENCE)
-            said = cluster.ctl("member", "promote", member, at=cluster.founders, code=None)
+            said = cluster.etcdctl("member", "promote", member, at=cluster.founders, code=None)
             assert "in sync with leader" in said, said
-        in_sync(cluster, member)
+        promote(cluster, member)
     client.close()
 
 
-def check_single_node(checks, cluster):
-    node = cluster.nodes[0]
+def test_a_single_node_outlasts_a_stall(clusters, request):
+    node = clusters.serving(nodes=1).nodes[0]
     client = etcd.Client(node.endpoint)
     renewer = Renewer(node, grant(client))
+    request.addfinalizer(renewer.stop.set)
     renewer.start()
     term = client.status()["raftTerm"]
-    with checks.check("a single node keeps its leadership and a renewed lease through a stall"):
-        with delayed(node, "futex", 600, thread="spine-apply"):
+    with check("a single node keeps its leadership and a renewed lease through a stall"):
+        with stalled_in("apply", node):
             put = client.begin("Put", {"key": b"held", "value": b"1"}, PATIENCE)
             time.sleep(LEASE_SECONDS + 1)
             assert not put.done(), "apply did not stall"
         renewer.finish()
         assert client.status()["raftTerm"] == term
     client.close()
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", type=Path, required=True)
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("stalls")
-    if not shutil.which("strace") or not shutil.which("etcdctl"):
-        checks.skip("stalls", "strace or etcdctl is not installed (packages strace, etcd-client)")
-        checks.finish()
-    spinectl = options.bin / "spinectl"
-    with processes.scratch() as folder:
-        cluster = GrowingCluster(Path(folder) / "three", options.bin / "spined", free_base_port(4))
-        cluster.start()
-        cluster.wait_serving()
-        check_stalled_leader(checks, cluster, spinectl, "log", lambda node: delayed(node, SYNCS, 600))
-        # The apply thread stops where it waits for work.
-        check_stalled_leader(checks, cluster, spinectl, "apply",
-                             lambda node: delayed(node, "futex", 600, thread="spine-apply"))
-        check_all_slow(checks, cluster)
-        check_promotion(checks, cluster)
-        cluster.stop()
-        single = LocalCluster(Path(folder) / "one", options.bin / "spined", nodes=1)
-        single.start()
-        single.wait_serving()
-        check_single_node(checks, single)
-        single.stop()
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()

@@ -16,12 +16,12 @@ import tempfile
 import time
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
+sys.path[:0] = [str(Path(__file__).resolve().parents[2] / name) for name in ("Cluster", "Tests")]
 from Durability import lossyfs  # noqa: E402
 from lib import processes  # noqa: E402
 from lib.cluster import ClusterError, LocalCluster  # noqa: E402
 from Durability.lossycluster import LossyCluster  # noqa: E402
-from Durability.snapshot_test import INSTALLED, KEPT, metric  # noqa: E402
+from Durability.nodes import INSTALLED, KEPT, metric  # noqa: E402
 from Durability.torture_faults import Faults  # noqa: E402
 from lib.history import ACKNOWLEDGED, UNKNOWN, History  # noqa: E402
 from Durability.torture_load import LEASE_SECONDS, Load  # noqa: E402

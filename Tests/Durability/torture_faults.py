@@ -5,7 +5,7 @@ import signal
 import time
 
 from lib.cluster import ClusterError
-from Durability.snapshot_test import leave_behind
+from Durability.nodes import leave_behind
 
 # Seconds between two blows, from none to long enough for an election and some load.
 GAPS = [0, 0, 0.02, 0.1, 0.3, 0.7, 1.5]

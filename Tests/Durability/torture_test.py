@@ -1,23 +1,21 @@
 """`Cluster/run torture` finds what it is to find, and finds nothing on a short run."""
 
-import argparse
 import itertools
-import random
 import shutil
+import subprocess
 import sys
-import tempfile
 import time
 from pathlib import Path
 from unittest import mock
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
-from Durability import lossyfs  # noqa: E402
-from lib import processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import ClusterError  # noqa: E402
-from Durability.torture import WAITS_MAX, Torture, run  # noqa: E402
-from lib.history import ACKNOWLEDGED, History  # noqa: E402
-from Durability.torture_members import Failure  # noqa: E402
+import pytest
+from Durability import lossyfs
+from Durability.torture import WAITS_MAX, Torture, run
+from Durability.torture_members import Failure
+from Harness.checks import check, skip_check
+from lib import processes
+from lib.cluster import ClusterError
+from lib.history import ACKNOWLEDGED, History
 
 KILLS, POWER_LOSSES = 25, 2  # half a minute's
 WRITES_LOST = 20  # acknowledged, at least, in each run that must find a loss
@@ -117,8 +115,8 @@ WRONG = [(lost, "not there"), (half, "half-applied"), (refused, "was refused"),
          (lost_count, "went from 1 to 1"), (early_end, "before its lease's time")]
 
 
-def check_history(checks):
-    with checks.check(f"each of {len(WRONG)} wrong histories is told, and why"):
+def test_wrong_histories_are_reported():
+    with check(f"each of {len(WRONG)} wrong histories is told, and why"):
         for make, text in WRONG:
             history = History()
             make(history)
@@ -127,10 +125,20 @@ def check_history(checks):
                 f"{make.__name__}: {history.problems}"
 
 
-def check_short(checks, folder, program, seed):
-    has_power_losses = not lossyfs.why_unusable()
-    torture = Torture(folder, program, seed, has_power_losses)
-    with checks.check("a short torture finds nothing"):
+def test_the_command_runs_a_round(folder, binaries):
+    command = ["setpriv", "--pdeathsig", "TERM", sys.executable, Path(__file__).with_name("torture.py"), "--bin", binaries]
+    done = subprocess.run([*command, "--kills", "1", "--seed", "1", "--dir", folder], capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert " kill n" in (folder / "faults.log").read_text() and "operations acknowledged" in done.stdout
+
+
+@pytest.mark.full
+def test_a_short_torture_finds_nothing(folder, binaries, seed):
+    if reason := lossyfs.why_unusable():
+        skip_check("power losses, for which kills stand in", reason)
+    has_power_losses = not reason
+    torture = Torture(folder, binaries / "spined", seed, has_power_losses)
+    with check("a short torture finds nothing"):
         try:
             run(torture, KILLS, POWER_LOSSES if has_power_losses else None, minutes=None)
         finally:
@@ -138,15 +146,13 @@ def check_short(checks, folder, program, seed):
             print(f"        {torture.tally()}")
 
 
-def check_waits_end(checks, folder, program):
-    with checks.check("waiting for a cluster that never serves ends, however busy the machine is"):
-        torture = Torture(folder, program, 0, has_power_losses=False)
+def test_waiting_ends(folder, binaries):
+    with check("waiting for a cluster that never serves ends, however busy the machine is"):
+        torture = Torture(folder, binaries / "spined", 0, has_power_losses=False)
         wait = mock.Mock(side_effect=[ClusterError("does not serve")] * (WAITS_MAX + 1))
         with mock.patch.object(processes, "starved_seconds", side_effect=itertools.count(step=1000)):
-            try:
+            with pytest.raises(Failure):
                 torture.patiently(wait)
-            except Failure:
-                pass
         assert wait.call_count == WAITS_MAX, wait.call_count
 
 
@@ -184,45 +190,18 @@ def roll_back(torture):
         (disk.folder / "before").rename(disk.state)
 
 
-def check_finds(checks, folder, program, seed, harm, title):
-    torture = Torture(folder, program, seed)
+@pytest.mark.full
+@pytest.mark.parametrize("harm, title", [
+    pytest.param(lie, "without syncs, a loss of power is found to take something", id="no-syncs"),
+    pytest.param(roll_back, "writes that are gone from all disks are missed", id="rolled-back")])
+def test_lost_writes_are_found(needs_lossyfs, folder, binaries, seed, harm, title):
+    torture = Torture(folder, binaries / "spined", seed)
     try:
-        with checks.check(title):
+        with check(title):
             torture.begin()
             harm(torture)
-            try:
+            with pytest.raises(Failure) as found:
                 torture.heal()
-            except Failure as error:
-                assert any(loss in str(error) for loss in LOSSES), f"no loss is reported: {error}"
-                print(f"        as it should: {' '.join(str(error).split())[-240:]}")
-                return
-            raise AssertionError("nothing was missing")
+            assert any(loss in str(found.value) for loss in LOSSES), f"no loss is reported: {found.value}"
     finally:
         torture.end()
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 32))
-    options = parser.parse_args()
-    print(f"seed {options.seed}", flush=True)
-    processes.exit_on_signals()
-    checks = Checks("torture")
-    check_history(checks)
-    with tempfile.TemporaryDirectory(prefix="torture-") as folder:
-        program = options.bin / "spined"
-        check_waits_end(checks, Path(folder) / "waits", program)
-        check_short(checks, Path(folder) / "short", program, options.seed)
-        reason = lossyfs.why_unusable()
-        if reason:
-            checks.skip("disks that lose what they should keep", reason, 2)
-        else:
-            for harm, title in [(lie, "without syncs, a loss of power is found to take something"),
-                                (roll_back, "writes that are gone from all disks are missed")]:
-                check_finds(checks, Path(folder) / harm.__name__, program, options.seed, harm, title)
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()

@@ -9,27 +9,23 @@ it runs and its result after, so the comparison errs on the strict side.
 Then the same again with every sync answered by the tracer and not carried out, as if sync were
 switched off: the check has to find that no put was safe.
 
-    sync_order.py --bin DIR | --etcd
+The parameter `etcd` tries the check itself on Debian's etcd.
 """
 
-import argparse
 import re
 import secrets
-import shutil
-import subprocess
-import sys
-import tempfile
 import threading
 from dataclasses import dataclass
 from pathlib import Path
 
 import grpc
+import pytest
+from Durability import tracing
+from Harness.checks import check
+from lib import etcd
+from lib.cluster import LocalCluster
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import LocalCluster  # noqa: E402
-
+ETCD = Path("/usr/bin/etcd")
 PUTS_PER_NODE = 12
 NOISE_WRITERS = 3  # on other connections, so that several puts share a sync
 CALLS = ("read,readv,recvfrom,recvmsg,write,writev,sendto,sendmsg,pwrite64,pwritev,pwritev2,"
@@ -122,7 +118,7 @@ def violations(traces, puts):
     """What is wrong, in words, for each put (node that was asked, marker)."""
     wrong, files = [], set()
     by_node = {name: calls_of(trace) for name, trace in traces.items()}
-    for name, calls in by_node.items():
+    for calls in by_node.values():
         files |= {re.sub(r"\d+", "N", Path(c.target).name) for c in calls
                   if c.name in SYNCS and c.target.startswith("/")}
     print(f"        files synced: {', '.join(sorted(files))}")
@@ -177,14 +173,16 @@ def traced_run(folder, server, extra):
     for thread in threads:
         thread.start()
     puts = []
-    for node in cluster.nodes:
-        client = etcd.Client(node.endpoint)
-        for i in range(PUTS_PER_NODE):
-            marker = b"marker-%s-%d-%s" % (node.name.encode(), i, secrets.token_hex(8).encode())
-            client.put(b"key-%d" % i, marker, timeout=20)
-            puts.append((node.name, marker))
-        client.close()
-    stop.set()
+    try:
+        for node in cluster.nodes:
+            client = etcd.Client(node.endpoint)
+            for i in range(PUTS_PER_NODE):
+                marker = b"marker-%s-%d-%s" % (node.name.encode(), i, secrets.token_hex(8).encode())
+                client.put(b"key-%d" % i, marker, timeout=20)
+                puts.append((node.name, marker))
+            client.close()
+    finally:
+        stop.set()
     for thread in threads:
         thread.join(20)
     # Killing a tracer ends its server, and the trace then ends at a call boundary.
@@ -192,39 +190,23 @@ def traced_run(folder, server, extra):
     return {node.name: node.folder / "trace" for node in cluster.nodes}, puts
 
 
-def why_unusable():
-    if not shutil.which("strace"):
-        return "strace is not installed (package strace)"
-    probe = subprocess.run(["strace", "-f", "--seccomp-bpf", "-e", "trace=none", "true"],
-                           capture_output=True, text=True, timeout=20)
-    return f"strace does not work here: {probe.stderr.strip()[:200]}" if probe.returncode else None
+@pytest.fixture(params=["spined", pytest.param("etcd", marks=[
+    pytest.mark.full, pytest.mark.skipif(not ETCD.exists(), reason="install etcd-server")])])
+def server(request, binaries):
+    tracing.require_strace()
+    return ETCD if request.param == "etcd" else binaries / "spined"
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path)
-    parser.add_argument("--etcd", action="store_true", help="try the check itself on etcd")
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("sync before acknowledgement")
-    reason = why_unusable()
-    if reason:
-        checks.skip("sync before acknowledgement", reason, 2)
-        checks.finish()
-    server = Path("/usr/bin/etcd") if options.etcd else options.bin / "spined"
-    with checks.check(f"{3 * PUTS_PER_NODE} acknowledgements each follow a quorum's sync"):
-        with tempfile.TemporaryDirectory() as folder:
-            wrong = violations(*traced_run(Path(folder), server, []))
+def test_an_acknowledgement_follows_the_sync_of_a_quorum(folder, server):
+    with check(f"{3 * PUTS_PER_NODE} acknowledgements each follow a quorum's sync"):
+        wrong = violations(*traced_run(folder, server, []))
         assert not wrong, f"{len(wrong)} puts:\n" + "\n".join(wrong[:10])
-    with checks.check("with sync switched off the check finds every put unsafe"):
-        with tempfile.TemporaryDirectory() as folder:
-            traces, puts = traced_run(Path(folder), server, NO_SYNC)
-            wrong = violations(traces, puts)
-        print(f"        {wrong[:1]}")
-        unsafe = [line for line in wrong if "acknowledged when 0 of 3 had synced it" in line]
-        assert len(unsafe) == len(puts), f"{len(unsafe)} of {len(puts)}:\n" + "\n".join(wrong[:5])
-    checks.finish()
 
 
-if __name__ == "__main__":
-    main()
+@pytest.mark.full
+def test_missing_syncs_are_found(folder, server):
+    """with sync switched off the check finds every put unsafe"""
+    traces, puts = traced_run(folder, server, NO_SYNC)
+    wrong = violations(traces, puts)
+    unsafe = [line for line in wrong if "acknowledged when 0 of 3 had synced it" in line]
+    assert len(unsafe) == len(puts), f"{len(unsafe)} of {len(puts)}:\n" + "\n".join(wrong[:5])

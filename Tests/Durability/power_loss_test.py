@@ -7,35 +7,29 @@ and everything is read back through every node. In the last round the disks ackn
 nothing from the start of the load on, as if sync were switched off. The power loss then takes every
 write of that round, and the comparison has to report the loss through every node.
 
-    power_loss.py --bin DIR [--seed N] [--rounds N]
-    power_loss.py --encrypted       with encryption at rest, and a key rotation shortly before each loss
-    power_loss.py --etcd            the same on Debian's etcd, to try the test itself, on disks
-                                    that sync names with files: etcd 3.4 leans on that
+encrypted: with encryption at rest, and a key rotation shortly before each loss.
+etcd: the same on Debian's etcd, to try the test itself, on disks that sync names with files: etcd 3.4 leans on that.
 """
 
-import argparse
 import collections
 import contextlib
 import json
 import os
 import random
-import secrets
 import signal
-import sys
-import tempfile
 import threading
 import time
 from pathlib import Path
 
 import grpc
+import pytest
+from Durability.lossycluster import LossyCluster
+from Harness.checks import check, is_full
+from lib import etcd, fhir, processes
+from lib.cluster import ClusterError
 
-sys.path.insert(0, str(Path(__file__).resolve().parent))
-from Durability import lossyfs  # noqa: E402
-from lib import etcd, fhir, processes  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import ClusterError  # noqa: E402
-from Durability.lossycluster import LossyCluster  # noqa: E402
-
+ETCD = Path("/usr/bin/etcd")
+ROUNDS = 3
 WRITERS = 8
 BULK_WRITERS = 1  # of them; its values fill memtables and log segments
 KEYS_PER_WRITER = 40
@@ -282,38 +276,21 @@ class Trial:
         return wrong
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path)
-    parser.add_argument("--etcd", action="store_true")
-    parser.add_argument("--encrypted", action="store_true")
-    parser.add_argument("--seed", type=int, default=secrets.randbelow(1 << 32))
-    parser.add_argument("--rounds", type=int, default=3)
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("power loss, encrypted" if options.encrypted else "power loss")
-    reason = lossyfs.why_unusable()
-    if reason:
-        checks.skip("power loss of all nodes", reason, options.rounds + 1)
-        checks.finish()
-    server = Path("/usr/bin/etcd") if options.etcd else options.bin / "spined"
-    print(f"seed {options.seed} (repeat: power_loss.py --seed {options.seed} "
-          f"--rounds {options.rounds}{' --encrypted' * options.encrypted})", flush=True)
-    with tempfile.TemporaryDirectory(prefix="power-loss-") as folder:
-        trial = Trial(Path(folder), server, options.seed, options.encrypted)
-        try:
-            run(trial, options.rounds, checks)
-        finally:
-            trial.cluster.end()
-    checks.finish()
+@pytest.fixture(params=["plain", "encrypted", pytest.param("etcd", marks=[
+    pytest.mark.full, pytest.mark.skipif(not ETCD.exists(), reason="install etcd-server")])])
+def trial(request, needs_lossyfs, folder, binaries, seed):
+    made = Trial(folder, ETCD if request.param == "etcd" else binaries / "spined", seed, request.param == "encrypted")
+    yield made
+    made.cluster.end()
 
 
-def run(trial, rounds, checks):
-    for number in range(1, rounds + 2):
-        lie = number > rounds
+def test_a_power_loss_takes_nothing_acknowledged(trial):
+    last = 1 if trial.key and not is_full() else ROUNDS + 1
+    for number in range(1, last + 1):
+        lie = number > ROUNDS
         name = f"round {number}: " + ("with sync switched off, losses are found" if lie
                                       else "nothing acknowledged is missing, nothing is half there")
-        with checks.check(name):
+        with check(name):
             trial.cluster.mount()
             trial.cluster.start()
             trial.cluster.wait_serving()
@@ -336,10 +313,6 @@ def run(trial, rounds, checks):
                 assert not wrong, f"{len(wrong)} problems:\n" + "\n".join(wrong[:10])
                 print(f"        on disk: {trial.files()}")
                 trial.cluster.power_loss()  # idle, so that the next start replays the log again
-        if checks.failed:
-            for node in trial.cluster.nodes:
-                print(f"        log of {node.name} ends:\n{node.log_tail(15)}")
-            return
 
 
 def after_restart(trial, restart_twice):
@@ -357,7 +330,3 @@ def after_restart(trial, restart_twice):
     except ClusterError as error:
         return [f"the cluster does not come back: {error}"]
     return trial.problems()
-
-
-if __name__ == "__main__":
-    main()

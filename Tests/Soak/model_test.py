@@ -1,10 +1,8 @@
 """The soak test's checks accept what a correct store may do, and report each kind of fault. Starts no server."""
 
-import sys
-from pathlib import Path
+import pytest
+from Harness.checks import check
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
-from lib.checks import Checks
 from Soak.check_history import check_histories
 from Soak.check_restore import Manifest, Restore, check_restore
 from Soak.model import NEVER, REVERTER, Change, History, Outcome, Read, Revert, Version, Write, format_time
@@ -102,27 +100,37 @@ RESTORES = {
 }
 
 
-def main():
-    checks = Checks("The soak test's model")
+def expect(name, problems, wanted):
+    with check(f"{'reports' if wanted else 'accepts'} {name}"):
+        if wanted:
+            assert any(wanted in problem for problem in problems), problems
+        else:
+            assert not problems
 
-    def expect(name, problems, wanted):
-        is_right = any(wanted in problem for problem in problems) if wanted else not problems
-        checks.expect(f"{'reports' if wanted else 'accepts'} {name}", is_right, problems or "no problem was reported")
 
-    for name, (wanted, happen) in HISTORIES.items():
-        history = two_writes()
-        happen(history)
-        expect(name, check_histories([history]), wanted)
+@pytest.mark.parametrize("name", HISTORIES)
+def test_a_history(name):
+    wanted, happen = HISTORIES[name]
+    history = two_writes()
+    happen(history)
+    expect(name, check_histories([history]), wanted)
 
-    for is_sharded, wanted in ((True, None), (False, "reordered")):
-        history = two_writes(is_sharded=is_sharded)
-        write(history, 30, 2, {"p1/a": "three"})
-        expect(f"a lower revision in another partition, {'with' if is_sharded else 'without'} shards", check_histories([history]), wanted)
 
-    for name, revision, wanted in (("a new keyspace above the old revisions", 4, None), ("a reused revision", 3, "reused")):
-        old = two_writes()
-        expect(name, check_histories([old, recreated(old, revision)]), wanted)
+@pytest.mark.parametrize("is_sharded, wanted", [(True, None), (False, "reordered")])
+def test_revisions_are_ordered_only_within_a_shard(is_sharded, wanted):
+    history = two_writes(is_sharded=is_sharded)
+    write(history, 30, 2, {"p1/a": "three"})
+    expect(f"a lower revision in another partition, {'with' if is_sharded else 'without'} shards", check_histories([history]), wanted)
 
+
+@pytest.mark.parametrize("name, revision, wanted", [
+    ("a new keyspace above the old revisions", 4, None), ("a reused revision", 3, "reused")])
+def test_a_recreated_keyspace_reuses_no_revision(name, revision, wanted):
+    old = two_writes()
+    expect(name, check_histories([old, recreated(old, revision)]), wanted)
+
+
+def test_a_deletion_may_cut_a_feed_off():
     old = two_writes(complete_through=25 * SECOND)
     write(old, 29, 4, {A: "unseen"}, is_applied=False)
     send(old, 30, {A: "delayed"})
@@ -130,16 +138,18 @@ def main():
     apply(new, 51, 10, {A: "delayed"})
     expect("a feed that a deletion cuts off, and a write that reaches the next keyspace", check_histories([old, new]), None)
 
+
+@pytest.mark.parametrize("name", RESTORES)
+def test_a_restore(name):
+    second, contents, wanted = RESTORES[name]
+    old = two_writes()
+    restore = Restore(second * SECOND, {} if contents is None else {"scripts": contents})
+    expect(f"a restore {name}", check_restore([old, recreated(old, 9)], MANIFESTS, restore), wanted)
+
+
+def test_a_restore_may_lack_the_writes_that_it_names():
     old = two_writes()
     histories = [old, recreated(old, 9)]
-    for name, (second, contents, wanted) in RESTORES.items():
-        restore = Restore(second * SECOND, {} if contents is None else {"scripts": contents})
-        expect(f"a restore {name}", check_restore(histories, MANIFESTS, restore), wanted)
     warning = f"keyspace scripts was deleted before it was archived again: its writes after {format_time(18 * SECOND)} are missing"
     expect("a restore that names the writes that it lacks",
            check_restore(histories, MANIFESTS, Restore(25 * SECOND, {"scripts": {A: FIRST}}, warning)), None)
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()
