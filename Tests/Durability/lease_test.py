@@ -1,6 +1,7 @@
 """Leases on real processes, while leaders are killed and stand still (docs/client/leases.md): none expires
 before its time after its last acknowledged keep-alive, and each expires. `Cluster/run bench timing` checks how late."""
 
+import contextlib
 import os
 import signal
 import threading
@@ -8,6 +9,7 @@ import time
 
 import grpc
 import pytest
+from Harness.calls import eventually
 from Harness.checks import check
 from lib import etcd, processes
 from lib.timing import timing
@@ -171,15 +173,22 @@ def test_a_lease_outlives_a_crash_of_all_nodes(cluster):
     grant(cluster, 31, 5)
     cluster.kill()
     began = time.monotonic()
-    cluster.serve()
+    cluster.start()
     client = etcd.Client(cluster.endpoints[0])
+
+    def time_to_live():
+        with contextlib.suppress(grpc.RpcError):
+            return client.call("LeaseTimeToLive", {"ID": 31, "keys": 1})
+
     with check("a lease outlives a crash of all nodes, and then ends"):
-        answer = client.call("LeaseTimeToLive", {"ID": 31, "keys": 1})
+        # The first response: on a busy machine the lease can end before all members serve FHIR.
+        answer = eventually("a leader", time_to_live, 0.05)
         assert answer["grantedTTL"] == 5 and answer["keys"] == [b"held/31"], answer
         processes.wait_until(
             "its end", lambda: not client.call("LeaseLeases", {})["leases"], 30)
         assert time.monotonic() - began >= 5, time.monotonic() - began
         assert not client.get(b"held/31")["kvs"]
+    cluster.wait_serving()
     client.close()
 
 

@@ -11,14 +11,14 @@ import statistics
 import subprocess
 import time
 
-from Durability.nodes import KEPT, metric
+from Durability.nodes import KEPT, metric, segments
 from Harness.calls import PATIENCE, eventually
 from Harness.checks import check, sized
 from Harness.membership import id_of, wait_started, wait_voting
 from lib import watchdog
 
 VALUE_BYTES = 64_000
-RECORDS = 500  # four times what the log keeps
+RECORDS = sized(250, 500)  # two or four times what the log keeps
 QUIET_SECONDS = sized(2, 5)
 REPLACEMENTS = sized(1, 3)
 
@@ -43,8 +43,10 @@ def replace(cluster, victim):
 def test_members_are_replaced_under_load(clusters, binaries, request):
     cluster = clusters.serving(flags=["--log-bytes-kept", str(KEPT)])
     wait_started(cluster)
+    oldest = [segments(node)[0] for node in cluster.nodes]
     for number in range(RECORDS):
         cluster.client().put(b"there/%d" % number, os.urandom(VALUE_BYTES), timeout=20)
+    eventually("log truncation", lambda: not any(segment.exists() for segment in oldest))
     load = subprocess.Popen(
         [binaries / "clientload", "--endpoints", ",".join(node.endpoint for node in cluster.nodes)],
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
