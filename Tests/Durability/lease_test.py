@@ -174,16 +174,17 @@ def test_a_lease_outlives_a_crash_of_all_nodes(cluster):
     cluster.kill()
     began = time.monotonic()
     cluster.start()
-    client = etcd.Client(cluster.endpoints[0])
 
     def time_to_live():
-        with contextlib.suppress(grpc.RpcError):
-            return client.call("LeaseTimeToLive", {"ID": 31, "keys": 1})
+        # A new connection each time: one that was refused may stay down.
+        with contextlib.closing(cluster.connect()) as probe, contextlib.suppress(grpc.RpcError):
+            return probe.call("LeaseTimeToLive", {"ID": 31, "keys": 1})
 
     with check("a lease outlives a crash of all nodes, and then ends"):
         # The first response: on a busy machine the lease can end before all members serve FHIR.
         answer = eventually("a leader", time_to_live, 0.05)
         assert answer["grantedTTL"] == 5 and answer["keys"] == [b"held/31"], answer
+        client = cluster.connect()
         processes.wait_until(
             "its end", lambda: not client.call("LeaseLeases", {})["leases"], 30)
         assert time.monotonic() - began >= 5, time.monotonic() - began
