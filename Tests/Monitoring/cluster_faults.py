@@ -6,24 +6,20 @@ import shutil
 import signal
 import struct
 import subprocess
-import sys
 import time
 
-from Monitoring.monitoring import PATIENCE, ROOT
-from Monitoring.on_call import USERS
-
-# isort: split
-sys.path.insert(0, str(ROOT / "Tests" / "Durability"))
 from Durability import integrity_test
 from Durability.stall_test import SYNCS, delayed
+from Harness import ROOT
 from lib import etcd, fhir, processes
-from lib.cluster import LocalCluster, free_base_port
-from lib.growing import GrowingCluster
+from lib.cluster import free_base_port
 from lib.secured import SecuredCluster
+from Monitoring.monitoring import PATIENCE
+from Monitoring.on_call import USERS
 
 
 def members(on_call):
-    with on_call.watching(SecuredCluster(on_call.folder / "members", on_call.binaries, tls=False)) as cluster:
+    with on_call.watching(on_call.clusters.new(SecuredCluster, tls=False)) as cluster:
         cluster.enable_access_control(USERS, two_person=False)
         first, second, third = cluster.nodes
 
@@ -60,7 +56,7 @@ def disks_and_clocks(on_call):
     subprocess.run(["gcc", "-shared", "-fPIC", "-o", library, ROOT / "Tests/Durability/clockshift.c"], check=True, timeout=PATIENCE)
     shift.write_bytes(bytes(8))
     shifted = ["env", f"LD_PRELOAD={library}", f"CLOCK_SHIFT_FILE={shift}"]
-    cluster = LocalCluster(folder, on_call.binaries / "spined", wrap=lambda node: shifted if node.name == "n3" else [])
+    cluster = on_call.clusters.new(wrap=lambda node: shifted if node.name == "n3" else [])
     with on_call.watching(cluster):
         first, _, third = cluster.nodes
         ids = [int(member_id(on_call, node), 16) for node in cluster.nodes]
@@ -97,7 +93,7 @@ def member_id(on_call, node):
 
 
 def corruption(on_call):
-    cluster = LocalCluster(on_call.folder / "corrupt", on_call.binaries / "spined", flags=["--corrupt-check-time", "2s"])
+    cluster = on_call.clusters.new(flags=["--corrupt-check-time", "2s"])
     with on_call.watching(cluster):
         victim, _, away = cluster.nodes
         on_call.ctl("put", "record", "value")
@@ -113,8 +109,7 @@ def corruption(on_call):
 
 def quarantine(on_call):
     """A disk that is rolled back without a restart in between loses entries of the written keyspace only."""
-    cluster = LocalCluster(on_call.folder / "rollback", on_call.binaries / "spined",
-                           flags=["--no-self-rebuild", "--disk-reserve-bytes", "0", "--log-bytes-kept", str(8 << 20)])
+    cluster = on_call.clusters.new(flags=["--no-self-rebuild", "--disk-reserve-bytes", "0", "--log-bytes-kept", str(8 << 20)])
     with on_call.watching(cluster):
         leader = processes.wait_until("a leader", lambda: etcd.leader_of(cluster.nodes), PATIENCE)
         victim = next(node for node in cluster.nodes if node is not leader)
@@ -134,7 +129,7 @@ def quarantine(on_call):
 
 
 def lost_keyspace(on_call):
-    with on_call.watching(LocalCluster(on_call.folder / "keyspace", on_call.binaries / "spined")) as cluster:
+    with on_call.watching(on_call.clusters.new()) as cluster:
         on_call.ctl("keyspace", "create", "notes", "--replicas", 1)
         name = json.loads(on_call.ctl("keyspace", "describe", "notes", "-o", "json"))["replicas"][0]["name"]
         cluster.kill([node for node in cluster.nodes if node.name == name])
@@ -144,18 +139,18 @@ def lost_keyspace(on_call):
 
 
 def drain_and_autopilot(on_call):
-    cluster = GrowingCluster(on_call.folder / "autopilot", on_call.binaries / "spined", free_base_port(5))
+    cluster = on_call.clusters.new()
     with on_call.watching(cluster):
         dead = cluster.nodes[2]
         on_call.ctl("member", "drain", "n1")
         on_call.follow("SpineMemberDrained", "drained", variables={"NAME": "n1"}, instance=cluster.endpoints[0])
         on_call.prometheus.wait_cleared("SpineMemberDrained")
 
-        standby, successor = cluster.new_node(), cluster.new_node()
-        standby.zone = dead.zone
+        standby, successor = cluster.new_node(dead.zone), cluster.new_node()
         on_call.ctl("member", "add", standby.name, "--standby", "--peer-urls", standby.peer, "--zone", standby.zone)
         cluster.nodes.append(standby)
-        cluster.joining[standby.name] = (",".join(f"{node.name}={node.peer}" for node in cluster.nodes), "existing")
+        cluster.changed[standby.name] = {"--initial-cluster": ",".join(f"{node.name}={node.peer}" for node in cluster.nodes),
+                                         "--initial-cluster-state": "existing"}
         cluster.start([standby])
         cluster.wait_serving()
         on_call.ctl("autopilot", "enable", "--dead-after", "5s")

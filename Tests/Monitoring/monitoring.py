@@ -1,20 +1,16 @@
 """The shipped monitoring files, and a Prometheus that uses them."""
 
-import argparse
 import json
 import os
 import re
 import shutil
 import socket
 import subprocess
-import sys
 import urllib.parse
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "Cluster"))
+import pytest
+from Harness import ROOT
 from lib import processes
-from lib.checks import Checks
 from lib.cluster import http_get
 
 FILES = ROOT / "Cluster" / "monitoring"
@@ -26,17 +22,8 @@ def program(name):
     return shutil.which(name, path=f"{ROOT / '.build/prometheus/usr/bin'}:{os.environ['PATH']}")
 
 
-def begin(title, description):
-    """Returns the checks and the folder of the binaries. Ends the script if Prometheus is missing."""
-    parser = argparse.ArgumentParser(description=description)
-    parser.add_argument("--bin", type=Path, required=True)
-    binaries = parser.parse_args().bin.resolve()
-    processes.exit_on_signals()
-    checks = Checks(title)
-    if not (program("prometheus") and program("promtool")):
-        checks.skip(title, "needs prometheus and promtool")
-        checks.finish()
-    return checks, binaries
+needs_prometheus = pytest.mark.skipif(not (program("prometheus") and program("promtool")),
+                                      reason="needs prometheus and promtool, which `Cluster/run test` unpacks with apt")
 
 
 def promtool(*words, text=None):
@@ -45,7 +32,7 @@ def promtool(*words, text=None):
 
 
 def load(name):
-    import yaml  # Installed together with Prometheus, so `begin` must be able to skip first.
+    yaml = pytest.importorskip("yaml", reason="install python3-yaml")
     return yaml.safe_load((FILES / name).read_text())
 
 

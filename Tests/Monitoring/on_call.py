@@ -5,21 +5,19 @@ import re
 import subprocess
 from contextlib import contextmanager
 
-from Monitoring.monitoring import PATIENCE, Prometheus, runbook
-
-# isort: split
+from Harness.checks import check
 from lib import processes
 from lib.backups import endpoints
 from lib.secured import SecuredCluster
-from lib.spinectl import Spinectl
+from Monitoring.monitoring import PATIENCE, Prometheus, runbook
 
 # The roles that the runbook's sections name.
 USERS = {"operator": ["operator"], "auditor": ["auditor"], "backup": ["backup"], "recovery": ["recovery", "auditor"]}
 
 
 class OnCall:
-    def __init__(self, checks, binaries, folder):
-        self.checks, self.binaries, self.folder = checks, binaries, folder
+    def __init__(self, clusters):
+        self.clusters, self.binaries, self.folder = clusters, clusters.binaries, clusters.folder
         self.followed = set()
         self.cluster = self.prometheus = None
 
@@ -40,16 +38,16 @@ class OnCall:
 
     def ctl(self, *words):
         """Runs `spinectl` as root."""
-        is_secured = isinstance(self.cluster, SecuredCluster)
-        spinectl = self.cluster.ctl("root") if is_secured else Spinectl(self.binaries)
-        return spinectl.ok(*words, *endpoints(self.cluster)).stdout
+        if isinstance(self.cluster, SecuredCluster):
+            return self.cluster.ctl("root").ok(*words, *endpoints(self.cluster)).stdout
+        return self.cluster.ok(*words)
 
     def follow(self, alert, shows, node=None, user="operator", meanwhile=None, repair=None, variables=None, **labels):
         """Waits until the alert is pending, and runs its section, whose output must match `shows`.
 
         meanwhile: called repeatedly while waiting. repair: a step that the section describes in words.
         """
-        with self.checks.check(f"{alert} is raised, and its runbook section works"):
+        with check(f"{alert} is raised, and its runbook section works"):
             def is_raised():
                 if meanwhile:
                     meanwhile()
@@ -76,6 +74,5 @@ class OnCall:
         run = subprocess.run(["bash", "-euo", "pipefail", "-c", script], env=environment | variables, text=True, check=False,
                              stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=PATIENCE)
         assert run.returncode == 0, f"exit code {run.returncode} of:\n{script}{run.stdout}"
-        if os.environ.get("SPINE_TRANSCRIPT"):
-            print(script + run.stdout, flush=True)
+        print(script + run.stdout, flush=True)
         return run.stdout

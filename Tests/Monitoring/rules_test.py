@@ -2,9 +2,10 @@
 
 import json
 import re
-from pathlib import Path
 
-from Monitoring.monitoring import FILES, RUNBOOK, begin, processes, promtool, rules, runbook
+import pytest
+from Harness.checks import check
+from Monitoring.monitoring import FILES, RUNBOOK, needs_prometheus, promtool, rules, runbook
 from Monitoring.rule_cases import CASES
 
 
@@ -34,39 +35,47 @@ def unit_test(case):
             "promql_expr_test": [firing(case.alert, case.quiet, [], case.severity), firing(case.alert, case.at, [labels])]}
 
 
-def check_unit_test(checks, folder, name, test):
+def check_unit_test(folder, name, test):
     file = folder / "test.yaml"
     file.write_text(json.dumps({"rule_files": [str(FILES / "alerts.yaml")], "evaluation_interval": "1m", "tests": [test]}))
     run = promtool("test", "rules", file)
-    checks.expect(name, run.returncode == 0, run.stdout)
-
-
-def main():
-    checks, _ = begin("alert-rules", __doc__)
-    with checks.check("promtool accepts the rules"):
-        run = promtool("check", "rules", FILES / "alerts.yaml")
+    with check(name):
         assert run.returncode == 0, run.stdout
-    with checks.check("every rule has a test, a summary and a link to its own runbook section"):
-        shipped = {(rule["alert"], rule["labels"]["severity"]) for rule in rules()}
-        tested = {(case.alert, case.severity) for case in CASES}
-        assert shipped == tested, shipped ^ tested
-        unpaired = {name for name, _ in shipped} ^ set(runbook())
-        assert not unpaired, unpaired
-        for rule in rules():
-            assert "$labels.cluster" in rule["annotations"]["summary"], rule
-            assert rule["annotations"]["runbook_url"] == f"{RUNBOOK}#{rule['alert'].lower()}", rule
-    with checks.check("every selector names the job, so that an etcd in the same Prometheus raises nothing"):
-        for rule in rules():
-            loose = re.findall(r'\b(?:up|(?:spine|etcd)_\w+)\b(?!\{\s*job="spined")', rule["expr"])
-            assert not loose, (rule["alert"], loose)
-    with processes.scratch() as folder:
-        for case in CASES:
-            name = f"{case.alert} fires for {case.bad[0].split()[0]}, in that cluster only"
-            check_unit_test(checks, Path(folder), name, unit_test(case))
-        check_unit_test(checks, Path(folder), "SpineNotScraped fires without any target", {
-            "promql_expr_test": [firing("SpineNotScraped", 6, [{"job": "spined", "severity": "warning"}])]})
-    checks.finish()
 
 
-if __name__ == "__main__":
-    main()
+@needs_prometheus
+def test_promtool_accepts_the_rules():
+    """promtool accepts the rules"""
+    run = promtool("check", "rules", FILES / "alerts.yaml")
+    assert run.returncode == 0, run.stdout
+
+
+def test_every_rule_has_a_test_and_a_runbook_section():
+    """every rule has a test, a summary and a link to its own runbook section"""
+    shipped = {(rule["alert"], rule["labels"]["severity"]) for rule in rules()}
+    tested = {(case.alert, case.severity) for case in CASES}
+    assert shipped == tested, shipped ^ tested
+    unpaired = {name for name, _ in shipped} ^ set(runbook())
+    assert not unpaired, unpaired
+    for rule in rules():
+        assert "$labels.cluster" in rule["annotations"]["summary"], rule
+        assert rule["annotations"]["runbook_url"] == f"{RUNBOOK}#{rule['alert'].lower()}", rule
+
+
+def test_every_selector_names_the_job():
+    """every selector names the job, so that an etcd in the same Prometheus raises nothing"""
+    for rule in rules():
+        loose = re.findall(r'\b(?:up|(?:spine|etcd)_\w+)\b(?!\{\s*job="spined")', rule["expr"])
+        assert not loose, (rule["alert"], loose)
+
+
+@needs_prometheus
+@pytest.mark.parametrize("case", CASES, ids=lambda case: case.alert)
+def test_alert_fires_only_in_the_bad_cluster(folder, case):
+    check_unit_test(folder, f"{case.alert} fires for {case.bad[0].split()[0]}, in that cluster only", unit_test(case))
+
+
+@needs_prometheus
+def test_alert_fires_without_any_target(folder):
+    check_unit_test(folder, "SpineNotScraped fires without any target", {
+        "promql_expr_test": [firing("SpineNotScraped", 6, [{"job": "spined", "severity": "warning"}])]})

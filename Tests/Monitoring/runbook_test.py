@@ -1,48 +1,57 @@
 """Provokes each alert on real processes, and runs the commands of its section of docs/operations/alerts.md.
 
-SPINE_TRANSCRIPT=1 prints their output. SPINE_FAULTS=members,corruption runs only some scenarios.
+With -s, pytest prints the commands and their output.
 """
 
-import os
-from pathlib import Path
-
-from Monitoring.monitoring import Prometheus, begin, processes, runbook
-
-# isort: split
-from lib.cluster import LocalCluster
+import pytest
+from lib import processes
 from Monitoring import cluster_faults, service_faults
+from Monitoring.monitoring import Prometheus, needs_prometheus, runbook
 from Monitoring.on_call import OnCall
 
 
 def no_targets(on_call):
-    with on_call.watching(LocalCluster(on_call.folder / "unlisted", on_call.binaries / "spined", nodes=1)) as cluster:
+    with on_call.watching(on_call.clusters.new(nodes=1)) as cluster:
         processes.end(on_call.prometheus.process)
         on_call.prometheus = Prometheus(cluster.folder / "empty", {})
         on_call.follow("SpineNotScraped", "etcd_server_id")
 
 
-SCENARIOS = [
-    no_targets, cluster_faults.members, cluster_faults.disks_and_clocks, cluster_faults.corruption,
-    cluster_faults.quarantine, cluster_faults.lost_keyspace, cluster_faults.drain_and_autopilot,
-    service_faults.backups_and_security, service_faults.certificates, service_faults.quota_and_upgrade,
-    service_faults.full_disk, service_faults.fhir_clients,
-]
+# The alerts that each scenario follows.
+SCENARIOS = {
+    no_targets: ["SpineNotScraped"],
+    cluster_faults.members: [
+        "SpineMemberUnreachable", "SpineMemberDown", "SpineWritesWaitForZone", "SpineZoneRuleOverridden",
+        "SpineZoneToleranceLost", "SpineQuorumLost", "SpineNoLeader", "SpineFHIRErrors", "SpineAuditLogBlocked"],
+    cluster_faults.disks_and_clocks: [
+        "SpineFrequentElections", "SpineClockOffset", "SpineDiskSlow", "SpineDiskStalled", "SpineReplicaLagging"],
+    cluster_faults.corruption: ["SpineCorrupt"],
+    cluster_faults.quarantine: ["SpineReplicaQuarantined"],
+    cluster_faults.lost_keyspace: ["SpineKeyspaceUnavailable"],
+    cluster_faults.drain_and_autopilot: ["SpineMemberDrained", "SpineStandbyUsed"],
+    service_faults.backups_and_security: [
+        "SpineAuthenticationOff", "SpineBackupsNotEnabled", "SpineLoginFailures", "SpineBackupOld",
+        "SpineTokenIssuerUnavailable", "SpineFHIRSubscriptionFailing", "SpineBackupFailing", "SpineAuditCopyFailing",
+        "SpineArchiveLagging"],
+    service_faults.certificates: ["SpineCertificateExpiring"],
+    service_faults.quota_and_upgrade: [
+        "SpineQuotaFilling", "SpineUpgradeUnfinished", "SpineFHIRIndexNotReady", "SpineNoSpace"],
+    service_faults.full_disk: ["SpineDiskFilling"],
+    service_faults.fhir_clients: ["SpineFHIRSlow", "SpineOverloaded", "SpineFHIRExportsFailing"],
+}
+SHORT = [service_faults.certificates]
 
 
-def main():
-    checks, binaries = begin("alert-runbook", __doc__)
-    chosen = os.environ.get("SPINE_FAULTS")
-    known = {scenario.__name__: scenario for scenario in SCENARIOS}
-    with processes.scratch() as folder:
-        on_call = OnCall(checks, binaries, Path(folder))
-        for name in chosen.split(",") if chosen else known:
-            with checks.check(f"the scenario {name} runs to its end"):
-                known[name](on_call)
-        if not chosen:
-            missing = set(runbook()) - on_call.followed
-            checks.expect("every alert has been provoked", not missing, missing)
-    checks.finish()
+@needs_prometheus
+@pytest.mark.parametrize("scenario", [
+    pytest.param(scenario, id=scenario.__name__, marks=[] if scenario in SHORT else pytest.mark.full) for scenario in SCENARIOS])
+def test_alerts_are_raised_and_their_sections_work(clusters, scenario):
+    """the scenario runs to its end"""
+    on_call = OnCall(clusters)
+    scenario(on_call)
+    assert on_call.followed == set(SCENARIOS[scenario])
 
 
-if __name__ == "__main__":
-    main()
+def test_every_alert_has_a_scenario():
+    """every alert has been provoked"""
+    assert {alert for alerts in SCENARIOS.values() for alert in alerts} == set(runbook())

@@ -9,14 +9,18 @@ import subprocess
 import time
 import urllib.error
 import urllib.request
-from pathlib import Path
 
+import pytest
+from Harness import ROOT
+from Harness.checks import check
+from lib import processes
+from lib.backups import make_identity
+from lib.secured import SecuredCluster
 from Monitoring.monitoring import (
     FILES,
     PATIENCE,
-    ROOT,
     Prometheus,
-    begin,
+    needs_prometheus,
     promtool,
     renew_peer_certificate,
     rules,
@@ -24,12 +28,10 @@ from Monitoring.monitoring import (
     scrape,
 )
 
-# isort: split
-from lib import processes
-from lib.backups import make_identity
-from lib.secured import SecuredCluster
-
 EXPIRY = 'spine_certificate_expiry_timestamp_seconds{{use="{}"}}'
+ROUNDS = 8
+
+pytestmark = needs_prometheus
 
 
 def fhir_request(cluster, token, path, body=None):
@@ -45,8 +47,8 @@ def fhir_request(cluster, token, path, body=None):
         return error.code
 
 
-def apply_load(cluster, token, rounds):
-    for number in range(rounds):
+def apply_load(cluster, token):
+    for number in range(ROUNDS):
         cluster.ctl("service").ok("put", f"key/{number}", "value", *cluster.connection)
         assert fhir_request(cluster, token, "Patient", {"resourceType": "Patient", "name": [{"family": "Lovelace"}]}) == 201
         assert fhir_request(cluster, token, "Patient", {"resourceType": "Patient", "birthDate": "31/01/1984"}) in (400, 422)
@@ -60,43 +62,86 @@ def not_after(certificate):
     return ssl.cert_time_to_seconds(run.stdout.strip().removeprefix("notAfter="))
 
 
-def check_exposition(checks, cluster, rounds):
+def watched(clusters):
+    """A cluster with backups that has served the load, and its Prometheus."""
+    cluster = clusters.serving(SecuredCluster, flags=["--quota-backend-bytes", str(1 << 30)])
+    folder = cluster.folder
+    cluster.enable_access_control({"service": ["records"]}, two_person=False)
+    cluster.ctl("root").ok("backup", "enable", "--repository", folder / "repository", "--archive-interval", "1s",
+                           "--recipient", make_identity(folder / "identity"), *cluster.connection)
+    prometheus = Prometheus(folder / "prometheus", {"secured": cluster}, cluster.certificates / "ca.pem")
+    apply_load(cluster, cluster.fhir_token())
+    processes.wait_until("a recovery point", lambda: len(prometheus.query("spine_backup_point_age_seconds")) == 3, PATIENCE)
+    return cluster, prometheus
+
+
+@pytest.fixture(scope="module")
+def healthy(module_clusters):
+    return watched(module_clusters)
+
+
+@pytest.fixture(scope="module")
+def disturbed(module_clusters):
+    """For tests that raise alerts."""
+    return watched(module_clusters)
+
+
+@pytest.fixture
+def text(healthy):
+    """The metrics of the member that served the FHIR requests."""
+    cluster, _ = healthy
+    return scrape(cluster, cluster.nodes[0])
+
+
+def test_promtool_accepts_the_metrics(text):
+    """promtool objects only to the suffixes of names that are copied from etcd"""
+    problems = promtool("check", "metrics", text=text).stdout.splitlines()
+    assert all(re.fullmatch(r'etcd_\w+ .* "_total" suffix', line) for line in problems), problems
+
+
+def test_every_named_metric_is_exported(text):
+    """every metric in a rule or in the metrics reference is exported"""
+    exported = set(re.findall(r"(?m)^(?:# TYPE )?(\w+)", text))
+    sources = [rule["expr"] for rule in rules()] + [(ROOT / "docs/operations/monitoring.md").read_text()]
+    named = set(re.findall(r"\b(?:spine|etcd)_\w+", " ".join(sources)))
+    assert len(named) > 50 and named <= exported, sorted(named - exported)
+
+
+def test_counters_match_the_load(healthy, text):
+    """the counters match the load, and no label holds a request's text"""
+    cluster, _ = healthy
     node = cluster.nodes[0]
-    text = scrape(cluster, node)
-    with checks.check("promtool objects only to the suffixes of names that are copied from etcd"):
-        problems = promtool("check", "metrics", text=text).stdout.splitlines()
-        assert all(re.fullmatch(r'etcd_\w+ .* "_total" suffix', line) for line in problems), problems
-    with checks.check("every metric in a rule or in the metrics reference is exported"):
-        exported = set(re.findall(r"(?m)^(?:# TYPE )?(\w+)", text))
-        sources = [rule["expr"] for rule in rules()] + [(ROOT / "docs/operations/monitoring.md").read_text()]
-        named = set(re.findall(r"\b(?:spine|etcd)_\w+", " ".join(sources)))
-        assert len(named) > 50 and named <= exported, sorted(named - exported)
-    with checks.check("the counters match the load, and no label holds a request's text"):
-        for name in ('spine_fhir_requests_total{interaction="create",code="201"}',
-                     'spine_fhir_requests_total{interaction="read",code="401"}',
-                     'spine_fhir_request_duration_seconds_count{interaction="search-type"}',
-                     'spine_fhir_validation_failures_total{action="rejected"}',
-                     'spine_auth_denials_total{reason="invalid-token"}'):
-            assert sample(cluster, node, name) == rounds, (name, sample(cluster, node, name))
-        assert sum(sample(cluster, member, "spine_auth_logins_total") for member in cluster.nodes) >= rounds
-        assert "Lovelace" not in text and "Patient" not in text
-    with checks.check("the disk and certificate gauges match statvfs and openssl"):
-        disk = os.statvfs(node.data)
-        assert sample(cluster, node, "spine_disk_total_bytes") == disk.f_blocks * disk.f_frsize
-        assert math.isclose(sample(cluster, node, "spine_disk_free_bytes"), disk.f_bavail * disk.f_frsize, abs_tol=2 << 30)
-        for use, name in (("client", "n1"), ("peer", "peer-n1"), ("peer-ca", "peer-ca")):
-            assert sample(cluster, node, EXPIRY.format(use)) == not_after(cluster.certificates / f"{name}.pem"), use
-        assert sample(cluster, node, EXPIRY.format("client-ca")) is None
+    for name in ('spine_fhir_requests_total{interaction="create",code="201"}',
+                 'spine_fhir_requests_total{interaction="read",code="401"}',
+                 'spine_fhir_request_duration_seconds_count{interaction="search-type"}',
+                 'spine_fhir_validation_failures_total{action="rejected"}',
+                 'spine_auth_denials_total{reason="invalid-token"}'):
+        assert sample(cluster, node, name) == ROUNDS, (name, sample(cluster, node, name))
+    assert sum(sample(cluster, member, "spine_auth_logins_total") for member in cluster.nodes) >= ROUNDS
+    assert "Lovelace" not in text and "Patient" not in text
 
 
-def check_dashboard(checks, prometheus):
+def test_disk_and_certificate_gauges(healthy):
+    """the disk and certificate gauges match statvfs and openssl"""
+    cluster, _ = healthy
+    node = cluster.nodes[0]
+    disk = os.statvfs(node.data)
+    assert sample(cluster, node, "spine_disk_total_bytes") == disk.f_blocks * disk.f_frsize
+    assert math.isclose(sample(cluster, node, "spine_disk_free_bytes"), disk.f_bavail * disk.f_frsize, abs_tol=2 << 30)
+    for use, name in (("client", "n1"), ("peer", "peer-n1"), ("peer-ca", "peer-ca")):
+        assert sample(cluster, node, EXPIRY.format(use)) == not_after(cluster.certificates / f"{name}.pem"), use
+    assert sample(cluster, node, EXPIRY.format("client-ca")) is None
+
+
+def test_dashboard_has_data(healthy):
+    _, prometheus = healthy
     dashboard = json.loads((FILES / "dashboard.json").read_text())
-    with checks.check("the dashboard's variable finds the cluster"):
+    with check("the dashboard's variable finds the cluster"):
         query = next(variable["query"] for variable in dashboard["templating"]["list"] if variable["name"] == "cluster")
         series, label = re.fullmatch(r"label_values\((.*), (\w+)\)", query).groups()
         assert prometheus.api(f"label/{label}/values", **{"match[]": series}) == ["secured"]
     for panel in (panel for panel in dashboard["panels"] if panel["type"] != "row"):
-        with checks.check(f"the panel \"{panel['title']}\" has data"):
+        with check(f"the panel \"{panel['title']}\" has data"):
             assert panel["targets"] and panel["datasource"]["uid"] == "${datasource}"
             for target in panel["targets"]:
                 query = target["expr"].replace("$__rate_interval", "5m")
@@ -115,43 +160,34 @@ def unexpected_alerts(prometheus, folder):
     return [alert["labels"] for alert in prometheus.alerts() if alert["labels"]["alertname"] not in excused]
 
 
-def main():
-    checks, binaries = begin("monitoring", __doc__)
-    with processes.scratch() as scratch:
-        folder = Path(scratch)
-        cluster = SecuredCluster(folder / "cluster", binaries, flags=["--quota-backend-bytes", str(1 << 30)])
-        cluster.start()
-        cluster.wait_serving()
-        cluster.enable_access_control({"service": ["records"]}, two_person=False)
-        cluster.ctl("root").ok("backup", "enable", "--repository", folder / "repository", "--archive-interval", "1s",
-                               "--recipient", make_identity(folder / "identity"), *cluster.connection)
-        prometheus = Prometheus(folder / "prometheus", {"secured": cluster}, cluster.certificates / "ca.pem")
-        rounds = 8
-        apply_load(cluster, cluster.fhir_token(), rounds)
-        processes.wait_until("a recovery point", lambda: len(prometheus.query("spine_backup_point_age_seconds")) == 3, PATIENCE)
-
-        check_exposition(checks, cluster, rounds)
-        check_dashboard(checks, prometheus)
-        with checks.check("every rule evaluates, and no alert is pending on a healthy cluster"):
-            evaluated = [rule for group in prometheus.api("rules")["groups"] for rule in group["rules"]]
-            assert [rule["health"] for rule in evaluated] == ["ok"] * len(rules()), evaluated
-            assert not unexpected_alerts(prometheus, folder), unexpected_alerts(prometheus, folder)
-        with checks.check("the expiry follows a peer certificate that is replaced while no peer connects"):
-            for days, severity in ((20, "warning"), (2, "critical")):
-                renew_peer_certificate(cluster, "n2", days)
-                prometheus.wait_alert("SpineCertificateExpiring", use="peer", severity=severity, instance=cluster.endpoints[1])
-            renew_peer_certificate(cluster, "n2", 365)
-            prometheus.wait_cleared("SpineCertificateExpiring")
-        with checks.check("a killed member raises SpineMemberDown and SpineZoneToleranceLost, until it returns"):
-            cluster.kill(cluster.nodes[2:])
-            prometheus.wait_alert("SpineMemberDown", cluster="secured", instance=cluster.endpoints[2])
-            prometheus.wait_alert("SpineZoneToleranceLost", cluster="secured")
-            assert not prometheus.alerts("SpineQuorumLost")
-            cluster.start()
-            prometheus.wait_cleared("SpineMemberDown")
-            prometheus.wait_cleared("SpineZoneToleranceLost")
-    checks.finish()
+@pytest.mark.full
+def test_healthy_cluster_raises_no_alert(healthy):
+    """every rule evaluates, and no alert is pending on a healthy cluster"""
+    cluster, prometheus = healthy
+    evaluated = [rule for group in prometheus.api("rules")["groups"] for rule in group["rules"]]
+    assert [rule["health"] for rule in evaluated] == ["ok"] * len(rules()), evaluated
+    assert not unexpected_alerts(prometheus, cluster.folder)
 
 
-if __name__ == "__main__":
-    main()
+@pytest.mark.full
+def test_expiry_follows_a_replaced_certificate(disturbed):
+    """the expiry follows a peer certificate that is replaced while no peer connects"""
+    cluster, prometheus = disturbed
+    for days, severity in ((20, "warning"), (2, "critical")):
+        renew_peer_certificate(cluster, "n2", days)
+        prometheus.wait_alert("SpineCertificateExpiring", use="peer", severity=severity, instance=cluster.endpoints[1])
+    renew_peer_certificate(cluster, "n2", 365)
+    prometheus.wait_cleared("SpineCertificateExpiring")
+
+
+@pytest.mark.full
+def test_killed_member_raises_alerts(disturbed):
+    """a killed member raises SpineMemberDown and SpineZoneToleranceLost, until it returns"""
+    cluster, prometheus = disturbed
+    cluster.kill(cluster.nodes[2:])
+    prometheus.wait_alert("SpineMemberDown", cluster="secured", instance=cluster.endpoints[2])
+    prometheus.wait_alert("SpineZoneToleranceLost", cluster="secured")
+    assert not prometheus.alerts("SpineQuorumLost")
+    cluster.start()
+    prometheus.wait_cleared("SpineMemberDown")
+    prometheus.wait_cleared("SpineZoneToleranceLost")

@@ -10,15 +10,13 @@ import threading
 import time
 from contextlib import contextmanager, suppress
 
-from Monitoring.monitoring import PATIENCE, renew_peer_certificate, sample
-from Monitoring.on_call import USERS
-
-# isort: split
+import pytest
 from lib import etcd, fhir, processes
 from lib.backups import endpoints, make_identity, wait_archived
-from lib.cluster import LocalCluster
 from lib.secured import SecuredCluster
 from lib.spinectl import Spinectl
+from Monitoring.monitoring import PATIENCE, renew_peer_certificate, sample
+from Monitoring.on_call import USERS
 
 MIB = 1 << 20
 
@@ -48,7 +46,7 @@ def failing_service():
 
 
 def backups_and_security(on_call):
-    cluster = SecuredCluster(on_call.folder / "secured", on_call.binaries, tls=False, nodes=1)
+    cluster = on_call.clusters.new(SecuredCluster, tls=False, nodes=1)
     with failing_service() as issuer, failing_service() as hook:
         cluster.flags[cluster.flags.index("--fhir-jwks") + 1] = issuer.url
         cluster.flags += ["--fhir-subscription-hosts", f"127.0.0.1:{hook.server_port}"]
@@ -104,7 +102,7 @@ def tokens_and_subscriptions(on_call, cluster, issuer, hook):
 
 
 def certificates(on_call):
-    with on_call.watching(SecuredCluster(on_call.folder / "tls", on_call.binaries, nodes=1)) as cluster:
+    with on_call.watching(on_call.clusters.new(SecuredCluster, nodes=1)) as cluster:
         def renew():
             renew_peer_certificate(cluster, "n1", 730)
             on_call.prometheus.wait_cleared("SpineCertificateExpiring")
@@ -116,7 +114,7 @@ def certificates(on_call):
 
 def quota_and_upgrade(on_call):
     level, quota = ["--max-cluster-level", "1"], ["--quota-backend-bytes", str(8 * MIB)]
-    cluster = LocalCluster(on_call.folder / "quota", on_call.binaries / "spined", nodes=1, flags=level + quota)
+    cluster = on_call.clusters.new(nodes=1, flags=level + quota)
     with on_call.watching(cluster):
         node = cluster.nodes[0]
 
@@ -154,11 +152,10 @@ def full_disk(on_call):
     disk = on_call.folder / "disk"
     disk.mkdir()
     if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=300M", "tmpfs", disk], capture_output=True, check=False).returncode:
-        on_call.followed.add("SpineDiskFilling")
-        return on_call.checks.skip("SpineDiskFilling", "file systems cannot be mounted here")
+        pytest.skip("SpineDiskFilling needs root, to mount a small file system")
     try:
-        cluster = LocalCluster(on_call.folder / "small", on_call.binaries / "spined", nodes=1, data_root=lambda _: disk,
-                               flags=["--disk-reserve-bytes", str(16 * MIB), "--log-bytes-kept", str(8 * MIB)])
+        cluster = on_call.clusters.new(nodes=1, data_root=lambda _: disk,
+                                       flags=["--disk-reserve-bytes", str(16 * MIB), "--log-bytes-kept", str(8 * MIB)])
         with on_call.watching(cluster):
             assert not on_call.prometheus.alerts("SpineDiskFilling")
             with open(disk / "other", "wb") as file:
@@ -172,8 +169,8 @@ def full_disk(on_call):
 
 def fhir_clients(on_call):
     # With 256 open files the FHIR port takes about 12 connections.
-    cluster = LocalCluster(on_call.folder / "fhir", on_call.binaries / "spined", nodes=1, flags=["--fhir-validation", "off"],
-                           wrap=lambda _: ["prlimit", "--nofile=256"])
+    cluster = on_call.clusters.new(nodes=1, flags=["--fhir-validation", "off"],
+                                   wrap=lambda _: ["prlimit", "--nofile=256"])
     with on_call.watching(cluster):
         node = cluster.nodes[0]
         server = fhir.Server(node.fhir)

@@ -6,8 +6,20 @@ import signal
 import time
 from pathlib import Path
 
-from Operations import operated
-from Operations.operated import Checks, etcd, eventually, get, log, metric, processes
+import pytest
+from Harness.calls import eventually
+from Harness.checks import check
+from Harness.cluster import log
+from lib import etcd, processes
+from Operations.operated import get, listed, load, metric, settled, wait_settled
+
+
+@pytest.fixture
+def encrypted(clusters, folder):
+    key = folder / "key"
+    key.write_text(secrets.token_hex(32))
+    key.chmod(0o600)
+    return settled(clusters, ["--encryption-key-file", key])
 
 
 def write(cluster, at, prefix):
@@ -18,7 +30,7 @@ def write(cluster, at, prefix):
 
 
 def count(cluster, node, prefix):
-    return len(cluster.ctl("get", prefix, "--prefix", "--keys-only", "--consistency=s", at=[node]).split())
+    return len(cluster.etcdctl("get", prefix, "--prefix", "--keys-only", "--consistency=s", at=[node]).split())
 
 
 def roll_back(cluster, node, prefix, restart):
@@ -43,45 +55,55 @@ def roll_back(cluster, node, prefix, restart):
 
 def wait_rebuilt(cluster, node, old):
     eventually("a new member ID", lambda: "rejoining" in log(node))
-    cluster.wait_settled(cluster.nodes)
-    assert cluster.listed()[node.name]["id"] != old and node.running()
+    wait_settled(cluster, cluster.nodes)
+    assert listed(cluster)[node.name]["id"] != old and node.running()
     assert metric(node, "spine_groups_quarantined") == 0 and not (node.data / "rejoin").exists()
-    eventually("no alarm", lambda: "CORRUPT" not in cluster.spinectl("alarm", "list").stdout)
+    eventually("no alarm", lambda: "CORRUPT" not in cluster.ok("alarm", "list"))
 
 
-def check_rebuilds(checks, cluster):
+def check_rejoins(cluster, node, restart, what):
+    with check(f"a member that is quarantined in {what} rejoins in the same process, with all records"):
+        old, prefix = listed(cluster)[node.name]["id"], node.name.encode()
+        roll_back(cluster, node, prefix, restart)
+        (node.data / "notes.txt").write_text("an operator's")
+        with load(cluster, [other for other in cluster.nodes if other is not node]):
+            cluster.start([node])
+            wait_rebuilt(cluster, node, old)
+        assert (log(node).count("replica quarantined") == 3) == restart, log(node)
+        assert count(cluster, node, node.name + "/") == 20 and (node.data / "notes.txt").exists()
+
+
+def test_quarantined_member_rejoins(encrypted):
+    check_rejoins(encrypted, encrypted.nodes[0], True, "every group")
+
+
+@pytest.mark.full
+def test_repeated_rebuilds_through_outages_and_crashes(encrypted):
+    cluster = encrypted
     first, second, third = cluster.nodes
-    for node, restart, what in ((first, True, "every group"), (second, False, "some groups")):
-        with checks.check(f"a member that is quarantined in {what} rejoins in the same process, with all records"):
-            old, prefix = cluster.listed()[node.name]["id"], node.name.encode()
-            roll_back(cluster, node, prefix, restart)
-            (node.data / "notes.txt").write_text("an operator's")
-            with cluster.load([other for other in cluster.nodes if other is not node]):
-                cluster.start([node])
-                wait_rebuilt(cluster, node, old)
-            assert (log(node).count("replica quarantined") == 3) == restart, log(node)
-            assert count(cluster, node, node.name + "/") == 20 and (node.data / "notes.txt").exists()
-    with checks.check("a rebuilt member restarts with its original flags, and completes a quorum"):
+    check_rejoins(cluster, first, True, "every group")
+    check_rejoins(cluster, second, False, "some groups")
+    with check("a rebuilt member restarts with its original flags, and completes a quorum"):
         cluster.stop([first, third])
         cluster.start([first])
         cluster.wait_serving([first, second])
         write(cluster, first, b"quorum")
         cluster.start([third])
-        cluster.wait_settled(cluster.nodes)
-    with checks.check("a quarantined member keeps its data while another voter is down, and rebuilds afterwards"):
-        old = cluster.listed()[third.name]["id"]
+        wait_settled(cluster, cluster.nodes)
+    with check("a quarantined member keeps its data while another voter is down, and rebuilds afterwards"):
+        old = listed(cluster)[third.name]["id"]
         roll_back(cluster, third, b"waiting", restart=False)
         cluster.kill([second])
         cluster.start([third])
         eventually("the refusal", lambda: "cannot replace a member yet" in log(first))
-        eventually("the quarantine in the list", lambda: "quarantined" in cluster.listed()[third.name]["groups"].values())
-        assert "started, quarantined" in cluster.spinectl("member", "list").stdout
+        eventually("the quarantine in the list", lambda: "quarantined" in listed(cluster)[third.name]["groups"].values())
+        assert "started, quarantined" in cluster.ok("member", "list")
         assert get(third, "/readyz")[0] == 503 and f"member {old}\n" in (third.data / "identity").read_text()
         cluster.start([second])
         wait_rebuilt(cluster, third, old)
         assert count(cluster, third, "waiting/") == 20
-    with checks.check("a crash in the middle of deleting the old data is harmless"):
-        old = cluster.listed()[first.name]["id"]
+    with check("a crash in the middle of deleting the old data is harmless"):
+        old = listed(cluster)[first.name]["id"]
         roll_back(cluster, first, b"crash", restart=True)
         # The next start cannot read its key, so the process ends between the removal and the deletion.
         key = Path(cluster.flags[1])
@@ -96,33 +118,17 @@ def check_rebuilds(checks, cluster):
         cluster.start([first])
         wait_rebuilt(cluster, first, old)
         assert count(cluster, first, "crash/") == 20
-    with checks.check("with --no-self-rebuild, the member exits, keeps its data and says how to replace it"):
-        old = cluster.listed()[second.name]["id"]
+    with check("with --no-self-rebuild, the member exits, keeps its data and says how to replace it"):
+        old = listed(cluster)[second.name]["id"]
         roll_back(cluster, second, b"kept", restart=True)
         cluster.flags.append("--no-self-rebuild")
         cluster.start([second])
         assert second.process.wait(60) == 1 and f"spinectl member replace {old}" in log(second), log(second)
-        listed = cluster.listed()[second.name]
-        assert listed["id"] == old and "quarantined" in listed["groups"].values(), listed
-    with checks.check("a member that an operator has replaced does not delete its data"):
+        row = listed(cluster)[second.name]
+        assert row["id"] == old and "quarantined" in row["groups"].values(), row
+    with check("a member that an operator has replaced does not delete its data"):
         cluster.flags.remove("--no-self-rebuild")
-        cluster.spinectl("member", "replace", second.name)
+        cluster.ok("member", "replace", second.name)
         cluster.start([second])
         second.process.wait(60)
         assert (second.data / "removed").exists() and f"member {old}\n" in (second.data / "identity").read_text(), log(second)
-
-
-def main():
-    binaries = operated.binaries()
-    checks = Checks("self-rebuild")
-    with processes.scratch() as folder:
-        key = Path(folder) / "key"
-        key.write_text(secrets.token_hex(32))
-        key.chmod(0o600)
-        with operated.running(binaries, ["--encryption-key-file", key]) as cluster:
-            check_rebuilds(checks, cluster)
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()
