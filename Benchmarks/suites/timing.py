@@ -1,7 +1,7 @@
 """Limits on elapsed time, rates and CPU share in the test scenarios. Needs an otherwise idle machine.
 
-Runs the scripts that call `lib.timing`, one at a time. Fails when a figure misses its limit or a
-script fails.
+Runs the tests and scripts that call `lib.timing`, one at a time. Fails when a figure misses its limit or
+one of them fails.
 """
 
 import argparse
@@ -19,7 +19,7 @@ from lib import processes
 from .results import ROOT, Results, table
 
 IDLE_GROUPS = "Benchmarks/idle-groups.py"
-# The script of each scenario, and its arguments besides the programs to test.
+# The test file or script of each scenario, and its arguments besides the programs to test.
 SCENARIOS = {
     "leases": ["Tests/Durability/lease_test.py"],
     "watches": ["Tests/Clients/watch_test.py"],
@@ -28,7 +28,7 @@ SCENARIOS = {
     "failures": ["Tests/Durability/failures_test.py"],
     "idle-300": [IDLE_GROUPS, "--groups", "300", "--seconds", "20"],
     "idle-10000": [IDLE_GROUPS, "--slow-elections"],
-    "simulator": ["Tests/Simulation/simulate_test.py", "--seconds", "60"],
+    "simulator": ["Tests/Simulation/simulate_test.py"],
     "log": ["--filter", "appendsDoNotCostMoreWithManyGroups|smallSyncsAreCheap"],
 }
 QUICK = ["watches", "idle-300"]
@@ -82,10 +82,11 @@ def command(scenario: str, options: argparse.Namespace) -> list[str | Path]:
     if scenario == "log":
         return ["env", "SPINE_PART=rest", "swift", "test", "--package-path", ROOT, "--skip-build", *SCENARIOS[scenario]]
     script, *arguments = SCENARIOS[scenario]
-    if script == IDLE_GROUPS and options.bin.name == "debug":
-        arguments.append("--debug-build")
-    programs = ["--program", options.tools / "simulate"] if scenario == "simulator" else ["--bin", options.bin]
-    return [sys.executable, ROOT / script, *programs, *arguments]
+    if script == IDLE_GROUPS:
+        debug = ["--debug-build"] if options.bin.name == "debug" else []
+        return [sys.executable, ROOT / script, "--bin", options.bin, *arguments, *debug]
+    return [sys.executable, "-m", "pytest", "--full", "--capture=no", f"--bin={options.bin}",
+            f"--simulator={options.tools / 'simulate'}", ROOT / script]
 
 
 def measure(scenario: str, options: argparse.Namespace, results: Results) -> list[dict[str, Any]]:

@@ -1,7 +1,6 @@
 """`Cluster/run bench` works end to end, its histograms are HdrHistogram's, and flame graphs show what was
 recorded. Says nothing of speed."""
 
-import argparse
 import base64
 import json
 import os
@@ -9,19 +8,17 @@ import shutil
 import struct
 import subprocess
 import sys
-import tempfile
 import zlib
-from pathlib import Path
 from xml.etree import ElementTree
 
-ROOT = Path(__file__).resolve().parent.parent.parent
-sys.path[:0] = [str(ROOT / "Cluster"), str(ROOT / "Benchmarks")]
-from suites import load, records  # noqa: E402
-from suites.head_to_head import told  # noqa: E402
-from suites.histogram import Histogram, cell_of, value_of  # noqa: E402
-from lib import etcd, flames  # noqa: E402
-from lib.checks import Checks  # noqa: E402
-from lib.cluster import LocalCluster  # noqa: E402
+import pytest
+from Clients.benchmarking import folder_on_disk
+from Harness import ROOT
+from Harness.checks import check
+from lib import etcd, flames
+from suites import load, records
+from suites.head_to_head import told
+from suites.histogram import Histogram, cell_of, value_of
 
 OPERATIONS = ["put", "get-serializable", "transaction", "watch", "lease"]
 CLIENTS = 4
@@ -45,54 +42,71 @@ spine-log
 """
 
 
-def check_histogram(checks):
-    with checks.check("a histogram keeps three digits"):
-        for value in (0, 1, 2047, 2048, 2049, 4095, 4096, 123_456, 3_599_999_999):
-            highest = value_of(cell_of(value))
-            assert value <= highest <= value * 1.001, f"{value} is told as {highest}"
-    with checks.check("a stall counts for all who would have come in it"):
-        # 99 answers of 1 ms and one of 100 ms, from one client that sends at once.
-        measured = Histogram([(cell_of(1000), 99), (cell_of(100_000), 1)])
-        assert measured.percentile(99) < 1100, measured.percentile(99)
-        corrected = measured.corrected(1000)
-        assert corrected.total == 198 or corrected.total == 199, corrected.total
-        assert 45_000 < corrected.percentile(75) < 55_000, corrected.percentile(75)
-    with checks.check("answers within a second are told from later ones"):
-        assert Histogram([(cell_of(999_000), 3), (cell_of(1_002_000), 4)]).at_most(1_000_000) == 3
-    with checks.check("the encoding is HdrHistogram's V2"):
-        counts = {3: 1, 4: 200, 2500: 70_000}
-        cookie, length = struct.unpack(">ii", base64.b64decode(Histogram(counts.items()).encoded())[:8])
-        packed = base64.b64decode(Histogram(counts.items()).encoded())[8:]
-        assert (cookie, length) == (0x1C849314, len(packed))
-        payload = zlib.decompress(packed)
-        cookie, length, _, digits = struct.unpack(">iiii", payload[:16])
-        assert (cookie, length, digits) == (0x1C849313, len(payload) - 40, 3)
-        assert decoded(payload[40:]) == counts
-        assert Histogram.decoded(Histogram(counts.items()).encoded()).counts == counts
+@pytest.fixture
+def folder():
+    yield from folder_on_disk()
 
 
-def check_figures(checks):
-    with checks.check("where no answer came in time, those that came later are the figure"):
-        late = {"operations": 2, "operations_in_time": 0, "seconds": 3, "seconds_until_answered": 8}
-        assert load.rate(late, 2) == 0.25, load.rate(late, 2)
-        usual = late | {"operations": 30, "operations_in_time": 27}
-        assert load.rate(usual, 30) == 9, load.rate(usual, 30)
-        line = told({"clients": 1, "rate": 0.25, "histogram": Histogram([(cell_of(4_000_000), 2)])})
-        assert 4_000_000 <= line["p50_us"] <= line["corrected_p99_us"] < 4_010_000, line
-    with checks.check("each kind of read among many records is held against the same among few"):
-        latencies = {(name, records.MODES[0], size): (size / 100, size)
-                     for name, _, _ in records.READS for size in (100, 300)}
-        bars = records.growth(latencies, [100, 200, 300])
-        assert [(ratio, sign, limit) for _, ratio, sign, limit in bars] == [(3, "<=", 2)] * len(records.READS)
-        assert all(ratio is None for _, ratio, _, _ in records.growth(latencies, [100])), "held against itself"
+def test_histogram_keeps_three_digits():
+    """a histogram keeps three digits"""
+    for value in (0, 1, 2047, 2048, 2049, 4095, 4096, 123_456, 3_599_999_999):
+        highest = value_of(cell_of(value))
+        assert value <= highest <= value * 1.001, f"{value} is told as {highest}"
 
 
-def check_options(checks):
-    with checks.check("an option that would change nothing is refused"):
-        for words in (["records", "--servers", "etcd"], ["fail-over", "--seconds", "5"], ["micro", "--quick"]):
-            answer = subprocess.run([sys.executable, ROOT / "Benchmarks" / "bench.py", *words, "--bin", ROOT],
-                                    capture_output=True, text=True, timeout=60)
-            assert answer.returncode == 2 and words[1] in answer.stderr, answer
+def test_histogram_corrects_for_a_stall():
+    """a stall counts for all who would have come in it"""
+    # 99 answers of 1 ms and one of 100 ms, from one client that sends at once.
+    measured = Histogram([(cell_of(1000), 99), (cell_of(100_000), 1)])
+    assert measured.percentile(99) < 1100, measured.percentile(99)
+    corrected = measured.corrected(1000)
+    assert corrected.total == 198 or corrected.total == 199, corrected.total
+    assert 45_000 < corrected.percentile(75) < 55_000, corrected.percentile(75)
+
+
+def test_histogram_counts_responses_within_a_second():
+    """answers within a second are told from later ones"""
+    assert Histogram([(cell_of(999_000), 3), (cell_of(1_002_000), 4)]).at_most(1_000_000) == 3
+
+
+def test_histogram_encoding():
+    """the encoding is HdrHistogram's V2"""
+    counts = {3: 1, 4: 200, 2500: 70_000}
+    cookie, length = struct.unpack(">ii", base64.b64decode(Histogram(counts.items()).encoded())[:8])
+    packed = base64.b64decode(Histogram(counts.items()).encoded())[8:]
+    assert (cookie, length) == (0x1C849314, len(packed))
+    payload = zlib.decompress(packed)
+    cookie, length, _, digits = struct.unpack(">iiii", payload[:16])
+    assert (cookie, length, digits) == (0x1C849313, len(payload) - 40, 3)
+    assert decoded(payload[40:]) == counts
+    assert Histogram.decoded(Histogram(counts.items()).encoded()).counts == counts
+
+
+def test_rate_falls_back_to_late_responses():
+    """where no answer came in time, those that came later are the figure"""
+    late = {"operations": 2, "operations_in_time": 0, "seconds": 3, "seconds_until_answered": 8}
+    assert load.rate(late, 2) == 0.25, load.rate(late, 2)
+    usual = late | {"operations": 30, "operations_in_time": 27}
+    assert load.rate(usual, 30) == 9, load.rate(usual, 30)
+    line = told({"clients": 1, "rate": 0.25, "histogram": Histogram([(cell_of(4_000_000), 2)])})
+    assert 4_000_000 <= line["p50_us"] <= line["corrected_p99_us"] < 4_010_000, line
+
+
+def test_growth_compares_each_kind_of_read():
+    """each kind of read among many records is held against the same among few"""
+    latencies = {(name, records.MODES[0], size): (size / 100, size)
+                 for name, _, _ in records.READS for size in (100, 300)}
+    bars = records.growth(latencies, [100, 200, 300])
+    assert [(ratio, sign, limit) for _, ratio, sign, limit in bars] == [(3, "<=", 2)] * len(records.READS)
+    assert all(ratio is None for _, ratio, _, _ in records.growth(latencies, [100])), "held against itself"
+
+
+def test_option_without_effect_is_refused():
+    """an option that would change nothing is refused"""
+    for words in (["records", "--servers", "etcd"], ["fail-over", "--seconds", "5"], ["micro", "--quick"]):
+        answer = subprocess.run([sys.executable, ROOT / "Benchmarks" / "bench.py", *words, "--bin", ROOT],
+                                capture_output=True, text=True, timeout=60)
+        assert answer.returncode == 2 and words[1] in answer.stderr, answer
 
 
 def decoded(body):
@@ -116,27 +130,30 @@ def decoded(body):
     return counts
 
 
-def check_flame_graph(checks, folder):
-    with checks.check("stacks are read from the outermost call inwards"):
-        found = flames.stacks(STACKS)
-        assert found == [
-            [("spine-apply", ""), ("$s4main5outerSiyF", "spined"), ("$s4main5innerSiyF", "spined")],
-            [("spine-apply", ""), ("$s4main5outerSiyF", "spined"),
-             ("rocksdb::DBImpl::Get(int, char const*) const", "librocksdb.so.7.8")],
-            [("spine-log", ""), ("[libc.so.6]", "libc.so.6")]], found
-    with checks.check("a flame graph has each call as wide as its samples, on the one that made it"):
-        (folder / "stacks").write_text(STACKS)
-        answer = subprocess.run([sys.executable, ROOT / "Benchmarks" / "flame-graph.py", "--stacks",
-                                 folder / "stacks", "--output", folder / "flames.svg"],
-                                capture_output=True, text=True, timeout=60)
-        assert answer.returncode == 0, answer
-        frames = ElementTree.parse(folder / "flames.svg").findall("{*}svg")
-        drawn = {frame.find("{*}text").text: (frame.get("width"), int(frame.get("y"))) for frame in frames}
-        widths = {name: width for name, (width, _) in drawn.items()}
-        assert widths == {"stacks": "100.0000%", "spine-apply": "66.6667%", "outer()": "66.6667%",
-                          "inner()": "33.3333%", "rocksdb::DBImpl::Get(int, char const*) const": "33.3333%",
-                          "spine-log": "33.3333%", "[libc.so.6]": "33.3333%"}, widths
-        assert drawn["stacks"][1] > drawn["spine-apply"][1] > drawn["outer()"][1] > drawn["inner()"][1]
+def test_stacks_are_read_outermost_first():
+    """stacks are read from the outermost call inwards"""
+    found = flames.stacks(STACKS)
+    assert found == [
+        [("spine-apply", ""), ("$s4main5outerSiyF", "spined"), ("$s4main5innerSiyF", "spined")],
+        [("spine-apply", ""), ("$s4main5outerSiyF", "spined"),
+         ("rocksdb::DBImpl::Get(int, char const*) const", "librocksdb.so.7.8")],
+        [("spine-log", ""), ("[libc.so.6]", "libc.so.6")]], found
+
+
+def test_flame_graph_widths_and_order(folder):
+    """a flame graph has each call as wide as its samples, on the one that made it"""
+    (folder / "stacks").write_text(STACKS)
+    answer = subprocess.run([sys.executable, ROOT / "Benchmarks" / "flame-graph.py", "--stacks",
+                             folder / "stacks", "--output", folder / "flames.svg"],
+                            capture_output=True, text=True, timeout=60)
+    assert answer.returncode == 0, answer
+    frames = ElementTree.parse(folder / "flames.svg").findall("{*}svg")
+    drawn = {frame.find("{*}text").text: (frame.get("width"), int(frame.get("y"))) for frame in frames}
+    widths = {name: width for name, (width, _) in drawn.items()}
+    assert widths == {"stacks": "100.0000%", "spine-apply": "66.6667%", "outer()": "66.6667%",
+                      "inner()": "33.3333%", "rocksdb::DBImpl::Get(int, char const*) const": "33.3333%",
+                      "spine-log": "33.3333%", "[libc.so.6]": "33.3333%"}, widths
+    assert drawn["stacks"][1] > drawn["spine-apply"][1] > drawn["outer()"][1] > drawn["inner()"][1]
 
 
 def bench(binaries, folder, suite, *words, results=None):
@@ -160,21 +177,22 @@ def check_loads(figures, printed, operations):
     assert all(f"| {name}" in printed for name in operations), printed
 
 
-def check_head_to_head(checks, binaries, folder):
+@pytest.mark.full
+def test_head_to_head_and_its_report(binaries, folder):
     has_h2load = shutil.which("h2load") is not None
-    with checks.check("head-to-head measures and says how" + ", beside h2load" * has_h2load):
+    with check("head-to-head measures and says how" + ", beside h2load" * has_h2load):
         figures, printed = bench(binaries, folder, "head-to-head", *["--no-check"] * (not has_h2load),
                                  "--only", ",".join(OPERATIONS), "--clients", CLIENTS)
         compared = [one for one in figures if one["case"] == "h2load"]
         assert [one["operation"] for one in compared] == ["put"] * has_h2load, printed
         assert all(one["rate"] > 0 and one["h2load_rate"] > 0 for one in compared), compared
         check_loads([one for one in figures if one not in compared], printed, OPERATIONS)
-    with checks.check("what a run has left is reported again"):
+    with check("what a run has left is reported again"):
         lines = folder / "head-to-head-lines"
         _, again = bench(binaries, folder, "head-to-head", "--report", lines, results=folder / "none")
         tables = [line for line in printed.splitlines() if line.startswith("|")]
         assert tables and tables == [line for line in again.splitlines() if line.startswith("|")], again
-    with checks.check("so is what has failed, and a file of something else is refused by name"):
+    with check("so is what has failed, and a file of something else is refused by name"):
         written = json.loads(lines.read_text().splitlines()[0])
         failed = folder / "failed-lines"
         failed.write_text(lines.read_text() + json.dumps(written | {"case": "failed", "failure": "etcd, lease"}) + "\n")
@@ -187,80 +205,52 @@ def check_head_to_head(checks, binaries, folder):
             assert answer.returncode == 1 and words in answer.stdout + answer.stderr, answer
 
 
-def check_native(checks, binaries, folder):
-    with checks.check("many operations on few streams, between two looks at the floor"):
-        figures, printed = bench(binaries, folder, "native")
-        floors = [one for one in figures if one["case"] == "floor"]
-        assert len(floors) == 2 and all(one["rate"] > 0 for one in floors), floors
-        check_loads([one for one in figures if one not in floors], printed, ["native-get", "native-put"])
+@pytest.mark.full
+def test_native_suite(binaries, folder):
+    """many operations on few streams, between two looks at the floor"""
+    figures, printed = bench(binaries, folder, "native")
+    floors = [one for one in figures if one["case"] == "floor"]
+    assert len(floors) == 2 and all(one["rate"] > 0 for one in floors), floors
+    check_loads([one for one in figures if one not in floors], printed, ["native-get", "native-put"])
 
 
-def check_overload(checks, binaries, folder):
-    name = "servers on a core of their own are asked for more than they can do"
-    if len(os.sched_getaffinity(0)) < 2:
-        return checks.skip(name, "there is one core")
-    with checks.check(name):
-        figures, printed = bench(binaries, folder, "overload", "--only", "put", "--loads", "2")
-        [saturating, overload] = figures
-        assert saturating["rate"] > 0 and saturating["refused"] == saturating["unanswered"] == 0, saturating
-        # How many of them are good is a question of speed.
-        assert overload["load"] == 2 and overload["sent_rate"] > 0, overload
-        assert 0 <= overload["good_rate"] <= overload["sent_rate"], overload
-        assert "| put" in printed and "2 times that" in printed, printed
+@pytest.mark.full
+@pytest.mark.skipif(len(os.sched_getaffinity(0)) < 2, reason="needs two cores")
+def test_overload_suite(binaries, folder):
+    """servers on a core of their own are asked for more than they can do"""
+    figures, printed = bench(binaries, folder, "overload", "--only", "put", "--loads", "2")
+    [saturating, overload] = figures
+    assert saturating["rate"] > 0 and saturating["refused"] == saturating["unanswered"] == 0, saturating
+    # How many of them are good is a question of speed.
+    assert overload["load"] == 2 and overload["sent_rate"] > 0, overload
+    assert 0 <= overload["good_rate"] <= overload["sent_rate"], overload
+    assert "| put" in printed and "2 times that" in printed, printed
 
 
-def check_keyspace(checks, binaries, folder):
-    with checks.check("a load goes to the keyspace that it is for"):
-        cluster = LocalCluster(folder / "keyspaces", binaries / "spined", nodes=1)
-        cluster.start()
-        try:
-            cluster.wait_serving()
-            for keyspace, keys in (("fhir", 3), ("default", 2)):
-                load.finish(load.start(load.words(binaries, cluster.endpoints, "load", 1, keys=keys, seconds=60,
-                                                  keyspace=keyspace)), keyspace)
-            for keyspace, keys in (("fhir", 3), (None, 2)):
-                client = etcd.Client(cluster.endpoints[0], keyspace)
-                found = client.get(b"bench/", range_end=b"bench0", count_only=1)["count"]
-                client.close()
-                assert found == keys, f"{keyspace}: {found} keys"
-        finally:
-            cluster.stop()
+def test_load_goes_to_its_keyspace(binaries, single):
+    """a load goes to the keyspace that it is for"""
+    for keyspace, keys in (("fhir", 3), ("default", 2)):
+        load.finish(load.start(load.words(binaries, single.endpoints, "load", 1, keys=keys, seconds=60,
+                                          keyspace=keyspace)), keyspace)
+    for keyspace, keys in (("fhir", 3), (None, 2)):
+        client = etcd.Client(single.endpoints[0], keyspace)
+        found = client.get(b"bench/", range_end=b"bench0", count_only=1)["count"]
+        client.close()
+        assert found == keys, f"{keyspace}: {found} keys"
 
 
-def check_tools(checks, binaries, folder):
-    with checks.check("the floor below a put can be measured"):
-        answer = subprocess.run(
-            [binaries / "floor", "--directory", folder / "floor", "--seconds", "0.2", "--keys", "1000"],
-            capture_output=True, text=True, timeout=120, input="go\n")
+def test_floor_can_be_measured(binaries, folder):
+    """the floor below a put can be measured"""
+    answer = subprocess.run(
+        [binaries / "floor", "--directory", folder / "floor", "--seconds", "0.2", "--keys", "1000"],
+        capture_output=True, text=True, timeout=120, input="go\n")
+    assert answer.returncode == 0, answer
+    assert json.loads(answer.stdout.splitlines()[-1])["operations"] > 0
+
+
+@pytest.mark.parametrize("part", ["request-codec", "command-codec", "raft-step", "log-append", "apply", "read"])
+def test_microbenchmark_runs(binaries, folder, part):
+    with check(f"{part} can be counted"):
+        answer = subprocess.run([binaries / "microbench", part, "20", "--directory", folder],
+                                capture_output=True, text=True, timeout=120)
         assert answer.returncode == 0, answer
-        assert json.loads(answer.stdout.splitlines()[-1])["operations"] > 0
-    for part in ["request-codec", "command-codec", "raft-step", "log-append", "apply", "read"]:
-        with checks.check(f"{part} can be counted"):
-            place = folder / part
-            place.mkdir()
-            answer = subprocess.run([binaries / "microbench", part, "20", "--directory", place],
-                                    capture_output=True, text=True, timeout=120)
-            assert answer.returncode == 0, answer
-            shutil.rmtree(place)
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    binaries = parser.parse_args().bin.resolve()
-    checks = Checks("benchmarks")
-    check_histogram(checks)
-    check_figures(checks)
-    check_options(checks)
-    with tempfile.TemporaryDirectory(dir=ROOT / ".build") as folder:
-        check_flame_graph(checks, Path(folder))
-        check_head_to_head(checks, binaries, Path(folder))
-        check_native(checks, binaries, Path(folder))
-        check_overload(checks, binaries, Path(folder))
-        check_keyspace(checks, binaries, Path(folder))
-        check_tools(checks, binaries, Path(folder))
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()

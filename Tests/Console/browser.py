@@ -4,7 +4,7 @@ import json
 import shutil
 from urllib.parse import urlsplit
 
-from Console import harness
+from lib import processes
 from selenium import webdriver
 from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.common.by import By
@@ -40,7 +40,7 @@ class Browser:
     def wait(self, selector, *parts):
         """Until a visible element has all these parts in its text, which is returned."""
         try:
-            return harness.processes.wait_until(selector, lambda: next(
+            return processes.wait_until(selector, lambda: next(
                 (text for text in self.texts(selector) if all(part in text for part in parts)), None), PATIENCE_SECONDS, pause=0.2)
         except TimeoutError:
             raise AssertionError(f"no {selector} with {parts}: {self.texts(selector) or self.texts('body')}") from None

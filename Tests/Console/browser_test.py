@@ -1,21 +1,20 @@
 """The console in headless Chromium, against three members, in a network namespace that holds nothing else."""
 
 import os
+import shutil
 import signal
-import subprocess
-import sys
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from Console import harness
-from Console.browser import Browser, Keys
+import pytest
 from Console.harness import patient, request, write
-
-# isort: split
+from Deployment.namespaces import isolated
+from Harness.checks import check
 from lib import auth, backups, processes
 from lib.backups import endpoints, wait_archived
-from lib.cluster import LocalCluster
-from lib.spinectl import Spinectl
+
+pytest.importorskip("selenium", reason="install chromium, chromium-driver and python3-selenium")
+from Console.browser import Browser, Keys
 
 MARKUP = '<img src=x onerror="document.title=1"><script>document.title=1</script>'
 NAME = "<b>n2</b><script>alert(1)</script>"
@@ -31,10 +30,9 @@ def put_keys(node, count):
         assert request(node.client_port, "/v3/kv/put", method="POST", body='{"key":"YQ=="}').status == 200
 
 
-def overview(checks, browser, cluster, binaries):
+def overview(browser, cluster, spinectl):
     first, second, _ = cluster.nodes
-    ctl = Spinectl(binaries)
-    with checks.check("every member shows all zones and members, their lag and the leaders, with names as text"):
+    with check("every member shows all zones and members, their lag and the leaders, with names as text"):
         for node in reversed(cluster.nodes):
             browser.open(node)
             browser.wait("#session", f"Served by {node.name}", "Authentication is off")
@@ -44,10 +42,10 @@ def overview(checks, browser, cluster, binaries):
         leader = next(node for node in cluster.nodes if b'etcd_server_is_leader{keyspace="fhir"} 1' in request(node.client_port, "/metrics").body)
         browser.wait("#keyspaces tr", f"fhir {leader.name}")
         browser.wait("#overview", "Healthy", "3 of 3")
-    with checks.check("the parser, the diff and the quantiles pass their property tests"):
+    with check("the parser, the diff and the quantiles pass their property tests"):
         failures = browser.script(f"return (async () => {{{Path(__file__).with_name('modules.js').read_text()}}})()")
         assert failures == [], failures
-    with checks.check("the plots show this member's key-value and FHIR traffic"):
+    with check("the plots show this member's key-value and FHIR traffic"):
         browser.wait("#traffic-scope", "Only the requests that n1 serves")
         browser.wait("#traffic figure", "Key-value operations 0 per second")
 
@@ -58,37 +56,37 @@ def overview(checks, browser, cluster, binaries):
             return all("–" not in legend and not legend.startswith("0 ") for legend in legends) and browser.script(
                 "return [...document.querySelectorAll('#traffic path')].every(path => path.getTotalLength() > 0)")
         processes.wait_until("four plots", is_plotted, 90)
-    with checks.check("the focus stays on a link while the page refreshes"):
+    with check("the focus stays on a link while the page refreshes"):
         browser.tab_to(second.name)
         before = browser.texts("#freshness")
         processes.wait_until("a refresh", lambda: browser.texts("#freshness") != before, 60)
         assert browser.focused() == second.name
-    with checks.check("an alarm appears and goes"):
+    with check("an alarm appears and goes"):
         for action, text in (("ACTIVATE", "NOSPACE Raised by an operator. Writes are refused."), ("DEACTIVATE", "No alarms")):
             assert request(first.client_port, "/v3/maintenance/alarm", method="POST", body=f'{{"action":"{action}","alarm":"NOSPACE"}}').status == 200
             browser.wait("#alarms", text)
-    with checks.check("recovery points have the times and sizes that `backup list` gives"):
+    with check("recovery points have the times and sizes that `backup list` gives"):
         browser.wait("#backups", "Backups are off")
         repository = cluster.folder / "repository"
-        ctl.ok("backup", "enable", *endpoints(cluster), "--repository", repository, "--recipient", backups.make_identity(cluster.folder / "identity"))
-        signer = wait_archived(ctl, cluster)["signer"]
+        cluster.ok("backup", "enable", "--repository", repository, "--recipient", backups.make_identity(cluster.folder / "identity"))
+        signer = wait_archived(spinectl, cluster)["signer"]
         put_keys(first, 3)
-        ctl.ok("backup", "now", *endpoints(cluster))
+        cluster.ok("backup", "now")
         processes.wait_until("two sizes", lambda: sum(row.endswith("B") for row in browser.texts("#backups tbody tr")) == 2, 90)
-        points = ctl.json("backup", "list", "--repository", repository, "--signer", signer)["points"]
+        points = spinectl.json("backup", "list", "--repository", repository, "--signer", signer)["points"]
         for point in points:
             browser.wait("#backups tr", f"{point['sequence']} {point['covered'][:19].replace('T', ' ')}", f"{point['versions']} {point['bytes'] / 1024:.3g} KiB")
         assert [point["bytes"] for point in request(first.client_port, "/console/api/backups").json["points"]] == [point["bytes"] for point in points[::-1]]
 
 
-def explorer(checks, browser, node, versions):
-    with checks.check("markup in a record stays text in results, content and differences"):
+def explorer(browser, node, versions):
+    with check("markup in a record stays text in results, content and differences"):
         for fragment, selector, text in (("Patient?_id=markup", "tbody tr", MARKUP), ("Patient/markup", "pre", "<b>bold</b><img src="),
                                          (f"Patient/markup?from={versions['plain']}&to={versions['markup']}", "ins", "<script>document.title=1</script>")):
             browser.open(node, f"/#/fhir/{fragment}")
             browser.wait(f"#result {selector}", text)
             assert browser.script(INJECTED) == 0 and browser.driver.title == "FHIR explorer · Spine console"
-    with checks.check("search, paging, history and differences work by keyboard alone"):
+    with check("search, paging, history and differences work by keyboard alone"):
         browser.open(node)
         browser.wait("#overview", "Healthy")
         browser.press(Keys.TAB)
@@ -117,12 +115,12 @@ def explorer(checks, browser, node, versions):
         browser.tab_to("Compare")
         browser.press(Keys.ENTER)
         browser.wait("#content", "1 difference", 'birthDate Changed "1950" "1972"')
-    with checks.check("the back button retraces those steps"):
+    with check("the back button retraces those steps"):
         for selector, text in (("#content", "Latest"), ("#result tr", "Patient/p20"), ("#result tr", "Patient/p00")):
             browser.driver.back()
             browser.wait(selector, text)
         assert browser.script("return document.getElementById('query').value") == "family=Ní Bhriain&_sort=_id"
-    with checks.check("decimals keep their digits, and a deletion is part of the history"):
+    with check("decimals keep their digits, and a deletion is part of the history"):
         browser.open(node, "/#/fhir/Observation/o")
         browser.wait("#content", "This version is a deletion")
         assert [row.split()[-1] for row in browser.texts("#history tbody tr")] == ["Deleted", "Updated", "Created"]
@@ -134,7 +132,7 @@ def explorer(checks, browser, node, versions):
         browser.wait("#content", '"value": 1.50,', "Not the latest")
         browser.click('"Patient/markup"')
         browser.wait("#result h2", "Patient/markup")
-    with checks.check("no view is wider than a phone"):
+    with check("no view is wider than a phone"):
         browser.resize(340, 700)
         for fragment, selector in (("", ".zone"), ("fhir/Patient", "#result tr"), ("fhir/Patient/markup", "#content"),
                                    (f"fhir/Patient/markup?from={versions['plain']}&to={versions['markup']}", "ins")):
@@ -143,8 +141,9 @@ def explorer(checks, browser, node, versions):
             assert browser.script("return document.documentElement.scrollWidth - document.documentElement.clientWidth") == 0, fragment
         browser.resize(1280, 1000)
     errors = browser.errors()
-    checks.expect("the browser's console is empty so far", not errors, errors)
-    with checks.check("errors are readable, and quote the input as text"):
+    with check("the browser's console is empty so far"):
+        assert not errors, errors
+    with check("errors are readable, and quote the input as text"):
         for fragment, parts in (("Patient?birthdate=soon", ("not valid", "birthdate")), ("Patient?%3Cb%3E=1", ("not valid", "<b>")),
                                 ("Patients", ("Not found", "Not a resource type")), ("Patient/none", ("Not found", "Patient/none is not known")),
                                 ("Patient/../../cluster", ("Not found", "names no resource"))):
@@ -153,9 +152,9 @@ def explorer(checks, browser, node, versions):
             assert browser.script(INJECTED) == 0
 
 
-def losses(checks, browser, cluster, binaries):
+def losses(browser, cluster):
     first, second, third = cluster.nodes
-    with checks.check("a lost member is shown as lost, falls behind, and catches up"):
+    with check("a lost member is shown as lost, falls behind, and catches up"):
         browser.open(first)
         browser.wait(".member", "n3", "Up", "Lag, default 0")
         cluster.kill([third])
@@ -166,9 +165,8 @@ def losses(checks, browser, cluster, binaries):
         processes.wait_until("its lag", lambda: int(browser.wait(".member", "n3").split("Lag, default ")[1].split()[0]) >= 30, 60)
         cluster.start([third])
         browser.wait(".member", "n3", "Up", "Lag, default 0")
-    with checks.check("a keyspace without a majority is shown by a member that has no replica of it"):
-        ctl = Spinectl(binaries)
-        name = ctl.json("keyspace", "create", "notes", "--replicas", 1, *endpoints(cluster))["replicas"][0]["name"]
+    with check("a keyspace without a majority is shown by a member that has no replica of it"):
+        name = cluster.json("keyspace", "create", "notes", "--replicas", 1)["replicas"][0]["name"]
         browser.open(next(node for node in (first, third) if node.name != name))
         browser.wait("#keyspaces tr", "notes", "No replica here")
         cluster.kill([node for node in cluster.nodes if node.name == name])
@@ -176,10 +174,10 @@ def losses(checks, browser, cluster, binaries):
         browser.wait("#overview", "Keyspace unavailable")
         cluster.start()
         cluster.wait_serving()
-        ctl.ok("keyspace", "delete", "notes", "--confirm", "notes", *endpoints(cluster))
+        cluster.ok("keyspace", "delete", "notes", "--confirm", "notes")
         browser.open(first)
         browser.wait("#overview", "Healthy")
-    with checks.check("a member without a quorum says so, and links to the others"):
+    with check("a member without a quorum says so, and links to the others"):
         cluster.kill([second, third])
         browser.wait("#banner", "n1 has no quorum", "1 of 3 voters", NAME)
         browser.wait("#freshness", "Stale")
@@ -187,7 +185,7 @@ def losses(checks, browser, cluster, binaries):
         cluster.start()
         browser.wait("#overview", "Healthy")
         assert browser.texts("#banner *") == []
-    with checks.check("when the serving member hangs or is lost, the last data stays and is marked as stale"):
+    with check("when the serving member hangs or is lost, the last data stays and is marked as stale"):
         processes.suspend(first.pid)
         browser.wait("#banner", "n1 is not responding", "No response within")
         os.kill(first.pid, signal.SIGKILL)
@@ -204,8 +202,8 @@ def losses(checks, browser, cluster, binaries):
     cluster.wait_serving()
 
 
-def logins(checks, browser, cluster, binaries):
-    users = auth.Users(cluster, binaries)
+def logins(browser, cluster):
+    users = auth.Users(cluster, cluster.binaries)
     users.add("nobody")
 
     def sign_in(name, password):
@@ -213,17 +211,17 @@ def logins(checks, browser, cluster, binaries):
         browser.tab_to("User name")
         browser.press(name, Keys.TAB, password, Keys.ENTER)
 
-    with checks.check("an open page asks for a login once authentication is on, and keeps no data"):
+    with check("an open page asks for a login once authentication is on, and keeps no data"):
         browser.wait("#login", "Sign in")
         assert "n3" not in browser.script("return document.body.textContent")
-    with checks.check("a wrong password is refused, and the right one leads to the deep link"):
+    with check("a wrong password is refused, and the right one leads to the deep link"):
         browser.open(cluster.nodes[0], "/#/fhir/Patient/p00")
         sign_in("root", "wrong")
         browser.wait("#login-problem", "The user name or password is wrong")
         assert browser.focused() == "Password"
         browser.press(users.passwords["root"], Keys.ENTER)
         browser.wait("#content", "Ní Bhriain")
-    with checks.check("the session survives a reload without a cookie, and signing out leaves nothing"):
+    with check("the session survives a reload without a cookie, and signing out leaves nothing"):
         browser.driver.refresh()
         browser.wait("#session", "Signed in as root")
         browser.wait("#content", "Ní Bhriain")
@@ -231,19 +229,21 @@ def logins(checks, browser, cluster, binaries):
         browser.click("Sign out")
         browser.wait("#login", "Sign in")
         assert browser.script("return sessionStorage.length") == 0 and "Bhriain" not in browser.script("return document.body.textContent")
-    with checks.check("a user without roles sees the cluster, but no records or backups"):
+    with check("a user without roles sees the cluster, but no records or backups"):
         sign_in("nobody", users.passwords["nobody"])
         browser.wait("#result", "Permission denied")
         browser.click("Cluster")
         browser.wait("#backups", "You may not see backups")
         browser.wait("#overview", "3 of 3")
-    with checks.check("deleting the user ends the session"):
+    with check("deleting the user ends the session"):
         users.ctl("root").ok("user", "delete", *endpoints(cluster), "nobody")
         browser.wait("#login-problem", "Your session has ended")
 
 
-def run(checks, folder, binaries):
-    cluster = LocalCluster(folder, binaries / "spined")
+@pytest.mark.skipif(not (shutil.which("chromium") and shutil.which("chromedriver")), reason="install chromium and chromium-driver")
+@isolated
+def test_console_in_a_browser(clusters, spinectl, folder):
+    cluster = clusters.new()
     node = cluster.nodes[0]
     cluster.nodes[1].name, cluster.nodes[1].zone = NAME, MARKUP
     cluster.start()
@@ -256,24 +256,17 @@ def run(checks, folder, binaries):
         write(node, f"Patient/p{number:02}", patient(f"p{number:02}", "Ní Bhriain", birthDate=str(year)))
     browser = Browser(folder)
     try:
-        overview(checks, browser, cluster, binaries)
-        explorer(checks, browser, node, versions)
-        losses(checks, browser, cluster, binaries)
-        logins(checks, browser, cluster, binaries)
+        overview(browser, cluster, spinectl)
+        explorer(browser, node, versions)
+        losses(browser, cluster)
+        logins(browser, cluster)
         # Chromium logs each failed request itself, and those were provoked.
         errors = [message for message in browser.errors() if "Failed to load resource" not in message]
-        checks.expect("no script failed, and the Content-Security-Policy blocked nothing", not errors, errors)
+        with check("no script failed, and the Content-Security-Policy blocked nothing"):
+            assert not errors, errors
         sent = browser.requests()
         foreign = [url for page, url in sent if urlsplit(url).netloc != page and not url.startswith("data:")]
-        checks.expect("the page sent no request to another origin", len(sent) > 100 and not foreign, (len(sent), foreign))
+        with check("the page sent no request to another origin"):
+            assert len(sent) > 100 and not foreign, (len(sent), foreign)
     finally:
         browser.driver.quit()
-    cluster.kill()
-
-
-if __name__ == "__main__":
-    if not os.environ.get("SPINE_CONSOLE_ISOLATED"):
-        namespace = ["unshare", "--net", *([] if os.geteuid() == 0 else ["--map-root-user"])]
-        os.execvpe(namespace[0], [*namespace, sys.executable, *sys.argv], os.environ | {"SPINE_CONSOLE_ISOLATED": "1"})
-    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
-    harness.main("Console in Chromium", run)

@@ -1,16 +1,10 @@
 """What the console's tests share."""
 
-import argparse
 import json
-import sys
 from http.client import HTTPConnection
-from pathlib import Path
 from typing import NamedTuple
 
-ROOT = Path(__file__).resolve().parent.parent.parent
-sys.path.insert(0, str(ROOT / "Cluster"))
-from lib import fhir, processes
-from lib.checks import Checks
+from lib import fhir
 
 
 class Response(NamedTuple):
@@ -46,14 +40,3 @@ def write(node, path, resource, token=None):
 
 def patient(identifier, family, /, **elements):
     return {"resourceType": "Patient", "id": identifier, "name": [{"family": family}]} | elements
-
-
-def main(title, run):
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    binaries = parser.parse_args().bin.resolve()
-    processes.exit_on_signals()
-    checks = Checks(title)
-    with processes.scratch() as folder:
-        run(checks, Path(folder), binaries)
-    checks.finish()

@@ -4,60 +4,116 @@ import json
 import re
 import subprocess
 
-from Console import harness
-from Console.harness import ROOT, patient, request, write
-
-# isort: split
+import pytest
+from Console.harness import patient, request, write
+from Harness import ROOT
+from Harness.checks import check
 from lib import auth, processes
 from lib.backups import endpoints
-from lib.cluster import LocalCluster, free_base_port
 
 API = "/console/api/"
+# From the client port.
+METRICS_OFFSET = 10
 FHIR_READS = ["fhir/Patient?family=ada", "fhir/Patient/p", "fhir/Patient/p/_history", "fhir/Patient/p/Observation", "fhir/_history"]
 BROWSER = {"user-agent": "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/126.0 Safari/537.36"}
 USERS = {"nobody", "clinician", "operator", "root"}
 ALLOWED = {"cluster": USERS, "metrics": USERS, "backups": {"operator", "root"}, "fhir/metadata": USERS,
            **{route: {"clinician", "root"} for route in FHIR_READS}}
+WHITELIST = ["--host-whitelist", "balancer.example", "--request-memory-bytes", 64 << 20, "--fhir-validation", "off"]
 
 
-def assets(checks, port, metrics_port):
-    with checks.check("every file of the page is served as it is in the source"):
-        files = sorted((ROOT / "Sources/Server/CConsoleAssets/page").iterdir())
-        assert len(files) > 10
-        types = {".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
-        for file in files:
-            response = request(port, f"/console/{file.name}")
-            assert (response.status, response.body) == (200, file.read_bytes()), file.name
-            assert response.headers["content-type"].startswith(types[file.suffix]), file.name
-        assert request(port, "/console/").body == request(port, "/console/index.html").body
-    with checks.check("/console redirects, and other paths are not found"):
-        response = request(port, "/console")
-        assert (response.status, response.headers["location"]) == (308, "console/"), response
-        for path in ("/console/missing.js", "/console/../metrics", API, API + "missing", "/consoles"):
-            assert request(port, path).status == 404, path
-        assert request(metrics_port, "/health").status == 200
-        assert [request(metrics_port, path).status for path in ("/console/", API + "cluster")] == [404, 404]
-    with checks.check("pages, data and errors have the security headers"):
-        for path in ("/console/", API + "cluster", API + "fhir/Patient/p", API + "fhir/Patient/missing", "/console/missing"):
-            headers = request(port, path).headers
-            policy = headers["content-security-policy"]
-            assert "default-src 'none'" in policy and "frame-ancestors 'none'" in policy and "unsafe" not in policy, policy
-            assert (headers["x-content-type-options"], headers["cache-control"]) == ("nosniff", "no-store"), headers
-            assert not any(name.startswith(("access-control-", "set-cookie")) for name in headers), headers
+def with_records(clusters, flags=()):
+    cluster = clusters.new(nodes=1)
+    node = cluster.nodes[0]
+    cluster.flags = ["--console-hosts", "spine.example", *flags,
+                     "--listen-metrics-urls", f"http://127.0.0.1:{node.client_port + METRICS_OFFSET}"]
+    cluster.serve()
+    write(node, "Patient/p", patient("p", "Ada"))
+    write(node, "Binary/page", {"resourceType": "Binary", "id": "page", "contentType": "text/html", "data": "PGI+"})
+    return cluster
 
 
-def origins(checks, port):
-    with checks.check("while authentication is off, data is served only under the member's own names"):
-        for host, status in (("rebound.example", 403), ("localhost.rebound.example", 403), ("127.0.0.1.example", 403), ("", 403),
-                             ("localhost", 200), ("127.0.0.1", 200), ("[::1]", 200), ("SPINE.example", 200)):
-            for route in ("cluster", "fhir/Patient/p"):
-                response = request(port, API + route, headers={"host": f"{host}:{port}"})
-                assert response.status == status and (status == 200 or b"--console-hosts" in response.body), (host, response)
-    with checks.check("requests from other origins are refused"):
-        for headers, status in (({"sec-fetch-site": "cross-site"}, 403), ({"sec-fetch-site": "same-site"}, 403),
-                                ({"origin": "http://other.example"}, 403), ({"origin": "null"}, 403),
-                                ({"sec-fetch-site": "same-origin"}, 200), ({"origin": f"http://127.0.0.1:{port}"}, 200)):
-            assert request(port, API + "fhir/Patient/p", headers=headers).status == status, headers
+@pytest.fixture(scope="module")
+def node(module_clusters):
+    """Authentication is off."""
+    return with_records(module_clusters).nodes[0]
+
+
+@pytest.fixture(scope="module")
+def users(module_clusters):
+    """Of a second cluster, which has authentication and audits FHIR."""
+    cluster = with_records(module_clusters, WHITELIST)
+    users = auth.Users(cluster, cluster.binaries)
+    users.add_role("fhir-reader", auth.READ, b"", "fhir")
+    for name, roles in (("nobody", []), ("clinician", ["fhir-reader"]), ("operator", ["operator"])):
+        users.add(name, *roles)
+    users.ctl("root").ok("audit", "set", *endpoints(cluster), "all", "--keyspace", "fhir")
+    return users
+
+
+@pytest.fixture(scope="module")
+def tokens(users):
+    return {name: users.token(name) for name in USERS}
+
+
+@pytest.fixture
+def port(users):
+    """The client port of the cluster with authentication."""
+    return users.cluster.nodes[0].client_port
+
+
+def test_every_file_is_served(node):
+    """every file of the page is served as it is in the source"""
+    port = node.client_port
+    files = sorted((ROOT / "Sources/Server/CConsoleAssets/page").iterdir())
+    assert len(files) > 10
+    types = {".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
+    for file in files:
+        response = request(port, f"/console/{file.name}")
+        assert (response.status, response.body) == (200, file.read_bytes()), file.name
+        assert response.headers["content-type"].startswith(types[file.suffix]), file.name
+    assert request(port, "/console/").body == request(port, "/console/index.html").body
+
+
+def test_redirect_and_unknown_paths(node):
+    """/console redirects, and other paths are not found"""
+    port, metrics_port = node.client_port, node.client_port + METRICS_OFFSET
+    response = request(port, "/console")
+    assert (response.status, response.headers["location"]) == (308, "console/"), response
+    for path in ("/console/missing.js", "/console/../metrics", API, API + "missing", "/consoles"):
+        assert request(port, path).status == 404, path
+    assert request(metrics_port, "/health").status == 200
+    assert [request(metrics_port, path).status for path in ("/console/", API + "cluster")] == [404, 404]
+
+
+def test_security_headers(node):
+    """pages, data and errors have the security headers"""
+    port = node.client_port
+    for path in ("/console/", API + "cluster", API + "fhir/Patient/p", API + "fhir/Patient/missing", "/console/missing"):
+        headers = request(port, path).headers
+        policy = headers["content-security-policy"]
+        assert "default-src 'none'" in policy and "frame-ancestors 'none'" in policy and "unsafe" not in policy, policy
+        assert (headers["x-content-type-options"], headers["cache-control"]) == ("nosniff", "no-store"), headers
+        assert not any(name.startswith(("access-control-", "set-cookie")) for name in headers), headers
+
+
+def test_data_is_served_only_under_own_names(node):
+    """while authentication is off, data is served only under the member's own names"""
+    port = node.client_port
+    for host, status in (("rebound.example", 403), ("localhost.rebound.example", 403), ("127.0.0.1.example", 403), ("", 403),
+                         ("localhost", 200), ("127.0.0.1", 200), ("[::1]", 200), ("SPINE.example", 200)):
+        for route in ("cluster", "fhir/Patient/p"):
+            response = request(port, API + route, headers={"host": f"{host}:{port}"})
+            assert response.status == status and (status == 200 or b"--console-hosts" in response.body), (host, response)
+
+
+def test_other_origins_are_refused(node):
+    """requests from other origins are refused"""
+    port = node.client_port
+    for headers, status in (({"sec-fetch-site": "cross-site"}, 403), ({"sec-fetch-site": "same-site"}, 403),
+                            ({"origin": "http://other.example"}, 403), ({"origin": "null"}, 403),
+                            ({"sec-fetch-site": "same-origin"}, 200), ({"origin": f"http://127.0.0.1:{port}"}, 200)):
+        assert request(port, API + "fhir/Patient/p", headers=headers).status == status, headers
 
 
 def api_statuses(node, host, headers, token=None):
@@ -69,126 +125,144 @@ def api_statuses(node, host, headers, token=None):
             request(node.client_port, "/v3/maintenance/status", token, "POST", "{}", headers).status]
 
 
-def api_origins(checks, node):
+def test_browser_gets_the_apis_only_under_own_names(node):
+    """while authentication is off, a browser gets the gateway and FHIR only under the member's own names"""
     served, rejected = api_statuses(node, "localhost", {}), [403] * 4
-    with checks.check("while authentication is off, a browser gets the gateway and FHIR only under the member's own names"):
-        assert served[0] == served[3] == 200 and 403 not in served, served
-        for host, statuses in (("rebound.example:80", rejected), ("spine.example:80", served), ("[::1]:80", served)):
-            # A same-origin GET over plain HTTP has only the first.
-            for headers in (BROWSER, {"origin": f"http://{host}"}, {"sec-fetch-site": "same-origin"}):
-                assert api_statuses(node, host, headers) == statuses, (host, headers)
-        assert b"--console-hosts" in request(node.fhir_port, "/fhir/metadata", headers=BROWSER | {"host": "rebound.example"}).body
-    with checks.check("other clients may use any host name"):
-        for agent in ("curl/8.5.0", "node", "Mozilla/5.0 (Windows NT 10.0; en-GB) WindowsPowerShell/5.1"):
-            assert api_statuses(node, "spine.default.svc", {"user-agent": agent, "sec-fetch-mode": "cors"}) == served, agent
-    with checks.check("a page of another origin cannot write, or call the gateway"):
-        for headers in ({"origin": "http://other.example"}, {"origin": "null"}, {"sec-fetch-site": "cross-site"}):
-            assert api_statuses(node, "localhost", headers) == [*served[:2], 403, 403], headers
+    assert served[0] == served[3] == 200 and 403 not in served, served
+    for host, statuses in (("rebound.example:80", rejected), ("spine.example:80", served), ("[::1]:80", served)):
+        # A same-origin GET over plain HTTP has only the first.
+        for headers in (BROWSER, {"origin": f"http://{host}"}, {"sec-fetch-site": "same-origin"}):
+            assert api_statuses(node, host, headers) == statuses, (host, headers)
+    assert b"--console-hosts" in request(node.fhir_port, "/fhir/metadata", headers=BROWSER | {"host": "rebound.example"}).body
 
 
-def host_whitelist(checks, cluster):
-    with checks.check("--host-whitelist applies to every client, but not to the probes"):
-        node, flags = cluster.nodes[0], cluster.flags
-        cluster.kill()
-        cluster.flags = [*flags, "--host-whitelist", "balancer.example", "--request-memory-bytes", 64 << 20, "--fhir-validation", "off"]
-        cluster.start()
-        cluster.wait_serving()
-        assert api_statuses(node, "rebound.example", {}) == [403] * 4
-        assert api_statuses(node, "balancer.example", {}) == api_statuses(node, "localhost", {})
-        assert request(node.client_port, "/health", headers={"host": "rebound.example"}).status == 200
+def test_other_clients_may_use_any_name(node):
+    """other clients may use any host name"""
+    served = api_statuses(node, "localhost", {})
+    for agent in ("curl/8.5.0", "node", "Mozilla/5.0 (Windows NT 10.0; en-GB) WindowsPowerShell/5.1"):
+        assert api_statuses(node, "spine.default.svc", {"user-agent": agent, "sec-fetch-mode": "cors"}) == served, agent
 
 
-def memory(checks, node, token):
-    with checks.check("a page of the explorer is held to a sixteenth of --request-memory-bytes"):
-        headers = {"content-type": "application/fhir+json", "prefer": "return=minimal"}
-        for _ in range(4):
-            body = json.dumps({"resourceType": "Binary", "contentType": "a/b", "data": "A" * 1_400_000})
-            assert request(node.fhir_port, "/fhir/Binary", token, "POST", body, headers).status == 201
-        page = request(node.client_port, API + "fhir/Binary/_history?_count=4", token).json
-        assert len(page["entry"]) < 4 and "next" in [link["relation"] for link in page["link"]], len(page["entry"])
+def test_other_origin_cannot_write(node):
+    """a page of another origin cannot write, or call the gateway"""
+    served = api_statuses(node, "localhost", {})
+    for headers in ({"origin": "http://other.example"}, {"origin": "null"}, {"sec-fetch-site": "cross-site"}):
+        assert api_statuses(node, "localhost", headers) == [*served[:2], 403, 403], headers
 
 
-def read_only(checks, port, token):
+def test_page_is_held_to_its_share_of_memory(users, tokens):
+    """a page of the explorer is held to a sixteenth of --request-memory-bytes"""
+    node, token = users.cluster.nodes[0], tokens["root"]
+    headers = {"content-type": "application/fhir+json", "prefer": "return=minimal"}
+    for _ in range(4):
+        body = json.dumps({"resourceType": "Binary", "contentType": "a/b", "data": "A" * 1_400_000})
+        assert request(node.fhir_port, "/fhir/Binary", token, "POST", body, headers).status == 201
+    page = request(node.client_port, API + "fhir/Binary/_history?_count=4", token).json
+    assert len(page["entry"]) < 4 and "next" in [link["relation"] for link in page["link"]], len(page["entry"])
+
+
+def test_root_can_write_nothing(port, tokens):
+    """even root can write nothing and start nothing"""
+    token = tokens["root"]
+
     def revision():
         return next(keyspace["revision"] for keyspace in request(port, API + "cluster", token).json["keyspaces"] if keyspace["name"] == "fhir")
 
-    with checks.check("even root can write nothing and start nothing"):
-        before = revision()
-        for method in ("POST", "PUT", "PATCH", "DELETE", "OPTIONS"):
-            for route in ("cluster", "backups", "fhir/", "fhir/Patient", "fhir/Patient/p", "fhir/Patient/p/$expunge"):
-                response = request(port, API + route, token, method, json.dumps(patient("p", "Other")), {"content-type": "application/fhir+json"})
-                assert (response.status, response.headers["allow"]) == (405, "GET, HEAD"), (method, route, response)
-        for path in ("$export", "%24export", "Patient/$export", "Patient/$export/", "$reindex", "Patient/p/$everything"):
-            response = request(port, f"{API}fhir/{path}", token, headers={"prefer": "respond-async"})
-            assert response.status == 403 and b"Use the FHIR port" in response.body, (path, response)
-        assert revision() == before
-    with checks.check("FHIR responses are always JSON, and an unknown parameter is an error"):
-        response = request(port, API + "fhir/Binary/page", token, headers={"accept": "text/html"})
-        assert (response.headers["content-type"], response.json["data"]) == ("application/fhir+json", "PGI+"), response
-        assert request(port, API + "fhir/Patient/p?_format=xml", token).status == 406
-        response = request(port, API + "fhir/Patient?famly=ada", token)
-        assert response.status == 400 and b"famly" in response.body, response
+    before = revision()
+    for method in ("POST", "PUT", "PATCH", "DELETE", "OPTIONS"):
+        for route in ("cluster", "backups", "fhir/", "fhir/Patient", "fhir/Patient/p", "fhir/Patient/p/$expunge"):
+            response = request(port, API + route, token, method, json.dumps(patient("p", "Other")), {"content-type": "application/fhir+json"})
+            assert (response.status, response.headers["allow"]) == (405, "GET, HEAD"), (method, route, response)
+    for path in ("$export", "%24export", "Patient/$export", "Patient/$export/", "$reindex", "Patient/p/$everything"):
+        response = request(port, f"{API}fhir/{path}", token, headers={"prefer": "respond-async"})
+        assert response.status == 403 and b"Use the FHIR port" in response.body, (path, response)
+    assert revision() == before
 
 
-def access(checks, cluster, binaries):
-    port, users = cluster.nodes[0].client_port, auth.Users(cluster, binaries)
-    users.add_role("fhir-reader", auth.READ, b"", "fhir")
-    for name, roles in (("nobody", []), ("clinician", ["fhir-reader"]), ("operator", ["operator"])):
-        users.add(name, *roles)
-    tokens, root = {name: users.token(name) for name in USERS}, users.ctl("root")
-    root.ok("audit", "set", *endpoints(cluster), "all", "--keyspace", "fhir")
+def test_fhir_responses_are_json_and_strict(port, tokens):
+    """FHIR responses are always JSON, and an unknown parameter is an error"""
+    token = tokens["root"]
+    response = request(port, API + "fhir/Binary/page", token, headers={"accept": "text/html"})
+    assert (response.headers["content-type"], response.json["data"]) == ("application/fhir+json", "PGI+"), response
+    assert request(port, API + "fhir/Patient/p?_format=xml", token).status == 406
+    response = request(port, API + "fhir/Patient?famly=ada", token)
+    assert response.status == 400 and b"famly" in response.body, response
 
-    with checks.check("every data route has a row, and the assets stay public"):
-        source = (ROOT / "Sources/Server/WebConsole/ConsoleService.swift").read_text()
-        assert set(re.findall(r'case "(\w+)":', source)) == {route for route in ALLOWED if "/" not in route}
-        assert request(port, "/console/").status == 200
+
+def test_every_route_has_a_row(port):
+    """every data route has a row, and the assets stay public"""
+    source = (ROOT / "Sources/Server/WebConsole/ConsoleService.swift").read_text()
+    assert set(re.findall(r'case "(\w+)":', source)) == {route for route in ALLOWED if "/" not in route}
+    assert request(port, "/console/").status == 200
+
+
+@pytest.mark.parametrize(("route", "allowed"), ALLOWED.items(), ids=list(ALLOWED))
+def test_who_may_read(port, tokens, route, allowed):
     forged = tokens["root"][:-1] + "01"[tokens["root"][-1] == "0"]
-    for route, allowed in ALLOWED.items():
-        with checks.check(f"who may read {route}"):
-            found = {name: request(port, API + route, token).status for name, token in (tokens | {"anonymous": None, "forged": forged}).items()}
-            assert found == {name: 200 if name in allowed else 403 if name in USERS else 401 for name in found}, found
-    with checks.check("a token counts only in the Authorization header, and then under any host name"):
-        token = tokens["root"]
-        assert request(port, f"{API}cluster?token={token}&access_token={token}", headers={"cookie": f"token={token}"}).status == 401
-        assert request(port, API + "cluster", token, headers={"host": "balancer.example"}).json["user"] == "root"
-        statuses = api_statuses(cluster.nodes[0], "any.example", BROWSER | {"origin": "http://other.example"}, token)
-        assert statuses[0] == statuses[3] == 200 and statuses[2] < 300, statuses
-    read_only(checks, port, tokens["root"])
-
-    with checks.check("reads of records and denials are audited"):
-        def entries():
-            return {(entry["kind"], entry["actor"], entry["operation"], "Patient/p" in json.dumps(entry))
-                    for entry in root.json("audit", "search", *endpoints(cluster))}
-        wanted = {("read", "clinician", "FHIR/read", True), ("denied", "nobody", "Console/backups", False)}
-        processes.wait_until("the audit entries", lambda: wanted <= entries(), 60, pause=0.3)
-    with checks.check("a user's rate limit applies"):
-        root.ok("auth", "limit", *endpoints(cluster), "clinician", "--rate", 1)
-        for route in ("cluster", "fhir/Patient/p"):
-            processes.wait_until("429", lambda route=route: request(port, API + route, tokens["clinician"]).status == 429, 60, pause=0)
-            assert request(port, API + route, tokens["root"]).status == 200
-    return tokens["root"]
+    with check(f"who may read {route}"):
+        found = {name: request(port, API + route, token).status for name, token in (tokens | {"anonymous": None, "forged": forged}).items()}
+        assert found == {name: 200 if name in allowed else 403 if name in USERS else 401 for name in found}, found
 
 
-def run(checks, folder, binaries):
-    base = free_base_port(2)
-    cluster = LocalCluster(folder, binaries / "spined", nodes=1, base_port=base,
-                           flags=["--console-hosts", "spine.example", "--listen-metrics-urls", f"http://127.0.0.1:{base + 10}"])
-    cluster.start()
-    cluster.wait_serving()
+def test_token_counts_only_in_the_header(users, port, tokens):
+    """a token counts only in the Authorization header, and then under any host name"""
+    cluster = users.cluster
+    token = tokens["root"]
+    assert request(port, f"{API}cluster?token={token}&access_token={token}", headers={"cookie": f"token={token}"}).status == 401
+    assert request(port, API + "cluster", token, headers={"host": "balancer.example"}).json["user"] == "root"
+    statuses = api_statuses(cluster.nodes[0], "any.example", BROWSER | {"origin": "http://other.example"}, token)
+    assert statuses[0] == statuses[3] == 200 and statuses[2] < 300, statuses
+
+
+def test_reads_and_denials_are_audited(users, port, tokens):
+    """reads of records and denials are audited"""
+    cluster, root = users.cluster, users.ctl("root")
+    assert request(port, API + "fhir/Patient/p", tokens["clinician"]).status == 200
+    assert request(port, API + "backups", tokens["nobody"]).status == 403
+
+    def entries():
+        return {(entry["kind"], entry["actor"], entry["operation"], "Patient/p" in json.dumps(entry))
+                for entry in root.json("audit", "search", *endpoints(cluster))}
+    wanted = {("read", "clinician", "FHIR/read", True), ("denied", "nobody", "Console/backups", False)}
+    processes.wait_until("the audit entries", lambda: wanted <= entries(), 60, pause=0.3)
+
+
+def test_rate_limit_applies(users, port, tokens):
+    """a user's rate limit applies"""
+    cluster, root = users.cluster, users.ctl("root")
+    users.add("limited", "fhir-reader")
+    token = users.token("limited")
+    root.ok("auth", "limit", *endpoints(cluster), "limited", "--rate", 1)
+    for route in ("cluster", "fhir/Patient/p"):
+        processes.wait_until("429", lambda route=route: request(port, API + route, token).status == 429, 60, pause=0)
+        assert request(port, API + route, tokens["root"]).status == 200
+
+
+def test_histogram_counts_only_key_value_requests(node):
+    """the key-value histogram counts the clients' reads and writes, and not FHIR or probes"""
+    for path, body in (("/v3/kv/put", '{"key":"YQ=="}'), ("/v3/kv/range", '{"key":"YQ=="}')):
+        assert request(node.client_port, path, method="POST", body=body).status == 200
+    processes.wait_until("two operations", lambda: b"spine_kv_operation_duration_seconds_count 2\n"
+                         in request(node.client_port, API + "metrics").body, 10)
+
+
+def test_console_hosts_refuses_a_url(clusters):
+    """--console-hosts refuses a URL"""
+    cluster = clusters.new(nodes=1)
     node = cluster.nodes[0]
-    write(node, "Patient/p", patient("p", "Ada"))
-    write(node, "Binary/page", {"resourceType": "Binary", "id": "page", "contentType": "text/html", "data": "PGI+"})
-    assets(checks, node.client_port, base + 10)
-    origins(checks, node.client_port)
-    with checks.check("the key-value histogram counts the clients' reads and writes, and not FHIR or probes"):
-        for path, body in (("/v3/kv/put", '{"key":"YQ=="}'), ("/v3/kv/range", '{"key":"YQ=="}')):
-            assert request(node.client_port, path, method="POST", body=body).status == 200
-        processes.wait_until("two operations", lambda: b"spine_kv_operation_duration_seconds_count 2\n"
-                             in request(node.client_port, API + "metrics").body, 10)
-    api_origins(checks, node)
-    host_whitelist(checks, cluster)
-    token = access(checks, cluster, binaries)
-    memory(checks, node, token)
+    cluster.flags = ["--console-hosts", "https://spine.example"]
+    result = subprocess.run(cluster.command(node), capture_output=True, text=True, timeout=60, check=False)
+    assert result.returncode != 0 and "not a host name" in result.stderr, result
+
+
+def test_flags_that_restrict_the_console(clusters):
+    cluster = with_records(clusters, WHITELIST)
+    node = cluster.nodes[0]
+    with check("--host-whitelist applies to every client, but not to the probes"):
+        assert api_statuses(node, "rebound.example", {}) == [403] * 4
+        assert api_statuses(node, "balancer.example", {}) == api_statuses(node, "localhost", {})
+        assert request(node.client_port, "/health", headers={"host": "rebound.example"}).status == 200
+    token = auth.Users(cluster, cluster.binaries).token("root")
 
     def restart(*flags):
         cluster.kill()
@@ -202,20 +276,11 @@ def run(checks, folder, binaries):
         except OSError:
             return False
 
-    with checks.check("the explorer works without a FHIR listener"):
+    with check("the explorer works without a FHIR listener"):
         restart("--listen-fhir-urls", "")
         assert request(node.client_port, API + "fhir/Patient?family=ada", token).json["entry"][0]["resource"]["id"] == "p"
-    with checks.check("--disable-console turns off the page and its data"):
+    with check("--disable-console turns off the page and its data"):
         restart("--disable-console")
         for path in ("/console", "/console/", API + "cluster", API + "fhir/Patient/p"):
             response = request(node.client_port, path, token)
             assert response.status == 404 and b"--disable-console" in response.body, response
-    cluster.kill()
-    with checks.check("--console-hosts refuses a URL"):
-        cluster.flags = ["--console-hosts", "https://spine.example"]
-        result = subprocess.run(cluster.command(node), capture_output=True, text=True, timeout=60, check=False)
-        assert result.returncode != 0 and "not a host name" in result.stderr, result
-
-
-if __name__ == "__main__":
-    harness.main("Console routes", run)

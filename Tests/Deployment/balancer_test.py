@@ -4,17 +4,18 @@ import json
 import threading
 import urllib.error
 import urllib.request
-from pathlib import Path
 
 import grpc
-from Deployment.tools import PATIENCE, ROOT, begin, processes, refusal, wait
-
-# isort: split
-from lib import etcd, fhir
-from lib.cluster import HOST, LocalCluster
+import pytest
+from Deployment.namespaces import isolated
+from Deployment.tools import PATIENCE, needs, refusal, wait
+from Harness import ROOT
+from Harness.checks import check
+from lib import etcd, fhir, processes
+from lib.cluster import HOST
 
 HAPROXY = ROOT / ".build" / "haproxy" / "usr" / "sbin" / "haproxy"
-# Name: the port, the mode and the members' port. The test has a network of its own.
+# Name: the port, the mode and the members' port. The test with HAProxy has a network of its own.
 FRONTS = {"client": (7001, "tcp", "client_port"), "fhir": (7002, "tcp", "fhir_port"), "proxy": (7003, "http", "fhir_port")}
 STATISTICS = f"http://{HOST}:7004/;csv"
 SERVING, NOT_SERVING = b"\x08\x01", b"\x08\x02"
@@ -116,18 +117,18 @@ def restart(cluster, nodes):
     return errors
 
 
-def check_delay(checks, binaries, folder):
+def test_shutdown_delay(clusters, folder):
     (folder / "spined.yaml").write_text("shutdown-delay: 10m\n")
-    metrics = f"http://{HOST}:7005"
-    cluster = LocalCluster(folder / "one", binaries / "spined", nodes=1,
-                           flags=["--config-file", folder / "spined.yaml", "--listen-metrics-urls", metrics])
+    cluster = clusters.new(nodes=1)
+    metrics = f"http://{HOST}:{cluster.nodes[0].client_port + 3}"
+    cluster.flags = ["--config-file", folder / "spined.yaml", "--listen-metrics-urls", metrics]
     (node,) = cluster.start()
     wait("the member", lambda: "serving" in node.log_tail(50).split())
 
     def grpc_health():
         return etcd.Client(node.endpoint).raw("/grpc.health.v1.Health/Check", b"", timeout=60).result()
 
-    with checks.check("after SIGTERM the health checks fail, and the liveness checks pass"):
+    with check("after SIGTERM the health checks fail, and the liveness checks pass"):
         assert grpc_health() == SERVING and "shutdown" not in get(f"{node.client}/readyz?verbose")[1]
         node.process.terminate()
         wait("the delay", lambda: "shutdown delay started" in node.log_tail(20))
@@ -138,39 +139,35 @@ def check_delay(checks, binaries, folder):
             assert json.loads(get(f"{base}/health")[1]) == {"health": "false", "reason": "the member is shutting down"}
             for path in ("livez", "health?serializable=true", "readyz?exclude=shutdown"):
                 assert get(f"{base}/{path}")[0] == 200, path
-    with checks.check("new connections are served meanwhile, and HTTP clients are asked to reconnect"):
+    with check("new connections are served meanwhile, and HTTP clients are asked to reconnect"):
         etcd.Client(node.endpoint).put(b"key", b"value", timeout=60)
         for response in (fhir.Server(node.fhir).put("Patient/a", {"resourceType": "Patient", "id": "a"}),
                          fhir.Server(node.client).get("version")):
             assert response.status in (200, 201) and response.headers["connection"] == "close", response
-    with checks.check("a second signal ends the delay"):
+    with check("a second signal ends the delay"):
         node.process.terminate()
         assert node.process.wait(PATIENCE) == 0
-    with checks.check("a delay without a unit, or of over ten minutes, is refused"):
-        for value in ("15", "11m"):
-            assert "from 0s to 10m" in refusal(binaries / "spined", "--data-dir", folder / "unused", "--shutdown-delay", value)
 
 
-def main():
-    checks, binaries = begin("load-balancer", HAPROXY)
-    with processes.scratch() as scratch:
-        folder = Path(scratch)
-        check_delay(checks, binaries, folder)
-        cluster = LocalCluster(folder / "three", binaries / "spined",
-                               flags=["--election-timeout", "3000", "--shutdown-delay", "8s"])
+@pytest.mark.parametrize("value", ["15", "11m"])
+def test_bad_delay_is_refused(binaries, folder, value):
+    """a delay without a unit, or of over ten minutes, is refused"""
+    assert "from 0s to 10m" in refusal(binaries / "spined", "--data-dir", folder / "unused", "--shutdown-delay", value)
+
+
+@pytest.mark.full
+@needs(HAPROXY)
+@isolated
+def test_rolling_restart_behind_haproxy(clusters, folder):
+    cluster = clusters.new(flags=["--election-timeout", "3000", "--shutdown-delay", "8s"])
+    cluster.start()
+    start_haproxy(folder, cluster.nodes)
+    with check("a rolling restart fails no request of FHIR, JSON or gRPC clients"):
+        errors = restart(cluster, cluster.nodes)
+        assert not errors, errors[:5]
+    with check("without the delay, a restart fails requests"):
+        cluster.kill(cluster.nodes[:1])
+        wait("the failure", lambda: not all_are_up())
+        cluster.flags = cluster.flags[:2]
         cluster.start()
-        start_haproxy(folder, cluster.nodes)
-        with checks.check("a rolling restart fails no request of FHIR, JSON or gRPC clients"):
-            errors = restart(cluster, cluster.nodes)
-            assert not errors, errors[:5]
-        with checks.check("without the delay, a restart fails requests"):
-            cluster.kill(cluster.nodes[:1])
-            wait("the failure", lambda: not all_are_up())
-            cluster.flags = cluster.flags[:2]
-            cluster.start()
-            assert restart(cluster, cluster.nodes[:1])
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()
+        assert restart(cluster, cluster.nodes[:1])

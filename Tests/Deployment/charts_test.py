@@ -1,12 +1,15 @@
 """The charts under `helm lint`, their schemas, shellcheck, and a server-side dry run with Pod Security `restricted`."""
 
 import json
-from pathlib import Path
 
-from Deployment.tools import CHARTS, KUBERNETES, ROOT, attempt, begin, processes, refusal, run
-
-# isort: split
+import pytest
 from Deployment.control_plane import IMAGE, ControlPlane, render
+from Deployment.namespaces import isolated
+from Deployment.tools import CHARTS, attempt, needs, refusal, run
+from Harness import ROOT
+from Harness.checks import check
+
+pytestmark = needs("helm")
 
 PEERS = [{"namespaceSelector": {"matchLabels": {"team": "clinical"}}}]
 EGRESS = [{"to": [{"ipBlock": {"cidr": "10.0.0.0/8"}}], "ports": [{"port": 443}]}]
@@ -61,58 +64,76 @@ def handling_flags(stateful_set):
             for word in container.get("args", []) if word.startswith("--fhir-handling")]
 
 
-def check_rendering(checks, folder):
-    for name, (chart, values) in GOOD.items():
-        with checks.check(f"helm lint --strict: {name}"):
-            (folder / "values.json").write_text(json.dumps({"image": IMAGE, **values}))
-            run("helm", "lint", "--strict", CHARTS / chart, "--values", folder / "values.json")
+@pytest.mark.parametrize("name", GOOD)
+def test_helm_lint_accepts(folder, name):
+    chart, values = GOOD[name]
+    with check(f"helm lint --strict: {name}"):
+        (folder / "values.json").write_text(json.dumps({"image": IMAGE, **values}))
+        run("helm", "lint", "--strict", CHARTS / chart, "--values", folder / "values.json")
 
-    for chart, values, word in BAD:
-        with checks.check(f"{chart} rejects a bad value and names {word}"):
-            text = refusal("helm", "template", CHARTS / chart, "--values", "-",
-                           input=json.dumps({"image": IMAGE, **values}))
-            assert word in text, text
 
-    with checks.check("the rendered scripts pass shellcheck"):
-        scripts = of_kind(render("spine", {}), "ConfigMap")[0]["data"]
-        place = folder / (CHARTS / "spine" / "scripts").relative_to(ROOT)
-        place.mkdir(parents=True)
-        for name, text in scripts.items():
-            (place / name).write_text(text)
-        run("shellcheck", "--external-sources", *place.iterdir(), cwd=folder)
+@pytest.mark.parametrize(("chart", "values", "word"), BAD, ids=[f"{chart}-{word}" for chart, _, word in BAD])
+def test_bad_value_is_rejected(chart, values, word):
+    with check(f"{chart} rejects a bad value and names {word}"):
+        text = refusal("helm", "template", CHARTS / chart, "--values", "-",
+                       input=json.dumps({"image": IMAGE, **values}))
+        assert word in text, text
 
-    with checks.check("a new release has strict FHIR handling, unless extraArgs sets it"):
-        assert handling_flags(of_kind(render("spine", {}), "StatefulSet")[0]) == [STRICT]
-        assert handling_flags(of_kind(render("spine", {"extraArgs": [LENIENT]}), "StatefulSet")[0]) == [LENIENT]
 
-    with checks.check("no zone may hold a majority of the voters, and each may be filled while another is empty"):
-        for replicas, minimum, skew in ((3, 3, 1), (5, 3, 2), (7, 3, 3), (9, 3, 4), (3, 2, 2), (5, 1, 5)):
-            (item,) = of_kind(render("spine", {"replicas": replicas, "zones": {"minimum": minimum}}), "StatefulSet")
-            assert item["spec"]["template"]["spec"]["topologySpreadConstraints"][0]["maxSkew"] == skew, replicas
+@needs("shellcheck")
+def test_scripts_pass_shellcheck(folder):
+    """the rendered scripts pass shellcheck"""
+    scripts = of_kind(render("spine", {}), "ConfigMap")[0]["data"]
+    place = folder / (CHARTS / "spine" / "scripts").relative_to(ROOT)
+    place.mkdir(parents=True)
+    for name, text in scripts.items():
+        (place / name).write_text(text)
+    run("shellcheck", "--external-sources", *place.iterdir(), cwd=folder)
 
-    with checks.check("without a cluster to look at, initialSize keeps the claim template unchanged"):
-        objects = render("spine", {"storage": {"size": "1Ti", "initialSize": "100Gi"}, "storageMembers": {"enabled": True}})
-        assert [item["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"]
-                for item in of_kind(objects, "StatefulSet")] == ["100Gi", "1Ti"]
 
-    with checks.check("only Kubernetes before 1.35 needs a ClusterRole"):
-        assert of_kind(render("spine", {}, "--kube-version", "v1.34.2-eks-1"), "ClusterRole")
-        assert not of_kind(render("spine", {}, "--kube-version", "v1.35.0-eks-1"), "ClusterRole")
+def test_new_release_has_strict_fhir_handling():
+    """a new release has strict FHIR handling, unless extraArgs sets it"""
+    assert handling_flags(of_kind(render("spine", {}), "StatefulSet")[0]) == [STRICT]
+    assert handling_flags(of_kind(render("spine", {"extraArgs": [LENIENT]}), "StatefulSet")[0]) == [LENIENT]
 
-    with checks.check("by default the network policy admits only the release's own pods"):
-        for rule in of_kind(render("spine", {}), "NetworkPolicy")[0]["spec"]["ingress"]:
-            (source,) = rule["from"]
-            assert source.keys() == {"podSelector"}, rule
-            assert source["podSelector"]["matchLabels"]["app.kubernetes.io/instance"] == "spine", rule
 
-    with checks.check("with another issuer, peer certificates keep their own CA and name one member each"):
-        values = {"tls": {"certManager": {"enabled": True, "issuerRef": {"name": "company", "kind": "ClusterIssuer"}}}}
-        specs = {item["metadata"]["name"]: item["spec"] for item in of_kind(render("spine", values), "Certificate")}
-        assert specs["spine-server"]["issuerRef"]["name"] == "company" and "spine-client-ca" not in specs
-        for ordinal in range(3):
-            spec = specs[f"spine-peer-{ordinal}"]
-            assert spec["issuerRef"] == {"name": "spine-peer-ca"}, spec
-            assert spec["uris"] == [f"spine-peer://spine-{ordinal}.spine-peers.records.svc.cluster.local:2380"], spec
+def test_no_zone_may_hold_a_majority():
+    """no zone may hold a majority of the voters, and each may be filled while another is empty"""
+    for replicas, minimum, skew in ((3, 3, 1), (5, 3, 2), (7, 3, 3), (9, 3, 4), (3, 2, 2), (5, 1, 5)):
+        (item,) = of_kind(render("spine", {"replicas": replicas, "zones": {"minimum": minimum}}), "StatefulSet")
+        assert item["spec"]["template"]["spec"]["topologySpreadConstraints"][0]["maxSkew"] == skew, replicas
+
+
+def test_initial_size_keeps_the_claim_template():
+    """without a cluster to look at, initialSize keeps the claim template unchanged"""
+    objects = render("spine", {"storage": {"size": "1Ti", "initialSize": "100Gi"}, "storageMembers": {"enabled": True}})
+    assert [item["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"]
+            for item in of_kind(objects, "StatefulSet")] == ["100Gi", "1Ti"]
+
+
+def test_cluster_role_only_before_1_35():
+    """only Kubernetes before 1.35 needs a ClusterRole"""
+    assert of_kind(render("spine", {}, "--kube-version", "v1.34.2-eks-1"), "ClusterRole")
+    assert not of_kind(render("spine", {}, "--kube-version", "v1.35.0-eks-1"), "ClusterRole")
+
+
+def test_default_network_policy():
+    """by default the network policy admits only the release's own pods"""
+    for rule in of_kind(render("spine", {}), "NetworkPolicy")[0]["spec"]["ingress"]:
+        (source,) = rule["from"]
+        assert source.keys() == {"podSelector"}, rule
+        assert source["podSelector"]["matchLabels"]["app.kubernetes.io/instance"] == "spine", rule
+
+
+def test_peer_certificates_keep_their_own_ca():
+    """with another issuer, peer certificates keep their own CA and name one member each"""
+    values = {"tls": {"certManager": {"enabled": True, "issuerRef": {"name": "company", "kind": "ClusterIssuer"}}}}
+    specs = {item["metadata"]["name"]: item["spec"] for item in of_kind(render("spine", values), "Certificate")}
+    assert specs["spine-server"]["issuerRef"]["name"] == "company" and "spine-client-ca" not in specs
+    for ordinal in range(3):
+        spec = specs[f"spine-peer-{ordinal}"]
+        assert spec["issuerRef"] == {"name": "spine-peer-ca"}, spec
+        assert spec["uris"] == [f"spine-peer://spine-{ordinal}.spine-peers.records.svc.cluster.local:2380"], spec
 
 
 def pods(objects):
@@ -140,23 +161,27 @@ def expect_permissions(account, cases):
         assert done.stdout.strip() == allowed, f"{request}: {done.stdout}{done.stderr}"
 
 
-def check_server(checks, api):
+@pytest.mark.full
+@needs("kube-apiserver", "kubectl")
+@isolated
+def test_api_server_accepts_the_objects_and_limits_permissions(binaries, folder):
+    api = ControlPlane(binaries, folder / "control")
     api.create_namespace("records")
     api.call("POST", "/api/v1/namespaces/records/serviceaccounts", {"metadata": {"name": "default"}})
     longest = {"the longest name": ("spine", {}, "spine" + "x" * 40)}
     for name, (chart, values, *release) in (GOOD | longest).items():
-        with checks.check(f"the API server accepts the objects and their pods: {name}"):
+        with check(f"the API server accepts the objects and their pods: {name}"):
             objects = render(chart, values, release=release[0] if release else None)
             assert apply(of_kind(objects, "ServiceAccount")).returncode == 0
             done = apply([*objects, *pods(objects)], "--dry-run=server")
             assert done.returncode == 0 and "pod/" in done.stdout, done.stderr
 
-    with checks.check("Pod Security is enforced: the same pod without its security context is refused"):
+    with check("Pod Security is enforced: the same pod without its security context is refused"):
         pod = next(pods(render("spine", {})))
         del pod["spec"]["securityContext"]
         assert "is forbidden: violates PodSecurity" in apply([pod], "--dry-run=server").stderr
 
-    with checks.check("members may read their scale and patch their bootstrap record, but not secrets or scripts"):
+    with check("members may read their scale and patch their bootstrap record, but not secrets or scripts"):
         api.helm_upgrade("spine", "default", {"zones": {"source": "podLabel"}})
         cases = {"get statefulsets/spine --subresource=scale": "yes", "patch configmaps/spine-bootstrap": "yes",
                  "patch statefulsets/spine --subresource=scale": "no", "patch configmaps/spine-scripts": "no",
@@ -164,25 +189,13 @@ def check_server(checks, api):
                  "delete pods/spine-0": "no", "patch configmaps/spine-storage": "no"}
         expect_permissions("spine", cases)
 
-    with checks.check("the controller may replace this release's pods and grow its claims, and no others"):
+    with check("the controller may replace this release's pods and grow its claims, and no others"):
         expect_permissions("spine-controller", {
             "delete pods/spine-0": "yes", "patch persistentvolumeclaims/data-spine-8": "yes", "delete pods/other": "no",
             "delete persistentvolumeclaims/data-spine-0": "no", "patch statefulsets/spine": "no",
             "get secrets/spine-auth": "no", "create pods": "no"})
 
-    with checks.check("an upgrade keeps strict FHIR handling, and does not turn it on"):
+    with check("an upgrade keeps strict FHIR handling, and does not turn it on"):
         for extra, expected in (([], [STRICT]), ([LENIENT], [LENIENT]), ([], [])):
             api.helm_upgrade("spine", "default", {"zones": {"source": "podLabel"}, "extraArgs": extra})
             assert handling_flags(json.loads(run("kubectl", "get", "statefulset/spine", "-o", "json"))) == expected
-
-
-def main():
-    checks, binaries = begin("charts", KUBERNETES / "kube-apiserver")
-    with processes.scratch() as folder:
-        check_rendering(checks, Path(folder))
-        check_server(checks, ControlPlane(binaries, Path(folder) / "control"))
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()

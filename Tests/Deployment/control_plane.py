@@ -8,8 +8,11 @@ import ssl
 import urllib.error
 import urllib.request
 
-import yaml
-from Deployment.tools import CHARTS, processes, run, wait
+import pytest
+from Deployment.tools import CHARTS, run, wait
+from lib import processes
+
+yaml = pytest.importorskip("yaml", reason="install python3-yaml")
 
 CONTROLLERS = ("statefulset,deployment,replicaset,job,cronjob,disruption,serviceaccount,garbagecollector,"
                "persistentvolume-binder,pvc-protection,pv-protection,ephemeral-volume,root-ca-cert-publisher")

@@ -6,7 +6,7 @@ import threading
 import time
 
 from Deployment.pods import BRIDGE, Pod
-from Deployment.tools import IMAGES, run
+from Deployment.tools import run
 
 ZONE = "topology.kubernetes.io/zone"
 NODES = {f"node-{zone}{number}": f"eu-west-2{zone}" for zone in "abc" for number in (1, 2, 3)}
@@ -18,7 +18,7 @@ def create_network():
 
 
 class Kubelet(threading.Thread):
-    def __init__(self, api, folder):
+    def __init__(self, api, folder, images):
         super().__init__(daemon=True)
         self.api, self.folder, self.binaries = api, folder, folder / "image" / "test"
         self.pods = {}
@@ -30,7 +30,7 @@ class Kubelet(threading.Thread):
         self.is_stopping = False
         for name in ("root", "etc"):
             (folder / name).mkdir(parents=True)
-        for tag, binaries in IMAGES.items():
+        for tag, binaries in images.items():
             (folder / "image" / tag).mkdir(parents=True)
             for program in ("spined", "spinectl"):
                 shutil.copy(binaries / program, folder / "image" / tag)

@@ -4,15 +4,13 @@ import json
 import signal
 import socket
 import ssl
-from pathlib import Path
 
-from Deployment.tools import refusal, run, s3, wait
-
-# isort: split
+from Deployment.namespaces import isolated, needs_root
 from Deployment.pods import BRIDGE
 from Deployment.release import CORE, NAMESPACE, STATEFULSET, host
-from Deployment.story import Story, play
-from lib import backups
+from Deployment.story import Story
+from Deployment.tools import needs, refusal, run, wait
+from lib import backups, s3
 
 
 class Life(Story):
@@ -182,5 +180,8 @@ STEPS = [Life.incomplete_start, Life.bootstrap, Life.secrets, Life.restarts, Lif
          Life.lost_majority]
 
 
-if __name__ == "__main__":
-    play("kubernetes", Life, STEPS, Path(s3.program() or "/minio"))
+@needs_root
+@needs("helm", "kube-apiserver", s3.program() or "minio")
+@isolated
+def test_life_of_a_release(images, folder):
+    Life(images, folder).play(STEPS)

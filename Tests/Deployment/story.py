@@ -5,15 +5,13 @@ client certificates, authentication and encryption are on, and a client writes t
 """
 
 import signal
-from pathlib import Path
 
-from Deployment.tools import KUBERNETES, begin, processes, run, wait
-
-# isort: split
 from Deployment.control_plane import ControlPlane
 from Deployment.kubelet import NODES, Kubelet, create_network
 from Deployment.pods import BRIDGE
 from Deployment.release import NAMESPACE, Release, Writer
+from Deployment.tools import run, wait
+from Harness.checks import check
 
 VALUES = {
     "tls": {"requireClientCertificates": True}, "encryption": {"secret": "spine-key"}, "minReadySeconds": 0,
@@ -27,12 +25,12 @@ class Story:
 
     values = {}  # noqa: RUF012
 
-    def __init__(self, binaries, folder):
+    def __init__(self, images, folder):
         create_network()
         self.folder = folder
-        self.api = ControlPlane(binaries, folder / "control", BRIDGE)
+        self.api = ControlPlane(images["test"], folder / "control", BRIDGE)
         self.api.start_controllers()
-        self.kubelet = Kubelet(self.api, folder / "nodes")
+        self.kubelet = Kubelet(self.api, folder / "nodes", images)
         self.kubelet.start()
         self.release = Release(self.api, self.kubelet, folder / "release", VALUES | self.values)
         self.writer = Writer(self.release)
@@ -63,17 +61,13 @@ class Story:
     def scale(self, replicas, name="spine"):
         run("kubectl", "--namespace", NAMESPACE, "scale", f"statefulset/{name}", f"--replicas={replicas}")
 
-
-def play(title, kind, steps, *needed):
-    checks, binaries = begin(title, KUBERNETES / "kube-apiserver", *needed)
-    with processes.scratch() as folder:
-        story = kind(binaries, Path(folder))
-        for number, step in enumerate(steps, 1):
-            with checks.check(step.__doc__):
-                step(story)
-            if checks.failed:
-                print(story.kubelet.logs())
-                checks.skip("the later steps", "they build on the failed one", len(steps) - number)
-                break
-        story.kubelet.stop()
-    checks.finish()
+    def play(self, steps):
+        try:
+            for step in steps:
+                with check(step.__doc__):
+                    step(self)
+        except Exception:
+            print(self.kubelet.logs())
+            raise
+        finally:
+            self.kubelet.stop()

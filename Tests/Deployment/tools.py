@@ -1,56 +1,24 @@
-"""The pinned deployment tools, and the namespaces that keep them off every network."""
+"""The pinned deployment tools."""
 
-import argparse
 import os
+import shutil
 import subprocess
-import sys
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "Cluster"))
-from lib import processes, s3
-from lib.checks import Checks
+import pytest
+from Harness import ROOT
+from lib import processes
 
 CHARTS = ROOT / "Cluster" / "kubernetes"
-KUBERNETES = ROOT / ".build" / "kubernetes" / "bin"
 TERRAFORM = ROOT / ".build" / "terraform"
-UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+PATH = ":".join([*(f"{ROOT}/.build/{name}/bin" for name in ("kubernetes", "helm", "terraform")), os.environ["PATH"]])
 # In seconds, for anything that only has to happen eventually.
 PATIENCE = 240
-# The directory of spined and spinectl for each image tag. Set by `begin`.
-IMAGES = {}
 
 
-def begin(title, *needed):
-    """Restarts the script in its own network, mount and PID namespaces, so that nothing it starts can outlive it.
-
-    Returns the checks and the directory of spined and spinectl. Skips the script if it lacks a tool or the privilege.
-    """
-    parser = argparse.ArgumentParser(description=sys.modules["__main__"].__doc__)
-    parser.add_argument("--bin", type=Path, required=True)
-    parser.add_argument("--released", type=Path, help="the programs of release 0.2.0, for the upgrade of a Helm release")
-    arguments = parser.parse_args()
-    binaries = arguments.bin.resolve()
-    IMAGES.update(test=binaries, released=(arguments.released or binaries).resolve())
-    checks = Checks(title)
-    if os.getpid() != 1:
-        missing = [str(path) for path in needed if not path.exists()]
-        if missing:
-            checks.skip(title, f"{', '.join(missing)} not installed; `Cluster/run test` does that with micromamba")
-        elif subprocess.run([*UNSHARE, "true"], capture_output=True, check=False).returncode != 0:
-            checks.skip(title, "namespaces need root")
-        else:
-            command = ["setpriv", "--pdeathsig", "KILL", *UNSHARE, sys.executable, *sys.argv]
-            os.execvp(command[0], command)
-        checks.finish()
-    for name in list(os.environ):
-        if name.startswith(("AWS_", "KUBE", "HELM_", "TF_")) or name.lower().endswith("_proxy"):
-            del os.environ[name]
-    os.environ.update(s3.ISOLATED, AWS_ACCESS_KEY_ID="dummy", AWS_SECRET_ACCESS_KEY="dummy", KUBECONFIG=os.devnull,
-                      PATH=f"{KUBERNETES}:{TERRAFORM / 'bin'}:{os.environ['PATH']}")
-    processes.exit_on_signals()
-    run("ip", "link", "set", "lo", "up")
-    return checks, binaries
+def needs(*programs):
+    """A mark that skips a test unless these programs are installed."""
+    missing = [str(program) for program in programs if not shutil.which(program, path=PATH)]
+    return pytest.mark.skipif(bool(missing), reason=f"needs {', '.join(missing)}, which `Cluster/run test --full` installs")
 
 
 def attempt(*words, **options):

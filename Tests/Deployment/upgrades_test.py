@@ -4,13 +4,12 @@ import base64
 import time
 from pathlib import Path
 
-from Deployment.tools import run, wait
-
-# isort: split
 from Deployment.control_plane import IMAGE
 from Deployment.kubelet import NODES
+from Deployment.namespaces import isolated, needs_root
 from Deployment.release import APPS, CORE, NAMESPACE
-from Deployment.story import VALUES, Story, play
+from Deployment.story import VALUES, Story
+from Deployment.tools import needs, run, wait
 
 # Cluster/kubernetes/spine at commit 960c5a2.
 RELEASED_CHART = Path(__file__).resolve().parent / "chart-0.2.0.tgz"
@@ -201,5 +200,9 @@ STEPS = [Upgrades.install, Upgrades.member_down, Upgrades.member_back, Upgrades.
          Upgrades.grow, Upgrades.add_storage, Upgrades.restart_both, Upgrades.storage_volume, Upgrades.fill_storage,
          Upgrades.remove_storage, Upgrades.crowded_zone, Upgrades.lost_zone]
 
-if __name__ == "__main__":
-    play("helm-upgrades", Upgrades, STEPS)
+
+@needs_root
+@needs("helm", "kube-apiserver")
+@isolated
+def test_upgrades_of_a_release(images, folder):
+    Upgrades(images, folder).play(STEPS)

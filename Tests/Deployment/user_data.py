@@ -13,7 +13,10 @@ import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from Deployment.tools import IMAGES, ROOT, attempt, processes, refusal, run, wait
+from Deployment.tools import attempt, refusal, run, wait
+from Harness import ROOT
+from Harness.checks import check, skip_check
+from lib import processes
 
 GATEWAY = "10.80.3.1"
 ADDRESSES = {"n1": "10.80.0.10", "n2": "10.80.1.10", "n3": "10.80.2.10", "s1": "10.80.3.4"}
@@ -62,9 +65,9 @@ class AWS(BaseHTTPRequestHandler):
 
 
 class Instance:
-    def __init__(self, folder, name, script, disk):
+    def __init__(self, binaries, folder, name, script, disk):
         self.folder = folder / f"{name}-{secrets.token_hex(2)}"
-        self.name, self.script, self.server = name, script, None
+        self.binaries, self.name, self.script, self.server = binaries, name, script, None
         etc, programs, devices = self.folder / "etc", self.folder / "bin", self.folder / "dev"
         for place in (etc / "spine", etc / "systemd" / "system", programs, devices / "disk" / "by-id"):
             place.mkdir(parents=True)
@@ -76,7 +79,7 @@ class Instance:
         run("sh", "-c", 'cp -a /dev/null /dev/zero /dev/urandom /dev/loop* "$0"', devices)
         (devices / "stdin").symlink_to("/proc/self/fd/0")
         (devices / "disk" / "by-id" / re.search(r"DEVICE='/dev/disk/by-id/(.*)'", script)[1]).symlink_to(disk)
-        (programs / "spined").symlink_to(IMAGES["test"] / "spined")
+        (programs / "spined").symlink_to(binaries / "spined")
         # spine-fetch-secrets drops the environment, so the stub itself keeps the CLI away from real credentials.
         stubs = {"aws": 'echo "aws in $PWD with HOME=$HOME" >>/etc/calls\n'
                         'export AWS_ACCESS_KEY_ID=dummy AWS_SECRET_ACCESS_KEY=dummy AWS_EC2_METADATA_DISABLED=true\n'
@@ -102,10 +105,10 @@ class Instance:
         return [*self.enter, "env", "--chdir=/var/lib/spine", "HOME=/var/lib/spine",
                 re.search(r"ExecStartPre=-\+(.*)", drop_in)[1]]
 
-    def start(self, binaries):
+    def start(self):
         """Does what the unit and its drop-in say."""
         run(*self.fetch_secrets())
-        run(*self.enter, "cp", "--remove-destination", binaries / "spined", "/usr/local/bin")
+        run(*self.enter, "cp", "--remove-destination", self.binaries / "spined", "/usr/local/bin")
         self.server = processes.start_owned(
             [*self.enter, "setpriv", "--reuid=spine", "--regid=spine", "--clear-groups",
              "spined", "--config-file", "/etc/spine/spined.yaml"], self.folder / "log")
@@ -141,10 +144,10 @@ def store_certificates(tls, name):
     AWS.archive = (tls / f"{name}.tgz").read_bytes()
 
 
-def check_refusals(checks, folder, first, replacement):
+def check_refusals(binaries, folder, first, replacement):
     def refused(script, disk):
         before = run("cksum", disk)
-        instance = Instance(folder, "n2", script, disk)
+        instance = Instance(binaries, folder, "n2", script, disk)
         text = refusal(*instance.boot)
         calls = instance.folder / "etc" / "calls"
         assert not calls.exists() or "systemctl" not in calls.read_text()
@@ -154,47 +157,47 @@ def check_refusals(checks, folder, first, replacement):
 
     disk = folder / "other.img"
     disk.write_bytes(bytes(8 << 20))
-    with checks.check("a disk without a signature is not formatted without permission"):
+    with check("a disk without a signature is not formatted without permission"):
         assert "set new_disk" in refused(replacement, disk)
-    with checks.check("another file system is never formatted, even during bootstrap"):
+    with check("another file system is never formatted, even during bootstrap"):
         run("mkfs.ext4", "-q", "-L", "other", disk)
         assert "left untouched" in refused(first["n2"], disk)
-    with checks.check("a package with another digest is not installed"):
+    with check("a package with another digest is not installed"):
         AWS.package = b"altered"
         assert "does not have the SHA-256" in refused(first["n2"], disk)
     AWS.package = b"package"
 
 
-def check_root(checks, instance):
+def check_root(instance):
     """Root must take nothing from the volume that spined writes."""
     def as_spine(script):
         run(*instance.enter, "setpriv", "--reuid=spine", "--regid=spine", "--clear-groups", "sh", "-ec",
             f"cd /var/lib/spine; {script}")
 
-    with checks.check("the AWS CLI runs outside the volume, and ignores a configuration in spined's home"):
+    with check("the AWS CLI runs outside the volume, and ignores a configuration in spined's home"):
         calls = instance.folder / "etc" / "calls"
         calls.write_text("")
         as_spine("mkdir .aws; echo '[unfinished' >.aws/config")
         run(*instance.fetch_secrets())
         assert set(calls.read_text().splitlines()) == {"aws in / with HOME=/root"}, calls.read_text()
-    with checks.check("the wrapped key is read with the service user's rights"):
+    with check("the wrapped key is read with the service user's rights"):
         run(*instance.enter, "install", "-m", "600", "/var/lib/spine/encryption-key.kms", "/run/only-root")
         as_spine("mv encryption-key.kms saved; ln -s /run/only-root encryption-key.kms")
         assert "Permission denied" in refusal(*instance.fetch_secrets())
         as_spine("mv saved encryption-key.kms")
 
 
-def check_user_data(checks, binaries, folder, first, replacement, storage):
+def check_user_data(binaries, folder, first, replacement, storage):
     """`first` has each voter's user data with `bootstrap`, `replacement` has n2's without, and `storage` has s1's."""
-    with checks.check("the rendered user data passes shellcheck"):
+    with check("the rendered user data passes shellcheck"):
         run("shellcheck", "-", input=replacement)
 
     run("ip", "-batch", "-", input=f"link add vpc address 02:00:00:00:00:01 type bridge\n"
                                    f"address add {GATEWAY}/22 dev vpc\nlink set vpc up\n")
     threading.Thread(target=ThreadingHTTPServer((GATEWAY, 9000), AWS).serve_forever, daemon=True).start()
-    check_refusals(checks, folder, first, replacement)
+    check_refusals(binaries, folder, first, replacement)
     if attempt("losetup", "--find").returncode != 0:
-        checks.skip("a cluster from the user data", "there are no loop devices", 6)
+        skip_check("a cluster from the user data", "needs a free loop device")
         return
 
     tls = folder / "tls"
@@ -206,16 +209,16 @@ def check_user_data(checks, binaries, folder, first, replacement, storage):
                    "--endpoints", f"https://{ADDRESSES[name]}:2379")
 
     def boot(name, script):
-        instances[name] = Instance(folder, name, script, folder / f"{name}.img")
+        instances[name] = Instance(binaries, folder, name, script, folder / f"{name}.img")
         run(*instances[name].boot)
         store_certificates(tls, name)
-        instances[name].start(binaries)
+        instances[name].start()
 
     def member_ids():
         return {row["name"]: row["id"] for row in json.loads(ctl("n1", "member", "list", "--output", "json"))}
 
-    instances, members = {}, None
-    with checks.check("three instances format their disks and found an encrypted cluster in three zones"):
+    instances = {}
+    with check("three instances format their disks and found an encrypted cluster in three zones"):
         for name, script in first.items():
             blank_disk(folder / f"{name}.img")
             boot(name, script)
@@ -227,24 +230,23 @@ def check_user_data(checks, binaries, folder, first, replacement, storage):
         assert "systemctl enable --now" in (instances["n1"].folder / "etc" / "calls").read_text()
         assert '"shutdown-delay": "25s"' in (instances["n1"].folder / "etc/spine/spined.yaml").read_text()
         members = member_ids()
-    if members:
-        for name, script in (("a replacement", replacement), ("one with bootstrap left on", first["n2"])):
-            with checks.check(f"the member, its key and its data move to a new instance: {name}"):
-                instances["n2"].terminate()
-                boot("n2", script)
-                instances["n2"].wait_ready()
-                assert member_ids() == members and len(AWS.keys) == 3
-                assert "penicillin" in ctl("n2", "get", "allergy")
-        check_root(checks, instances["n2"])
-        with checks.check("a storage member joins once it has been added, and takes a replica"):
-            ctl("n1", "member", "add", "s1", "--storage", "--peer-urls", f"https://{ADDRESSES['s1']}:2380")
-            blank_disk(folder / "s1.img")
-            boot("s1", storage)
-            instances["s1"].wait_ready()
-            assert "penicillin" in ctl("s1", "get", "allergy")
-            # n1 and s1 share a zone, so each gets one of the two.
-            for name in ("rx", "letters"):
-                ctl("n1", "keyspace", "create", name, "--replicas", "3")
-            wait("a replica", lambda: ADDRESSES["s1"] in ctl("n1", "keyspace", "list", "--output", "json"))
+    for name, script in (("a replacement", replacement), ("one with bootstrap left on", first["n2"])):
+        with check(f"the member, its key and its data move to a new instance: {name}"):
+            instances["n2"].terminate()
+            boot("n2", script)
+            instances["n2"].wait_ready()
+            assert member_ids() == members and len(AWS.keys) == 3
+            assert "penicillin" in ctl("n2", "get", "allergy")
+    check_root(instances["n2"])
+    with check("a storage member joins once it has been added, and takes a replica"):
+        ctl("n1", "member", "add", "s1", "--storage", "--peer-urls", f"https://{ADDRESSES['s1']}:2380")
+        blank_disk(folder / "s1.img")
+        boot("s1", storage)
+        instances["s1"].wait_ready()
+        assert "penicillin" in ctl("s1", "get", "allergy")
+        # n1 and s1 share a zone, so each gets one of the two.
+        for name in ("rx", "letters"):
+            ctl("n1", "keyspace", "create", name, "--replicas", "3")
+        wait("a replica", lambda: ADDRESSES["s1"] in ctl("n1", "keyspace", "list", "--output", "json"))
     for instance in instances.values():
         instance.terminate()

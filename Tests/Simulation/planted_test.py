@@ -5,15 +5,12 @@ in the first must be in the second, or the search would prove nothing. Nor does 
 nobody can say that the same run is right without the bug.
 """
 
-import argparse
 import re
 import subprocess
-import sys
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "Cluster"))
-from lib.checks import Checks  # noqa: E402
+import pytest
+from Harness import ROOT
+from Harness.checks import check
 
 LIST = ROOT / "Sources/Core/Primitives/PlantedBug.swift"
 SHIPPED = ("spined", "spinectl")
@@ -22,6 +19,7 @@ INLINE_BYTES = 15
 # Any run shows it.
 PLAIN_BUG = "acknowledgesBeforeTheSync"
 LIMIT_SECONDS = 300
+TABLE_SECONDS = 1200
 
 
 def read_list():
@@ -68,48 +66,53 @@ def places():
     return planted, bare
 
 
-def check_proof(checks, program):
+@pytest.mark.full
+@pytest.mark.parametrize(("effort", "found"), [("1", 1), ("0", 0)])
+def test_only_decided_histories_prove_a_bug(planted, effort, found):
     """A seed that shows a bug proves it only when its histories are decided without the bug."""
-    for effort, found in (("1", 1), ("0", 0)):
-        run = subprocess.run([str(program), "--planted", "--bug", PLAIN_BUG, "--seeds-max", "1",
-                              "--effort", effort], capture_output=True, text=True, timeout=LIMIT_SECONDS)
-        checks.expect(f"histories searched with effort {effort}: {found} of 1 bug is found",
-                      run.returncode == 1 - found and f"planted: {found} of 1 found" in run.stdout
-                      and ("stays undecided" in run.stdout) == (not found), run.stdout + run.stderr)
+    run = subprocess.run([planted, "--planted", "--bug", PLAIN_BUG, "--seeds-max", "1",
+                          "--effort", effort], capture_output=True, text=True, timeout=LIMIT_SECONDS)
+    with check(f"histories searched with effort {effort}: {found} of 1 bug is found"):
+        assert run.returncode == 1 - found and f"planted: {found} of 1 found" in run.stdout and ("stays undecided" in run.stdout) == (not found), (
+            run.stdout + run.stderr)
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True, help="folder of the programs that ship")
-    parser.add_argument("--simulate", type=Path, help="`simulate` built without the trait")
-    parser.add_argument("--planted", type=Path, help="`simulate` built with the trait")
-    options = parser.parse_args()
-    checks = Checks("planted bugs")
+@pytest.mark.full
+def test_planted_bugs_are_found(planted):
+    """planted bugs are found (docs/internals/planted-bugs.md)"""
+    run = subprocess.run([planted, "--planted", "--table", "docs/internals/planted-bugs.md"], cwd=ROOT, timeout=TABLE_SECONDS)
+    assert run.returncode == 0
+
+
+def test_each_bug_is_described_and_planted_once():
     names, breaks = read_list()
-    words = traces(names, breaks)
-    checks.expect(f"{len(names)} bugs, each says what it breaks",
-                  len(names) >= 20 and sorted(names) == sorted(breaks),
-                  sorted(set(names) ^ set(breaks)))
     planted, bare = places()
-    wrong = {name: planted.get(name, []) for name in names if len(planted.get(name, [])) != 1}
-    checks.expect("each is planted at one place", not wrong and sorted(planted) == sorted(names),
-                  wrong or sorted(set(planted) - set(names)))
-    checks.expect("none stands outside of #if PlantedBugs", not bare, "\n".join(bare))
-    programs = [options.bin / name for name in SHIPPED]
-    if options.simulate:
-        programs.append(options.simulate)
-    for program in programs:
-        left = found(program, words)
-        checks.expect(f"{program.name} holds none of {len(words)} traces of them", not left,
-                      "\n".join(left))
-    if options.planted:
-        lacking = sorted(set(words) - set(found(options.planted, words)))
-        checks.expect("the build with the trait holds them all", not lacking, "\n".join(lacking))
-        check_proof(checks, options.planted)
-    else:
-        checks.skip("the build with the trait holds them all", "no --planted")
-    checks.finish()
+    with check(f"{len(names)} bugs, each says what it breaks"):
+        assert len(names) >= 20 and sorted(names) == sorted(breaks)
+    with check("each is planted at one place"):
+        assert not {name: planted.get(name, []) for name in names if len(planted.get(name, [])) != 1}
+        assert sorted(planted) == sorted(names)
+    with check("none stands outside of #if PlantedBugs"):
+        assert not bare
 
 
-if __name__ == "__main__":
-    main()
+def check_clean(program):
+    words = traces(*read_list())
+    with check(f"{program.name} holds none of {len(words)} traces of them"):
+        assert not found(program, words)
+
+
+@pytest.mark.parametrize("name", SHIPPED)
+def test_shipped_program_has_no_planted_bug(binaries, name):
+    check_clean(binaries / name)
+
+
+def test_simulator_has_no_planted_bug(simulator):
+    check_clean(simulator)
+
+
+@pytest.mark.full
+def test_planted_build_has_every_trace(planted):
+    """the build with the trait holds them all"""
+    words = traces(*read_list())
+    assert found(planted, words) == words

@@ -1,20 +1,16 @@
 """The simulator: the committed seeds and their rare paths, one digest in two processes, that it can
-fail, and a fresh batch of seeds for as long as --seconds says."""
+fail, and a fresh batch of seeds for a minute."""
 
-import argparse
 import json
 import re
 import subprocess
-import sys
-import tempfile
-from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "Cluster"))
-from lib.checks import Checks  # noqa: E402
-from lib.timing import timing  # noqa: E402
+import pytest
+from Harness import ROOT
+from Harness.checks import check
+from lib.timing import timing
 
+FRESH_SECONDS = 60
 LIMIT_SECONDS = 500
 RUNS_MIN = 20
 # Nothing failed, and a history is undecided.
@@ -34,8 +30,8 @@ def commit():
         return "unknown"
 
 
-def simulate(program, *arguments, seconds=LIMIT_SECONDS):
-    return subprocess.run([str(program), "--commit", commit(), *arguments], capture_output=True,
+def simulate(simulator, *arguments, seconds=LIMIT_SECONDS):
+    return subprocess.run([str(simulator), "--commit", commit(), *arguments], capture_output=True,
                           text=True, timeout=seconds)
 
 
@@ -50,30 +46,30 @@ def digests(run):
     return re.findall(r"digest ([0-9a-f]+)", run.stdout)
 
 
-def expect_decided(checks, runs, unknown, detail):
-    checks.expect(f"of {2 * runs} histories nearly all are decided ({unknown} are not)",
-                  unknown <= max(UNKNOWN_FREE, UNKNOWN_SHARE_MAX * 2 * runs), detail)
+def expect_decided(runs, unknown, detail):
+    with check(f"of {2 * runs} histories nearly all are decided ({unknown} are not)"):
+        assert unknown <= max(UNKNOWN_FREE, UNKNOWN_SHARE_MAX * 2 * runs), detail
 
 
-def check_committed(checks, program):
-    run = simulate(program, "--committed")
+def test_committed_seeds(simulator):
+    run = simulate(simulator, "--committed")
     totals = re.search(r"totals: (\d+) runs, 0 failed, .* (\d+) undecided histories", run.stdout)
-    checks.expect("no committed seed fails, and they reach every path",
-                  run.returncode in (0, UNKNOWN_EXIT_CODE) and totals, told(run))
-    if totals:
-        expect_decided(checks, int(totals[1]), int(totals[2]), told(run))
+    with check("no committed seed fails, and they reach every path"):
+        assert run.returncode in (0, UNKNOWN_EXIT_CODE) and totals, told(run)
+    expect_decided(int(totals[1]), int(totals[2]), told(run))
     print(run.stdout.strip().splitlines()[-1] if run.stdout.strip() else "", flush=True)
 
 
-def check_digest(checks, program):
+@pytest.mark.full
+def test_seed_has_one_digest(simulator):
     for seed in ("3", "126"):
-        first, second = (simulate(program, "--seed", seed, "--cycles", "1") for _ in range(2))
+        first, second = (simulate(simulator, "--seed", seed, "--cycles", "1") for _ in range(2))
         same = digests(first) and digests(first) == digests(second)
-        checks.expect(f"seed {seed} has one digest in two processes", same,
-                      f"{digests(first)} and {digests(second)}\n{told(first)}")
-    other = simulate(program, "--seed", "4", "--cycles", "1")
-    checks.expect("another seed has another digest", digests(other) and digests(other) != digests(first),
-                  told(other))
+        with check(f"seed {seed} has one digest in two processes"):
+            assert same, f"{digests(first)} and {digests(second)}\n{told(first)}"
+    other = simulate(simulator, "--seed", "4", "--cycles", "1")
+    with check("another seed has another digest"):
+        assert digests(other) and digests(other) != digests(first), told(other)
 
 
 # The other lies that the simulated world can tell (`Sabotage`).
@@ -82,57 +78,71 @@ LIES = ("skippedEntry", "changedEntry", "earlyMessages", "staleReads", "earlyAns
 TOLD_TO_CLIENTS = ("staleReads", "earlyAnswers")
 
 
-def check_fails(checks, program):
-    """Each lie is found."""
-    for lie in LIES:
-        # A child of a batch, so that nothing is made smaller.
-        run = simulate(program, "--worker", "--seed", "15", "--seeds", "75", "--cycles", "1",
-                       "--sabotage", lie)
-        sign = "are not linearizable" if lie in TOLD_TO_CLIENTS else "\tFAILED\t"
-        checks.expect(f"{lie} is found", run.returncode == 1 and sign in run.stdout, told(run))
-    run = simulate(program, "--worker", "--seed", "9", "--seeds", "1", "--cycles", "1", "--sabotage", "movesInTwoSteps")
-    checks.expect("a move through four voters is found",
-                  run.returncode == 1 and "a move leaves 2 of 4 voters" in run.stdout, told(run))
-    run = simulate(program, "--seed", "15", "--cycles", "1", "--sabotage", "crash")
-    checks.expect("a run that crashes fails, with its last words",
-                  run.returncode == 1 and re.search(
-                      r"FAILED: seed 15: the process ended with status \d+: .*a crash that was asked for",
-                      run.stdout), told(run))
-    run = simulate(program, "--seed", "15", "--cycles", "1", "--sabotage", "hang", "--run-seconds", "2")
-    checks.expect("a run that does not end is ended, and fails",
-                  run.returncode == 1 and "FAILED: seed 15: the run does not end" in run.stdout,
-                  told(run))
+@pytest.mark.full
+@pytest.mark.parametrize("lie", LIES)
+def test_sabotage_is_found(simulator, lie):
+    # A child of a batch, so that nothing is made smaller.
+    run = simulate(simulator, "--worker", "--seed", "15", "--seeds", "75", "--cycles", "1",
+                   "--sabotage", lie)
+    sign = "are not linearizable" if lie in TOLD_TO_CLIENTS else "\tFAILED\t"
+    with check(f"{lie} is found"):
+        assert run.returncode == 1 and sign in run.stdout, told(run)
 
 
-def check_refusals(checks, program):
+@pytest.mark.full
+def test_move_through_four_voters_is_found(simulator):
+    run = simulate(simulator, "--worker", "--seed", "9", "--seeds", "1", "--cycles", "1", "--sabotage", "movesInTwoSteps")
+    with check("a move through four voters is found"):
+        assert run.returncode == 1 and "a move leaves 2 of 4 voters" in run.stdout, told(run)
+
+
+@pytest.mark.full
+def test_crash_or_hang_is_a_failure(simulator):
+    run = simulate(simulator, "--seed", "15", "--cycles", "1", "--sabotage", "crash")
+    with check("a run that crashes fails, with its last words"):
+        assert run.returncode == 1 and re.search( r"FAILED: seed 15: the process ended with status \d+: .*a crash that was asked for", run.stdout), (
+            told(run))
+    run = simulate(simulator, "--seed", "15", "--cycles", "1", "--sabotage", "hang", "--run-seconds", "2")
+    with check("a run that does not end is ended, and fails"):
+        assert run.returncode == 1 and "FAILED: seed 15: the run does not end" in run.stdout, told(run)
+
+
+@pytest.mark.full
+def test_bad_arguments_are_refused(simulator):
     for arguments in (["--seeds", "x"], ["--faults", "gremlins"], ["--nonsense"], ["--minutes", "-1"],
                       ["--trace-text", "--seeds", "2"], ["--committed", "--seed", "4"]):
-        run = simulate(program, *arguments)
-        checks.expect(f"{' '.join(arguments)} is refused", run.returncode == 2 and "usage" in run.stderr,
-                      told(run))
-    run = simulate(program, "--seed", "3", "--cycles", "1", "--trace", "/dev/null/traces")
-    checks.expect("traces that cannot be written are a failure",
-                  run.returncode == 1 and "cannot write a trace" in run.stdout, told(run))
+        run = simulate(simulator, *arguments)
+        with check(f"{' '.join(arguments)} is refused"):
+            assert run.returncode == 2 and "usage" in run.stderr, told(run)
+    run = simulate(simulator, "--seed", "3", "--cycles", "1", "--trace", "/dev/null/traces")
+    with check("traces that cannot be written are a failure"):
+        assert run.returncode == 1 and "cannot write a trace" in run.stdout, told(run)
 
 
-def check_fresh(checks, program, seconds, seeds=None):
+def check_fresh(simulator, seconds, seeds=None):
     """Seeds that nobody has tried: a batch ends at its first failure, and prints the command that repeats it."""
     amount = ["--seeds", str(seeds)] if seeds else ["--minutes", f"{seconds / 60:.3f}"]
-    run = simulate(program, *amount, seconds=seconds + LIMIT_SECONDS)
+    run = simulate(simulator, *amount, seconds=seconds + LIMIT_SECONDS)
     totals = re.search(r"totals: (\d+) runs, 0 failed, .* (\d+) undecided histories", run.stdout)
-    checks.expect("no fresh seed fails", run.returncode in (0, UNKNOWN_EXIT_CODE) and totals, told(run))
-    if totals:
-        if not seeds:
-            timing(f"fresh seeds simulated in {seconds} s, seeds", int(totals[1]), ">=", RUNS_MIN)
-        if not seeds and int(totals[1]) < RUNS_MIN:
-            # A slow machine still has to try that many.
-            check_fresh(checks, program, seconds, RUNS_MIN)
-        else:
-            checks.expect(f"{totals[1]} fresh seeds are enough", int(totals[1]) >= RUNS_MIN, told(run))
-        expect_decided(checks, int(totals[1]), int(totals[2]), told(run))
+    with check("no fresh seed fails"):
+        assert run.returncode in (0, UNKNOWN_EXIT_CODE) and totals, told(run)
+    if not seeds:
+        timing(f"fresh seeds simulated in {seconds} s, seeds", int(totals[1]), ">=", RUNS_MIN)
+    if not seeds and int(totals[1]) < RUNS_MIN:
+        # A slow machine still has to try that many.
+        check_fresh(simulator, seconds, RUNS_MIN)
+    else:
+        with check(f"{totals[1]} fresh seeds are enough"):
+            assert int(totals[1]) >= RUNS_MIN, told(run)
+    expect_decided(int(totals[1]), int(totals[2]), told(run))
     for line in run.stdout.splitlines():
         if line.startswith(("simulate:", "totals:")):
             print(f"        {line[:600]}", flush=True)
+
+
+@pytest.mark.full
+def test_fresh_seeds(simulator):
+    check_fresh(simulator, FRESH_SECONDS)
 
 
 # docs/formats/trace.md: fields and their types, and the events that name a message.
@@ -168,24 +178,24 @@ def trace_fault(line):
     return None if record["tag"] == "trace" else f"tag {record['tag']}"
 
 
-def check_traces(checks, program):
-    with tempfile.TemporaryDirectory() as folder:
-        run = simulate(program, "--seed", "7", "--cycles", "1", "--trace", folder)
-        files = sorted(Path(folder).iterdir())
-        checks.expect("a traced run writes a file for each of its groups",
-                      run.returncode == 0 and files
-                      and all(re.fullmatch(r"7-group-\d+\.ndjson", f.name) for f in files), told(run))
-        events = set()
-        for file in files:
-            lines = file.read_text().splitlines()
-            faults = [f"line {n}: {fault}" for n, line in enumerate(lines, 1) if (fault := trace_fault(line))]
-            checks.expect(f"{file.name}: {len(lines)} lines are as docs/formats/trace.md says",
-                          lines and not faults, "\n".join(faults[:5]))
-            events |= {json.loads(line)["event"]["name"] for line in lines} if not faults else set()
-        # Some come by chance only.
-        usual = (TRACE_EVENTS | TRACE_MESSAGE_EVENTS) - {"BecomeFollower"}
-        checks.expect("the traces tell of elections, writes and commits", usual <= events,
-                      f"without {sorted(usual - events)}")
+@pytest.mark.full
+def test_traces_have_the_documented_format(simulator, folder):
+    run = simulate(simulator, "--seed", "7", "--cycles", "1", "--trace", folder)
+    files = sorted(folder.iterdir())
+    with check("a traced run writes a file for each of its groups"):
+        assert run.returncode == 0 and files and all(re.fullmatch(r"7-group-\d+\.ndjson", f.name) for f in files), (
+            told(run))
+    events = set()
+    for file in files:
+        lines = file.read_text().splitlines()
+        faults = [f"line {n}: {fault}" for n, line in enumerate(lines, 1) if (fault := trace_fault(line))]
+        with check(f"{file.name}: {len(lines)} lines are as docs/formats/trace.md says"):
+            assert lines and not faults, "\n".join(faults[:5])
+        events |= {json.loads(line)["event"]["name"] for line in lines}
+    # Some come by chance only.
+    usual = (TRACE_EVENTS | TRACE_MESSAGE_EVENTS) - {"BecomeFollower"}
+    with check("the traces tell of elections, writes and commits"):
+        assert usual <= events, f"without {sorted(usual - events)}"
 
 
 # Finds a failing run soon, and then takes its time to make it smaller, in one process after the other.
@@ -193,52 +203,26 @@ FAILS = ("--seed", "15", "--seeds", "60", "--cycles", "1", "--faults", "loss,kil
          "forgetfulDisk")
 
 
-def check_smaller(checks, program, run):
+@pytest.mark.full
+def test_failing_run_is_minimised(simulator):
     """A failing run is printed with the few deeds that it needs, and that command fails, too."""
+    run = simulate(simulator, *FAILS)
     smaller = re.search(r"minimised: (?:SPINE_CONFIGURATION=debug )?Cluster/run simulate (.*)\n"
                         r"it needs (\d+) deeds", run.stdout)
-    checks.expect("a failing run is made smaller", run.returncode == 1 and smaller, told(run))
-    if not smaller:
-        return
-    again = simulate(program, *smaller[1].split())
-    checks.expect(f"its {smaller[2]} deeds fail again: {smaller[1]}",
-                  again.returncode == 1 and "FAILED" in again.stdout, told(again))
+    with check("a failing run is made smaller"):
+        assert run.returncode == 1 and smaller, told(run)
+    again = simulate(simulator, *smaller[1].split())
+    with check(f"its {smaller[2]} deeds fail again: {smaller[1]}"):
+        assert again.returncode == 1 and "FAILED" in again.stdout, told(again)
 
 
-def check_matrix(checks, program):
-    run = simulate(program, "--matrix")
-    checks.expect("the matrix of storage faults is as the model says", run.returncode == 0, told(run))
+@pytest.mark.full
+def test_recovery_matrix(simulator):
+    run = simulate(simulator, "--matrix")
+    with check("the matrix of storage faults is as the model says"):
+        assert run.returncode == 0, told(run)
     # A cell without anything to harm says nothing: all of them would, if the places of records were not found.
     counts = re.search(r"recovery matrix: (\d+) cells, (\d+) available, (\d+) blocked", run.stdout)
-    checks.expect("it has cells of either kind, and enough of them",
-                  counts and int(counts[1]) >= MATRIX_CELLS_MIN and int(counts[2]) and int(counts[3]), told(run))
+    with check("it has cells of either kind, and enough of them"):
+        assert counts and int(counts[1]) >= MATRIX_CELLS_MIN and int(counts[2]) and int(counts[3]), told(run)
     print("\n".join(run.stdout.strip().splitlines()[-2:]), flush=True)
-
-
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--program", required=True, type=Path, help="`simulate`, optimised")
-    parser.add_argument("--seconds", type=int, default=60, help="of the fresh batch; 0 for none")
-    parser.add_argument("--committed-only", action="store_true", help="run only the committed seeds")
-    options = parser.parse_args()
-    checks = Checks("simulate_test")
-    if options.committed_only:
-        check_committed(checks, options.program)
-        checks.finish()
-    check_refusals(checks, options.program)
-    # The others have one process at a time, too, and leave a core to this.
-    with ThreadPoolExecutor(1) as beside:
-        failing = beside.submit(simulate, options.program, *FAILS)
-        check_digest(checks, options.program)
-        check_fails(checks, options.program)
-        check_traces(checks, options.program)
-        check_smaller(checks, options.program, failing.result())
-    check_committed(checks, options.program)
-    check_matrix(checks, options.program)
-    if options.seconds:
-        check_fresh(checks, options.program, options.seconds)
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()
