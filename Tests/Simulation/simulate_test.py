@@ -100,8 +100,8 @@ def test_move_through_four_voters_is_found(simulator):
 def test_crash_or_hang_is_a_failure(simulator):
     run = simulate(simulator, "--seed", "15", "--cycles", "1", "--sabotage", "crash")
     with check("a run that crashes fails, with its last words"):
-        assert run.returncode == 1 and re.search( r"FAILED: seed 15: the process ended with status \d+: .*a crash that was asked for", run.stdout), (
-            told(run))
+        assert run.returncode == 1 and re.search(
+            r"FAILED: seed 15: the process ended with status \d+: .*a crash that was asked for", run.stdout), told(run)
     run = simulate(simulator, "--seed", "15", "--cycles", "1", "--sabotage", "hang", "--run-seconds", "2")
     with check("a run that does not end is ended, and fails"):
         assert run.returncode == 1 and "FAILED: seed 15: the run does not end" in run.stdout, told(run)
