@@ -5,16 +5,13 @@ import os
 import random
 import subprocess
 import time
-import urllib.error
-import urllib.request
 
-from Keyspaces import support
-from Keyspaces.support import PATIENCE, Site, eventually, failure
-from lib.backups import wait_archived
-
-# isort: split
 import grpc
+import pytest
+from Harness.calls import PATIENCE, eventually, failure, http
+from Harness.checks import check
 from lib import backups, etcd, processes, records
+from lib.backups import wait_archived
 from lib.cluster import free_base_port
 from lib.ledger import Ledger
 
@@ -30,7 +27,7 @@ class Mirror:
         return lambda verb, *words, **named: getattr(self.target, method)("mirror", verb, *self.words, *words, **named)
 
     def follow(self):
-        command = [self.target.spinectl.program, "mirror", "start", *self.words, *self.target.options()]
+        command = self.target.ctl().command("mirror", "start", *self.words)
         return processes.start_owned(command, self.target.folder / "mirror.log")
 
 
@@ -43,7 +40,9 @@ def is_closed(call, *arguments):
     return code == "UNAVAILABLE" and "not applied" in message and "closed" in message
 
 
-def cutovers(checks, old, new):
+@pytest.mark.full
+def test_a_cutover_under_load_and_its_rollback_lose_no_write(sites, spinectl, request):
+    old, new = sites(), sites()
     forward, back = Mirror(old, new), Mirror(new, old)
     source, target = old.client(old.nodes[0]), new.client(new.nodes[0])
     for number in range(40):
@@ -54,32 +53,38 @@ def cutovers(checks, old, new):
     lease = source.call("LeaseGrant", {"TTL": 600})["ID"]
     source.put(b"leased", b"", lease=lease)
     # Clients that know both clusters from the start would write to a target that is still empty and open.
-    sites = [old]
+    known = [old]
 
     def connect():
-        site = random.choice(sites)
+        site = random.choice(known)
         return site.client(random.choice([node for node in site.nodes if node.process is not None]))
 
-    ledger = Ledger(connect, COUNTERS)
-    with checks.check("a mirror that is killed during its copy resumes, and the target is closed meanwhile"):
+    for key in COUNTERS:
+        began = source.put(key, b"0")["header"]["revision"]
+    with check("a mirror that is killed during its copy resumes, and the target is closed meanwhile"):
         follower = forward.follow()
         eventually("the copy", lambda: "closed" in str(attempt(target.get, b"k")), 0.01)
         follower.kill()
         follower.wait()
+        ledger = Ledger(connect, COUNTERS)
+        request.addfinalizer(lambda: ledger.stopped.set())
+        eventually("writes", lambda: source.get(b"k")["header"]["revision"] > began)
         status = forward.json("status")
-        assert status["target_state"] == "loading" and status["lag_revisions"] >= 0, status
+        assert status["target_state"] == "loading", status
+        # The copy is of the revision at which the mirror began.
+        assert status["lag_revisions"] == status["source_revision"] - began > 0, status
         forward.refuses("cutover", saying="not complete")
         forward.ok("start", "--until-caught-up")
         assert forward.json("status")["mirror"] == status["mirror"]
         assert is_closed(target.put, b"k", b"v") and is_closed(target.get, b"k")
         assert target.get(b"bulk/1", serializable=1)["kvs"] == source.get(b"bulk/1")["kvs"]
-    sites.append(new)
-    with checks.check("status shows the lag, and verify catches up and compares"):
+    known.append(new)
+    with check("status shows the lag, and verify catches up and compares"):
         ledger.wait_progress()
         status = forward.json("status")
         assert status["lag_revisions"] > 0 and status["lag_seconds"] > 0, status
         assert forward.json("verify")["revision"] >= status["source_revision"]
-    with checks.check("the mirror's hold keeps what the target lacks from a compaction"):
+    with check("the mirror's hold keeps what the target lacks from a compaction"):
         old.ok("retention", "set", "--revisions", 1)
         assert source.records("Retention", {})["history_floor"] < source.get(b"k")["header"]["revision"] - 1
         old.ok("retention", "set", "--age", "30d")
@@ -87,7 +92,7 @@ def cutovers(checks, old, new):
     ledger.stopped.set()
     processes.join_all(ledger.threads, PATIENCE)
     ledger = Ledger(connect, [key + b"/later" for key in COUNTERS])
-    with checks.check("a cutover under load, with a member of each side killed, closes the source and opens the target"):
+    with check("a cutover under load, with a member of each side killed, closes the source and opens the target"):
         follower = forward.follow()
         ledger.wait_progress()
         killed = [(site, etcd.leader_of(site.nodes)) for site in (old, new)]
@@ -104,39 +109,45 @@ def cutovers(checks, old, new):
         source, target = old.connect(old.nodes[0]), new.connect(new.nodes[0])
         assert is_closed(source.put, b"k", b"v") and is_closed(source.get, b"k")
         assert is_closed(source.call, "LeaseTimeToLive", {"ID": lease}) and is_closed(source.records, "KeepSession", {"session": lease})
-    with checks.check("a cluster with a fenced keyspace can be backed up"):
+    with check("a cluster with a fenced keyspace can be backed up"):
         recipient = backups.make_identity(old.folder / "identity.txt")
         old.ok("backup", "enable", "--repository", old.folder / "repository", "--recipient", recipient, "--archive-interval", "1s")
-        wait_archived(old.spinectl, old, PATIENCE)
+        wait_archived(spinectl, old, PATIENCE)
         old.ok("snapshot", "create", old.folder / "point")
-    with checks.check("the target has the source's revisions, history, terms, leases and retention"):
+    with check("the target has the source's revisions, history, terms, leases and retention"):
         assert stored(target, revision=report["revision"]) == stored(source, serializable=1)
         assert target.records("History", {"key": b"bulk/9"})["versions"] == source.records("History", {"key": b"bulk/9", "serializable": 1})["versions"]
         assert len(target.query([records.clause((b"kind", "exact", b"bulk"))], parts=1)) == 29
         assert target.call("LeaseTimeToLive", {"ID": lease, "keys": 1})["keys"] == [b"leased"]
         assert target.records("Retention", {})["policy"]["age_seconds"] == 30 * 86400
-    with checks.check("a completed cutover cannot be aborted, and the source cannot feed another mirror"):
+    with check("a completed cutover cannot be aborted, and the source cannot feed another mirror"):
         forward.refuses("abort", saying="cutover is complete")
         forward.refuses("abort", "--target-is-lost", saying="is not lost")
         assert "complete already" in forward.ok("cutover") and old.json("mirror", "status")["state"] == "fenced"
         forward.refuses("start", saying="the source is fenced")
         assert is_closed(source.put, b"k", b"v")
-    with checks.check("a mirror in the other direction copies only the new changes, also after an abort, and rolls back"):
+    with check("a mirror in the other direction copies only the new changes, also after an abort, and rolls back"):
+        def reached():
+            return source.get(b"k", serializable=1)["header"]["revision"]
+
         back.ok("start", "--until-caught-up")
+        aborted = reached()
+        # Each of the ledger's revisions has one version.
+        assert back.json("status")["versions_copied"] == aborted - report["revision"] > 0
         back.ok("abort")
         assert is_closed(source.put, b"k", b"v")
         back.refuses("cutover", saying="follows no source")
         back.ok("start", "--until-caught-up")
-        assert back.json("status")["versions_copied"] < source.get(b"k", serializable=1)["header"]["revision"] - report["revision"] + 1
+        assert back.json("status")["versions_copied"] == reached() - aborted
         back.ok("cutover")
         ledger.wait_progress()
         assert is_closed(target.put, b"k", b"v")
         assert source.call("LeaseTimeToLive", {"ID": lease})["TTL"] > 0
-    with checks.check("no acknowledged write was lost or applied twice"):
+    with check("no acknowledged write was lost or applied twice"):
         ledger.finish()
-    with checks.check("the archive went on while its cluster followed"):
-        wait_archived(old.spinectl, old, PATIENCE)
-        old.spinectl.ok("snapshot", "verify", old.folder / "repository", "--identity", old.folder / "identity.txt")
+    with check("the archive went on while its cluster followed"):
+        wait_archived(spinectl, old, PATIENCE)
+        spinectl.ok("snapshot", "verify", old.folder / "repository", "--identity", old.folder / "identity.txt")
         old.ok("backup", "disable")
 
 
@@ -147,24 +158,38 @@ def attempt(call, *arguments):
         return error.details()
 
 
-def refusals(checks, old, new):
+@pytest.fixture(scope="module")
+def pair(module_sites):
+    """The source and the target."""
+    old, new = module_sites(), module_sites()
     for site, name in ((old, "notes"), (new, "notes"), (new, "used"), (new, "parts")):
         site.ok("keyspace", "create", name, *(["--sharded"] if name == "parts" else []))
     old.ok("put", "a", "1", "--keyspace", "notes")
     new.ok("put", "b", "1", "--keyspace", "used")
+    return old, new
+
+
+def test_unfit_sources_and_targets_are_refused(pair):
+    """a target with records, a sharded one, the source itself and a wrong kind of source are refused"""
+    old, new = pair
     notes = Mirror(old, new, "--keyspace", "notes")
-    with checks.check("a target with records, a sharded one, the source itself and a wrong kind of source are refused"):
-        Mirror(old, new, "--keyspace", "used", "--from-keyspace", "notes").refuses("start", saying="not empty")
-        Mirror(old, new, "--keyspace", "parts", "--from-keyspace", "notes").refuses("start", saying="sharded")
-        Mirror(new, new, "--keyspace", "notes").refuses("start", saying="same keyspace")
-        Mirror(old, new, "--keyspace", "fhir", "--from-keyspace", "notes").refuses("start", saying="FHIR base")
-        notes.refuses("start", "--from-etcd", saying="is a Spine cluster")
-        assert failure(lambda: new.client(new.nodes[0]).raw("/spine.v1.Transfer/Read", b"\n\x02\x08\x00").result())[0] == "INVALID_ARGUMENT"
-    with checks.check("a target follows only its own source"):
+    Mirror(old, new, "--keyspace", "used", "--from-keyspace", "notes").refuses("start", saying="not empty")
+    Mirror(old, new, "--keyspace", "parts", "--from-keyspace", "notes").refuses("start", saying="sharded")
+    Mirror(new, new, "--keyspace", "notes").refuses("start", saying="same keyspace")
+    Mirror(old, new, "--keyspace", "fhir", "--from-keyspace", "notes").refuses("start", saying="FHIR base")
+    notes.refuses("start", "--from-etcd", saying="is a Spine cluster")
+    assert failure(lambda: new.client(new.nodes[0]).raw("/spine.v1.Transfer/Read", b"\n\x02\x08\x00").result())[0] == "INVALID_ARGUMENT"
+
+
+@pytest.mark.full
+def test_a_target_keeps_its_source_until_a_side_is_lost(pair):
+    old, new = pair
+    notes = Mirror(old, new, "--keyspace", "notes")
+    with check("a target follows only its own source"):
         notes.ok("start", "--until-caught-up")
         for verb in ("start", "cutover", "abort"):
             notes.refuses(verb, "--from-keyspace", "default", saying="the target mirrors keyspace notes")
-    with checks.check("a target whose source is lost can be opened, and a source whose target is lost released"):
+    with check("a target whose source is lost can be opened, and a source whose target is lost released"):
         notes.refuses("cutover", "--source-is-lost", saying="is not lost")
         notes.ok("abort")
         new.refuses("mirror", "status", "--from-keyspace", "notes", saying="need --from")
@@ -179,25 +204,22 @@ def refusals(checks, old, new):
         new.ok("keyspace", "delete", "copy", "--confirm", "copy")
         copy.ok("abort", "--target-is-lost")
         old.ok("put", "a", "3", "--keyspace", "notes")
-    with checks.check("a mirror that was started by mistake can leave its empty target as it was"):
+
+
+def fhir(method, url, body=None):
+    status, text = http(method, url, body, content_type="application/fhir+json")
+    return status, json.loads(text)
+
+
+def test_a_fhir_base_is_mirrored_after_an_aborted_attempt(pair):
+    old, new = pair
+    with check("a mirror that was started by mistake can leave its empty target as it was"):
         mistake = Mirror(old, new, "--keyspace", "fhir")
         mistake.ok("start", "--until-caught-up")
         assert "--open-target" in mistake.ok("abort")
         mistake.ok("abort", "--open-target")
         assert new.client(new.nodes[0], "fhir").get(b"k")["header"]["revision"] == 1
-
-
-def fhir(method, url, body=None):
-    request = urllib.request.Request(url, json.dumps(body).encode() if body else None, {"Content-Type": "application/fhir+json"}, method=method)
-    try:
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=30) as response:
-            return response.status, json.load(response)
-    except urllib.error.HTTPError as error:
-        return error.code, json.load(error)
-
-
-def fhir_versions(checks, old, new):
-    with checks.check("FHIR resources keep their versions and are found at the target, and an expunge follows them"):
+    with check("FHIR resources keep their versions and are found at the target, and an expunge follows them"):
         def write(site, name, family):
             return fhir("PUT", f"{site.nodes[0].fhir}/Patient/{name}", {"resourceType": "Patient", "id": name, "name": [{"family": family}]})
 
@@ -217,13 +239,15 @@ def fhir_versions(checks, old, new):
         assert write(new, "a", "Moved")[0] == 200
 
 
-def from_etcd(checks, new):
+@pytest.mark.full
+def test_etcd_is_mirrored_with_its_revisions_and_leases(pair, folder):
+    _, new = pair
     port = free_base_port(1)
     client_url, peer_url = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{port + 1}"
-    server = processes.start_owned(
-        ["etcd", "--data-dir", new.folder / "etcd", "--listen-client-urls", client_url, "--advertise-client-urls", client_url,
+    processes.start_owned(
+        ["etcd", "--data-dir", folder / "etcd", "--listen-client-urls", client_url, "--advertise-client-urls", client_url,
          "--listen-peer-urls", peer_url, "--initial-advertise-peer-urls", peer_url, "--initial-cluster", f"default={peer_url}"],
-        new.folder / "etcd.log")
+        folder / "etcd.log")
     eventually("etcd", lambda: subprocess.run(["etcdctl", "--endpoints", client_url, "get", "k"], capture_output=True, check=False).returncode == 0)
     source, mirror = etcd.Client(f"127.0.0.1:{port}"), Mirror(client_url, new, "--from-etcd", "--keyspace", "kubernetes")
     new.ok("keyspace", "create", "kubernetes")
@@ -235,16 +259,16 @@ def from_etcd(checks, new):
         source.put(prefix + b"1", b"again", lease=lease)
         source.delete(prefix + b"2", range_end=prefix + b"3")
 
-    with checks.check("etcd's keys and later changes are copied with their revisions"):
+    with check("etcd's keys and later changes are copied with their revisions"):
         write(b"a/")
         mirror.refuses("start", "--keyspace", "used", saying="not empty")
         mirror.ok("start", "--until-caught-up")
         write(b"b/")
         assert mirror.json("status")["lag_revisions"] == 5
         assert mirror.json("verify")["versions"] == len(stored(source))
-    with checks.check("a cutover from etcd needs its writers stopped, and brings its leases"):
+    with check("a cutover from etcd needs its writers stopped, and brings its leases"):
         mirror.refuses("cutover", saying="cannot be fenced")
-        writer = subprocess.Popen([new.spinectl.program, "mirror", "cutover", "--writers-are-stopped", *mirror.words, *new.options()],
+        writer = subprocess.Popen(new.ctl().command("mirror", "cutover", "--writers-are-stopped", *mirror.words),
                                   stderr=subprocess.PIPE, text=True)
         for _ in range(200):
             if writer.poll() is None:
@@ -257,24 +281,3 @@ def from_etcd(checks, new):
         assert target.put(b"next", b"")["header"]["revision"] == source.get(b"k")["header"]["revision"] + 1
         target.call("LeaseRevoke", {"ID": lease})
         assert not target.get(b"a/1")["kvs"] and not target.get(b"b/1")["kvs"]
-    processes.end(server)
-
-
-def run(checks, old):
-    old.start()
-    old.wait_serving()
-    new = Site(old.folder / "new", old.server.parent)
-    try:
-        new.start()
-        new.wait_serving()
-        cutovers(checks, old, new)
-        refusals(checks, old, new)
-        fhir_versions(checks, old, new)
-        from_etcd(checks, new)
-        new.assert_running()
-    finally:
-        new.kill()
-
-
-if __name__ == "__main__":
-    support.main("Mirror", run)

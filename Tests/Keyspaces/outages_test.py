@@ -9,10 +9,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import grpc
-from Keyspaces import support
-from Keyspaces.support import Watch, eventually, failure
-
-# isort: split
+import pytest
+from Harness.calls import eventually, failure
+from Harness.checks import check
+from Keyspaces.support import DOCTOR_SKIPS, SERVING, Watch, placements, split, wait_placed
 from lib import auth, fhir, processes, records
 
 PLAIN, WIDE, BASE, PEOPLE = "rx", "wide", "fhir-eps", "people"
@@ -24,9 +24,9 @@ IDLE_SECONDS = 1
 def wait_stable(site):
     """Until the planner has had several turns without starting a move."""
     def is_stable():
-        before = site.wait_placed("the replicas")
+        before = wait_placed(site, "the replicas")
         time.sleep(4)
-        return before == site.placements()
+        return before == placements(site)
 
     eventually("a stable placement", is_stable)
 
@@ -35,10 +35,9 @@ def shard_names(site, keyspace):
     return [f"{keyspace}.{shard['number']}" for shard in site.json("shard", "list", keyspace)["shards"]]
 
 
-def set_up(site):
+def set_up(sites):
     """Zones z1 and z2 have a storage member each, so two members lack any keyspace of three replicas."""
-    site.start()
-    site.wait_serving()
+    site = sites()
     eventually("cluster level 2", lambda: site.run("keyspace", "create", PEOPLE, "--sharded", "--replicas", 1).returncode == 0)
     for zone in ("z1", "z2"):
         site.add_storage(zone)
@@ -46,13 +45,19 @@ def set_up(site):
     site.ok("shard", "split", PEOPLE, "--at", "m")
     for words in ([PLAIN], [BASE], [WIDE, "--sharded"]):
         site.ok("keyspace", "create", *words)
-    eventually("the old shards' deletion", lambda: len(site.placements()) == 5)
+    eventually("the old shards' deletion", lambda: len(placements(site)) == 5)
     wait_stable(site)
+    return site
+
+
+@pytest.fixture(scope="module")
+def site(module_sites):
+    return set_up(module_sites)
 
 
 def route(site, group):
     """A member without a replica, and the member in its zone to which it forwards."""
-    holders, others = site.split(group)
+    holders, others = split(site, group)
     return others[0], next(node for node in holders if node.zone == others[0].zone)
 
 
@@ -66,7 +71,7 @@ def paused(site, node):
     finally:
         node.process.send_signal(signal.SIGCONT)
         site.wait_serving()
-        site.wait_placed("the member's return")
+        wait_placed(site, "the member's return")
 
 
 def together(*calls):
@@ -74,10 +79,10 @@ def together(*calls):
         return [future.result() for future in [pool.submit(call) for call in calls]]
 
 
-def paused_for_records(checks, site, keyspace, group):
+def paused_for_records(site, keyspace, group):
     entry, target = route(site, group)
     client = site.connect(entry, keyspace)
-    with checks.check(f"{keyspace}: reads, writes and new streams pass a paused member"):
+    with check(f"{keyspace}: reads, writes and new streams pass a paused member"):
         revision = client.put(b"k", b"1", timeout=30)["header"]["revision"]
         old = Watch(client, b"new")
         time.sleep(IDLE_SECONDS)
@@ -98,7 +103,7 @@ def paused_for_records(checks, site, keyspace, group):
             else:
                 assert old.end().startswith("UNAVAILABLE")
         assert [client.get(key, timeout=30)["kvs"][0]["version"] for key in (b"new", b"piped")] == [1, 1]
-    with checks.check(f"{keyspace}: a read that the paused member has received is repeated, and a write is not"):
+    with check(f"{keyspace}: a read that the paused member has received is repeated, and a write is not"):
         def put():
             try:
                 return bool(client.put(b"once", b"1", timeout=30))
@@ -114,14 +119,28 @@ def paused_for_records(checks, site, keyspace, group):
         assert [kv["version"] for kv in client.get(b"once", timeout=30)["kvs"]] in ([[1]] if is_acknowledged else [[], [1]])
 
 
-def paused_for_fhir(checks, site):
+def test_a_plain_keyspace_passes_a_paused_member(sites):
+    site = sites()
+    site.wait_serving([site.add_storage("z1")])
+    site.ok("keyspace", "create", PLAIN)
+    wait_placed(site, "the replicas")
+    paused_for_records(site, PLAIN, PLAIN)
+
+
+@pytest.mark.full
+def test_a_sharded_keyspace_passes_a_paused_member(site):
+    paused_for_records(site, WIDE, shard_names(site, WIDE)[0])
+
+
+@pytest.mark.full
+def test_fhir_requests_pass_a_paused_member(site):
     entry, target = route(site, BASE)
 
     def server():
         return fhir.Server(f"{entry.fhir.removesuffix('/fhir')}/{BASE}")
 
     patient = {"resourceType": "Patient", "id": "p"}
-    with checks.check("FHIR reads, creates and deletes pass a paused member, and each is applied once"):
+    with check("FHIR reads, creates and deletes pass a paused member, and each is applied once"):
         for name in "pq":
             eventually("the base", lambda name=name: server().put(f"Patient/{name}", patient | {"id": name}).status == 201)
         time.sleep(IDLE_SECONDS)
@@ -139,23 +158,24 @@ def sample(site, node, name, keyspace):
 
 
 def keyspace_findings(site, node):
-    report = json.loads(site.run("doctor", "--skip", support.DOCTOR_SKIPS, "-o", "json", at=node).stdout)
+    report = json.loads(site.run("doctor", "--skip", DOCTOR_SKIPS, "-o", "json", at=node).stdout)
     return [(finding["severity"], finding["summary"]) for finding in report["findings"] if finding["check"] == "keyspaces"]
 
 
-def lost_majority(checks, site):
+@pytest.mark.full
+def test_a_lost_majority_is_reported(site):
     groups = [PLAIN, BASE, *shard_names(site, WIDE)]
-    group = next(name for name in groups if any(node not in site.voters for node in site.split(name)[0]))
-    holders, others = site.split(group)
-    storage = next(node for node in holders if node not in site.voters)
+    group = next(name for name in groups if any(node not in site.founders for node in split(site, name)[0]))
+    holders, others = split(site, group)
+    storage = next(node for node in holders if node not in site.founders)
     second, survivor = (node for node in holders if node is not storage)
-    with checks.check("a drain is refused if a degraded keyspace needs the member"):
+    with check("a drain is refused if a degraded keyspace needs the member"):
         site.kill([storage])
-        eventually("the loss", lambda: sample(site, site.voters[0], "spine_keyspace_replicas_running", group) == 2)
+        eventually("the loss", lambda: sample(site, site.founders[0], "spine_keyspace_replicas_running", group) == 2)
         for more in ([], ["--dry-run"]):
             site.refuses("member", "drain", second.name, *more, saying="would lose its majority")
         assert "drained" not in site.ok("member", "list")
-    with checks.check("metrics, the console and doctor show a lost majority, at members with and without a replica"):
+    with check("metrics, the console and doctor show a lost majority, at members with and without a replica"):
         site.kill([second])
         for node in (survivor, others[0]):
             eventually("the metric", lambda node=node: sample(site, node, "spine_keyspace_has_majority", group) == 0)
@@ -166,22 +186,26 @@ def lost_majority(checks, site):
         assert ("critical", f"keyspace {group} has no majority (1 of 3 replicas run; missing: {missing})") in keyspace_findings(site, others[0])
     site.start([storage, second])
     site.wait_serving()
-    site.wait_placed("the members' return")
-    with checks.check("the findings end when the members return"):
+    wait_placed(site, "the members' return")
+    with check("the findings end when the members return"):
         assert keyspace_findings(site, others[0]) == []
 
 
-def first_shard_down(checks, site):
-    users = auth.Users(site, site.server.parent)
+@pytest.mark.full
+def test_other_shards_serve_while_the_first_is_down(sites):
+    site = set_up(sites)
+    users = auth.Users(site, site.binaries)
     users.add_role("clerk", 2, b"", PEOPLE)
     users.add("clerk", "clerk")
     users.add("stranger")
-    ctl = users.ctl("clerk")
-    site.spinectl = users.ctl("root")
-    shards = site.json("keyspace", "describe", PEOPLE)["shards"]
+
+    def login(user, at=None):
+        return site.ctl(at, environment=users.ctl(user).environment)
+
+    shards = login("root").json("keyspace", "describe", PEOPLE)["shards"]
     victim = next(node for node in site.nodes if node.name == shards[0]["replicas"][0]["name"])
     assert shards[1]["replicas"][0]["name"] != victim.name, shards
-    entry = next(node for node in site.voters if node is not victim)
+    entry = next(node for node in site.founders if node is not victim)
     client = users.client("clerk", site.nodes.index(entry), PEOPLE)
     requests = queue.SimpleQueue()
     stream = client.stream("Watch", iter(requests.get, None), 600)
@@ -192,28 +216,28 @@ def first_shard_down(checks, site):
     site.kill([victim])
     site.wait_serving([node for node in site.nodes if node is not victim])
 
-    with checks.check("with the first shard down, spinectl and etcd calls reach the others"):
-        where = ["--keyspace", PEOPLE, *site.options(at=entry)]
+    with check("with the first shard down, spinectl and etcd calls reach the others"):
+        ctl, where = login("clerk", entry), ["--keyspace", PEOPLE]
         ctl.ok("put", HEALTHY.decode(), "1", *where)
         assert ctl.ok("get", HEALTHY.decode(), "--print-value-only", *where).stdout == "1\n"
         ctl.ok("history", HEALTHY.decode(), *where)
         ctl.ok("retention", "show", *where)
         assert client.get(HEALTHY, timeout=60)["count"] == 1
-        assert len(site.json("shard", "list", PEOPLE, at=entry)["shards"]) == 2
-    with checks.check("sessions open, stay and close, and apply a token once"):
+        assert len(login("root", entry).json("shard", "list", PEOPLE)["shards"]) == 2
+    with check("sessions open, stay and close, and apply a token once"):
         session, spare = (client.open_session(600, 60)["session"] for _ in range(2))
         write = [records.put(HEALTHY, b"2")]
         assert client.write(write, records.token(session, 1), 60) == client.write(write, records.token(session, 1), 60)
         assert [client.records("KeepSession", {"session": one}, 60)["seconds"] for one in (earlier, session)] == [600, 600]
         client.records("CloseSession", {"session": spare}, 60)
         assert failure(client.records, "KeepSession", {"session": spare})[0] == "NOT_FOUND"
-    with checks.check("a pipeline fails only the operations of the lost shard"):
+    with check("a pipeline fails only the operations of the lost shard"):
         pipeline = client.pipeline()
         pipeline.send({1: {"get": {"key": FIRST}}, 2: {"write": {"writes": [records.put(FIRST, b"")]}}, 3: {"get": {"key": HEALTHY}}})
         results = pipeline.results(3)
         assert [results[n]["error"]["code"] for n in (1, 2)] == [14, 14] and results[3]["get"]["record"]["value"] == b"2", results
         assert pipeline.end() == []
-    with checks.check("old and new watches and feeds of the others deliver"):
+    with check("old and new watches and feeds of the others deliver"):
         seen = []
         while len(seen) < 2:
             seen += next(stream)["events"]
@@ -222,17 +246,17 @@ def first_shard_down(checks, site):
         assert len(Watch(client, HEALTHY, start_revision=revision).events(2)) == 2
         assert next(part["changes"] for part in client.feed(key=HEALTHY, from_revision=revision) if part["changes"])[0]["key"] == HEALTHY
         assert Watch(client, FIRST).end() == "etcdserver: no leader"
-    with checks.check("callers are still checked, and what needs every shard names the lost one"):
+    with check("callers are still checked, and what needs every shard names the lost one"):
         stranger = users.client("stranger", site.nodes.index(entry), PEOPLE)
         for call in (stranger.open_session, lambda: next(stranger.feed()), lambda: stranger.delete(b"a", range_end=b"z"),
                      lambda: stranger.pipeline().results(1), lambda: Watch(stranger, HEALTHY)):
             assert failure(call)[0] == "PERMISSION_DENIED"
         assert failure(client.delete, b"a", range_end=b"z")[0] == "FAILED_PRECONDITION"
-        site.refuses("retention", "set", "--all", "--keyspace", PEOPLE, saying=f"shard {shards[0]['name']} has no majority", at=entry)
-    with checks.check("the shard returns: its watch continues, and it refuses the tokens of a session that it missed"):
+        login("root", entry).fails("retention", "set", "--all", "--keyspace", PEOPLE, saying=f"shard {shards[0]['name']} has no majority")
+    with check("the shard returns: its watch continues, and it refuses the tokens of a session that it missed"):
         site.start([victim])
         site.wait_serving()
-        site.ok("put", FIRST.decode(), "back", "--keyspace", PEOPLE)
+        login("root").ok("put", FIRST.decode(), "back", "--keyspace", PEOPLE)
         response = next(stream)
         assert (response["watch_id"], response["events"][0]["kv"]["value"]) == (0, b"back"), response
         assert failure(client.write, [records.put(FIRST, b"")], records.token(session, 2))[0] == "ABORTED"
@@ -240,33 +264,20 @@ def first_shard_down(checks, site):
     requests.put(None)
 
 
-def drains(checks, site):
-    with checks.check("a drain names the replicas that stay, and returns once an only replica has moved"):
-        # Nothing else is in its zone.
-        node = next(node for node in site.voters if node.zone == "z3")
-        site.wait_placed("the replicas")
-        said = site.ok("member", "drain", node.name)
-        assert not said.startswith("OK") and f"keyspace {PLAIN} stays on {node.name}" in said and "its zone" in said, said
-        assert site.json("member", "drain", node.name)["staying"] == sorted([BASE, PLAIN, *shard_names(site, WIDE)])
-        site.ok("member", "drain", node.name, "--undo")
-        group = shard_names(site, PEOPLE)[0]
-        site.wait_placed("the replicas")
-        node = site.split(group)[0][0]
-        site.ok("member", "drain", node.name)
-        assert site.placements()[group].get(node.name, {}).get("state") != support.SERVING
-        site.ok("member", "drain", node.name, "--undo")
-
-
-def run(checks, site):
-    set_up(site)
-    paused_for_records(checks, site, PLAIN, PLAIN)
-    paused_for_records(checks, site, WIDE, shard_names(site, WIDE)[0])
-    paused_for_fhir(checks, site)
-    lost_majority(checks, site)
-    drains(checks, site)
+@pytest.mark.full
+def test_a_drain_names_the_replicas_that_stay(site):
+    """a drain names the replicas that stay, and returns once an only replica has moved"""
+    # Nothing else is in its zone.
+    node = next(node for node in site.founders if node.zone == "z3")
+    wait_placed(site, "the replicas")
+    said = site.ok("member", "drain", node.name)
+    assert not said.startswith("OK") and f"keyspace {PLAIN} stays on {node.name}" in said and "its zone" in said, said
+    assert site.json("member", "drain", node.name)["staying"] == sorted([BASE, PLAIN, *shard_names(site, WIDE)])
+    site.ok("member", "drain", node.name, "--undo")
+    group = shard_names(site, PEOPLE)[0]
+    wait_placed(site, "the replicas")
+    node = split(site, group)[0][0]
+    site.ok("member", "drain", node.name)
+    assert placements(site)[group].get(node.name, {}).get("state") != SERVING
+    site.ok("member", "drain", node.name, "--undo")
     wait_stable(site)
-    first_shard_down(checks, site)
-
-
-if __name__ == "__main__":
-    support.main("Outages", run)

@@ -1,32 +1,39 @@
 """A keyspace that is deleted and created again never reuses a revision, and old positions fail (docs/operations/keyspaces.md)."""
 
-import sys
-from contextlib import closing, contextmanager
-from pathlib import Path
+from contextlib import closing
 
-from Keyspaces import support
+import pytest
+from FHIR.subscriptions_test import Receiver, subscribe, wait_for_delivery
+from Harness.calls import eventually, failure
+from Harness.checks import check
 from Keyspaces.fhir_bases_test import at, expect, patient, search, served, write
 from Keyspaces.mirror_test import Mirror, stored
-from Keyspaces.support import Site, Watch, eventually, failure
+from Keyspaces.support import Watch, placements, wait_placed
+from lib import backups, etcd, records
 from lib.backups import wait_archived
 
-# isort: split
-from lib import backups, etcd, records
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "FHIR"))
-from FHIR.subscriptions_test import Receiver, subscribe, wait_for_delivery
+@pytest.fixture(scope="module")
+def receiver():
+    with Receiver() as server:
+        yield server
+        server.shutdown()
 
-RECEIVER = Receiver()
+
+@pytest.fixture(scope="module")
+def site(module_sites, receiver):
+    """Each test has keyspaces of its own."""
+    return module_sites(["--fhir-subscription-hosts", receiver.address])
 
 
 def create(site, name, *words):
     site.ok("keyspace", "create", name, *words)
-    site.wait_placed(name)
+    wait_placed(site, name)
 
 
 def recreate(site, name, *words):
     site.ok("keyspace", "delete", name, "--confirm", name)
-    eventually("the deletion", lambda: not any(found.split(".")[0] == name for found in site.placements()))
+    eventually("the deletion", lambda: not any(found.split(".")[0] == name for found in placements(site)))
     create(site, name, *words)
 
 
@@ -45,15 +52,15 @@ def assert_rejected(client, revision, prefix=b""):
     assert failure(client.get, prefix + b"00", 30, revision=revision)[0] == "OUT_OF_RANGE"
 
 
-def plain(checks, site):
+def test_a_plain_keyspace_rejects_the_positions_of_its_predecessor(site):
     client = site.client(site.nodes[0], "notes")
-    with checks.check("a name's first keyspace starts at revision 1"):
+    with check("a name's first keyspace starts at revision 1"):
         create(site, "notes")
         assert fill(client, 21) == list(range(2, 23))
     recreate(site, "notes")
-    with checks.check("while the next one is empty, it rejects the first one's positions"):
+    with check("while the next one is empty, it rejects the first one's positions"):
         assert_rejected(client, 22)
-    with checks.check("a watch and a feed that begin at the empty keyspace get every change"):
+    with check("a watch and a feed that begin at the empty keyspace get every change"):
         after = client.get(b"k", 30)["header"]["revision"] + 1
         watches = [Watch(client, b""), Watch(client, b"", start_revision=after)]
         feed = client.feed(30, key=b"\0", range_end=b"\0", from_revision=after)
@@ -67,9 +74,19 @@ def plain(checks, site):
             changes += next(feed)["changes"]
         feed.cancel()
         assert [change["record"]["mod_revision"] for change in changes] == second
-    with checks.check("once it has as many revisions as the first, it still rejects them"):
+    with check("once it has as many revisions as the first, it still rejects them"):
         assert_rejected(client, 22)
-    with checks.check("the third starts above the second, also if every member is killed before it flushes"):
+
+
+@pytest.mark.full
+def test_the_skipped_revisions_survive_a_crash_and_a_move(sites):
+    site = sites()
+    client = site.client(site.nodes[0], "notes")
+    create(site, "notes")
+    fill(client, 21)
+    recreate(site, "notes")
+    second = fill(client, 25)
+    with check("the third starts above the second, also if every member is killed before it flushes"):
         recreate(site, "notes")
         third = fill(client, 3)
         assert third[0] > second[-1]
@@ -81,23 +98,24 @@ def plain(checks, site):
             member = site.client(node, "notes")
             assert [record["mod_revision"] for record in stored(member)] == third
             assert_rejected(member, second[-1])
-    with checks.check("a replica that joins later applies the same revisions"):
+    with check("a replica that joins later applies the same revisions"):
         storage = site.add_storage("z1")
         site.wait_serving([storage])
         site.ok("member", "drain", "n1")
-        site.wait_placed("the move", lambda counts: counts[storage.name] == 1 and not counts["n1"])
+        wait_placed(site, "the move", lambda counts: counts[storage.name] == 1 and not counts["n1"])
         assert [record["mod_revision"] for record in stored(site.client(storage, "notes"))] == third
         site.ok("member", "drain", "n1", "--undo")
 
 
-def sharded(checks, site):
+@pytest.mark.full
+def test_sharded_and_plain_keyspaces_skip_each_others_revisions(site):
     client = site.client(site.nodes[1], "people")
     create(site, "people")
     fill(client, 21)
-    with checks.check("a sharded keyspace skips the revisions of a plain one, through a split and a merge of empty shards"):
+    with check("a sharded keyspace skips the revisions of a plain one, through a split and a merge of empty shards"):
         recreate(site, "people", "--sharded")
         site.ok("shard", "split", "people", "--at", "m")
-        site.wait_placed("the split")
+        wait_placed(site, "the split")
         written = fill(client, 25, b"x")
         assert written[0] > 22
         assert_rejected(client, 22, b"x")
@@ -105,7 +123,7 @@ def sharded(checks, site):
         site.ok("shard", "merge", "people", "--shard", lower)
         assert_rejected(client, 22, b"x")
         assert fill(client, 1, b"a") == [written[-1] + 1]
-    with checks.check("a query's continuation at a shard boundary does not go on in the next keyspace"):
+    with check("a query's continuation at a shard boundary does not go on in the next keyspace"):
         site.ok("shard", "split", "people", "--at", "m")
         for key in (b"a", b"x"):
             client.write([records.put(key, b"v", terms=[(b"kind", b"t")])], timeout=30)
@@ -115,12 +133,12 @@ def sharded(checks, site):
         recreate(site, "people", "--sharded")
         code, message = failure(client.records, "Query", query, 30)
         assert code == "INVALID_ARGUMENT" and "its keyspace was deleted" in message, (code, message)
-    with checks.check("and a plain one skips those of a sharded one"):
+    with check("and a plain one skips those of a sharded one"):
         recreate(site, "people")
         assert fill(client, 1)[0] > written[-1] + 1
 
 
-def base(checks, site):
+def test_a_fhir_base_reuses_no_version(site, receiver):
     name = "fhir-eps"
     create(site, name)
     server = at(site.nodes[0], name)
@@ -128,84 +146,70 @@ def base(checks, site):
     links = expect(200, served(lambda: server.get("Patient?_count=1")))["link"]
     page = next(link["url"] for link in links if link["relation"] == "next").split(f"/{name}/")[1]
     recreate(site, name)
-    with checks.check("a FHIR base does not reuse version IDs, so If-Match, vread and page links of the old one fail"):
+    with check("a FHIR base does not reuse version IDs, so If-Match, vread and page links of the old one fail"):
         for number in range(3):
             write(server, f"p{number}", "New")
         assert server.put("Patient/p0", patient("p0", "Stale"), **{"If-Match": f'W/"{old[0]}"'}).status == 412
         assert server.get(f"Patient/p0/_history/{old[0]}").status == 404
         expect(410, server.get(page))
         assert sorted(search(server, "Patient?family=new")) == ["p0", "p1", "p2"]
-    with checks.check("it is not taken for a restored base, whose notifications wait for a release"):
-        assert subscribe(server, "hook", RECEIVER, "abara").status == 201
+    with check("it is not taken for a restored base, whose notifications wait for a release"):
+        assert subscribe(server, "hook", receiver, "abara").status == 201
         write(server, "notified", "Abara")
-        wait_for_delivery(RECEIVER, "notified")
+        wait_for_delivery(receiver, "notified")
 
 
-@contextmanager
-def other_cluster(site, name):
-    other = Site(site.folder / name, site.server.parent)
-    try:
-        other.start()
-        other.wait_serving()
-        yield other
-        other.assert_running()
-    finally:
-        other.kill()
-
-
-def mirrors(checks, site):
-    with other_cluster(site, "mirror") as target:
-        mirror, source = Mirror(site, target, "--keyspace", "moved"), site.client(site.nodes[1], "moved")
-        for cluster in (site, target):
-            create(cluster, "moved")
-        fill(source, 5)
+@pytest.mark.full
+def test_a_mirror_notices_that_a_side_was_created_again(site, sites):
+    target = sites()
+    mirror, source = Mirror(site, target, "--keyspace", "moved"), site.client(site.nodes[1], "moved")
+    for cluster in (site, target):
+        create(cluster, "moved")
+    fill(source, 5)
+    mirror.ok("start", "--until-caught-up")
+    with check("a mirror does not continue with a source that was created again"):
+        recreate(site, "moved")
+        fill(source, 9, b"new")
+        mirror.refuses("start", "--until-caught-up", saying="")
+        assert len(stored(target.client(target.nodes[0], "moved"), serializable=1)) == 5
+    with check("a target that was created again takes a new mirror"):
+        recreate(target, "moved")
         mirror.ok("start", "--until-caught-up")
-        with checks.check("a mirror does not continue with a source that was created again"):
-            recreate(site, "moved")
-            fill(source, 9, b"new")
-            mirror.refuses("start", "--until-caught-up", saying="")
-            assert len(stored(target.client(target.nodes[0], "moved"), serializable=1)) == 5
-        with checks.check("a target that was created again takes a new mirror"):
-            recreate(target, "moved")
-            mirror.ok("start", "--until-caught-up")
-            mirror.ok("cutover")
-            assert stored(target.client(target.nodes[0], "moved")) == stored(source, serializable=1)
+        mirror.ok("cutover")
+        assert stored(target.client(target.nodes[0], "moved")) == stored(source, serializable=1)
     site.ok("keyspace", "delete", "moved", "--confirm", "moved")
 
 
-def restores(checks, site):
+@pytest.mark.full
+def test_a_restored_cluster_skips_the_same_revisions(sites, spinectl):
+    site = sites()
+    for name in ("notes", "moved"):
+        create(site, name)
+        fill(site.client(keyspace=name), 5)
+        recreate(site, name)
+        fill(site.client(keyspace=name), 5)
+    site.ok("keyspace", "delete", "moved", "--confirm", "moved")
     repository, identity = site.folder / "repository", site.folder / "identity.txt"
     client = site.client(site.nodes[1], "notes")
     site.ok("backup", "enable", "--repository", repository, "--recipient", backups.make_identity(identity),
             "--archive-interval", "1s")
-    wait_archived(site.spinectl, site)
+    wait_archived(spinectl, site)
     old = fill(client, 1)
     recreate(site, "notes")
-    wait_archived(site.spinectl, site)
+    wait_archived(spinectl, site)
     fill(client, 3)
-    wait_archived(site.spinectl, site)
-    with other_cluster(site, "restored") as target:
-        with checks.check("the archive holds the jump, and a restore rejects the old revisions too"):
-            assert "valid" in site.spinectl.ok("snapshot", "verify", repository, "--identity", identity).stdout
-            assert len(site.spinectl.json("backup", "list", "--repository", repository)["points"]) == 1
-            target.ok("snapshot", "restore", repository, "--identity", identity, "--latest")
-            with closing(target.connect(target.nodes[0], "notes")) as restored:
-                assert stored(restored) == stored(client)
-                assert_rejected(restored, old[0])
-        with checks.check("a restored cluster skips the revisions of names that only its source knew"):
-            storage = target.add_storage("z1")
-            target.wait_serving([storage])
-            for name, node in (("moved", target.nodes[0]), ("forgotten", storage)):
-                target.ok("keyspace", "create", name, at=node)
-                assert fill(target.client(node, name), 1)[0] > old[0], name
-
-
-def run(checks, site):
-    site.start()
-    site.wait_serving()
-    for part in (plain, sharded, base, mirrors, restores):
-        part(checks, site)
-
-
-if __name__ == "__main__":
-    support.main("Re-created keyspaces", run, flags=["--fhir-subscription-hosts", RECEIVER.address])
+    wait_archived(spinectl, site)
+    target = sites()
+    with check("the archive holds the jump, and a restore rejects the old revisions too"):
+        assert "valid" in spinectl.ok("snapshot", "verify", repository, "--identity", identity).stdout
+        assert len(spinectl.json("backup", "list", "--repository", repository)["points"]) == 1
+        target.ok("snapshot", "restore", repository, "--identity", identity, "--latest")
+        with closing(target.connect(target.nodes[0], "notes")) as restored:
+            assert stored(restored) == stored(client)
+            assert_rejected(restored, old[0])
+    with check("a restored cluster skips the revisions of names that only its source knew"):
+        storage = target.add_storage("z1")
+        target.wait_serving([storage])
+        for name, node in (("moved", target.nodes[0]), ("forgotten", storage)):
+            target.ok("keyspace", "create", name, at=node)
+            assert fill(target.client(node, name), 1)[0] > old[0], name

@@ -7,11 +7,21 @@ import threading
 import time
 from collections import Counter
 
-from Keyspaces import support
-from Keyspaces.support import JOINING, PATIENCE, Feed, Watch, eventually, log
-
-# isort: split
 import grpc
+import pytest
+from Harness.calls import PATIENCE, eventually
+from Harness.checks import check
+from Harness.cluster import MEMBERS_MAX, log
+from Keyspaces.support import (
+    DOCTOR_SKIPS,
+    JOINING,
+    SERVING,
+    Feed,
+    Watch,
+    assert_no_errors_logged,
+    placements,
+    wait_placed,
+)
 from lib import etcd, processes
 from lib.history import ACKNOWLEDGED, COUNTER, History, count_of
 from lib.ledger import Ledger
@@ -125,10 +135,20 @@ class Load:
         self.stopped.set()
         assert not processes.join_all(self.clients, PATIENCE)
         for keyspace, history in self.histories.items():
-            self.write(self.site.client(self.site.voters[0], keyspace), history, KEYS, timeout=30)
+            self.write(self.site.client(self.site.founders[0], keyspace), history, KEYS, timeout=30)
         eventually("the watchers", lambda: self.problems or all(h.applied >= h.newest for h in self.histories.values()))
+        self.stop_watching()
+
+    def close(self):
+        """Ends every thread, also after a failure."""
+        self.stopped.set()
+        self.ledger.stopped.set()
+        self.feed.close()
+        self.stop_watching()
+
+    def stop_watching(self):
         self.is_watching = False
-        for watch in self.watches.values():
+        for watch in list(self.watches.values()):
             watch.call.cancel()
 
 
@@ -140,7 +160,7 @@ def wait_balanced(site, load, members):
         zones = [[counts[node.name] for node in members if node.zone == zone] for zone in ZONES]
         return set(counts) <= names and all(max(numbers) - min(numbers) <= 1 and sum(numbers) == groups for numbers in zones)
 
-    for keyspace, placement in site.wait_placed(f"balance over {sorted(names)}", is_even).items():
+    for keyspace, placement in wait_placed(site, f"balance over {sorted(names)}", is_even).items():
         assert sorted(replica["zone"].decode() for replica in placement.values()) == ZONES, (keyspace, placement)
     load.wait_progress()
     site.assert_running()
@@ -155,38 +175,38 @@ def remove(site, node):
     site.nodes.remove(node)
 
 
-def grow(checks, site, load):
-    with checks.check("a member that is killed while a replica joins it completes the move after a restart"):
+def grow(site, load):
+    with check("a member that is killed while a replica joins it completes the move after a restart"):
         first = site.add_storage("z1")
         eventually("a joining replica", lambda: "replica opened" in log(first) and any(
-            placement.get(first.name, {}).get("state") == JOINING for placement in site.placements().values()), pause=0.02)
+            placement.get(first.name, {}).get("state") == JOINING for placement in placements(site).values()), pause=0.02)
         site.kill([first])
         load.wait_progress()
         site.start([first])
-        site.wait_placed("half of the zone's replicas on it", lambda counts: counts[first.name] == counts["n1"] == 3)
-    with checks.check("shards split while nine members take their shares, and each group is in three zones"):
+        wait_placed(site, "half of the zone's replicas on it", lambda counts: counts[first.name] == counts["n1"] == 3)
+    with check("shards split while nine members take their shares, and each group is in three zones"):
         for zone in ("z2", "z3", *ZONES):
             site.add_storage(zone)
         site.wait_serving()
         for key in ("m", "e", "q"):
             site.ok("shard", "split", SHARDED, "--at", key)
         wait_balanced(site, load, site.nodes)
-    with checks.check("a move used a group snapshot"):
+    with check("a move used a group snapshot"):
         groups = {group for node in site.nodes[3:] for group in re.findall(r"group=(\d+) .*a group snapshot is installed", log(node))}
         assert groups - {"0"}, groups
-    with checks.check("doctor finds nothing wrong"):
-        site.ok("doctor", "--skip", support.DOCTOR_SKIPS)
+    with check("doctor finds nothing wrong"):
+        site.ok("doctor", "--skip", DOCTOR_SKIPS)
 
 
-def shrink(checks, site, load):
+def shrink(site, load):
     drained, dead = site.nodes[3:5]
-    with checks.check("a drained member is emptied while two shards merge, and erases its replicas"):
+    with check("a drained member is emptied while two shards merge, and erases its replicas"):
         site.ok("member", "drain", drained.name)
         site.ok("shard", "merge", SHARDED, "--shard", site.json("shard", "list", SHARDED)["shards"][1]["number"])
         wait_balanced(site, load, [node for node in site.nodes if node is not drained])
         assert log(drained).count("replica erased") >= 3
-    with checks.check("a dead member's keyspaces are degraded until it is removed, but a shard still splits"):
-        held = {keyspace for keyspace, placement in site.placements().items() if dead.name in placement}
+    with check("a dead member's keyspaces are degraded until it is removed, but a shard still splits"):
+        held = {keyspace for keyspace, placement in placements(site).items() if dead.name in placement}
         site.kill([dead])
         eventually("the status", lambda: {row["name"] for whole in site.json("keyspace", "list")
                                           for row in whole.get("shards", [whole]) if row["status"] == "degraded"} == held, 1)
@@ -194,49 +214,66 @@ def shrink(checks, site, load):
         load.wait_progress()
         remove(site, dead)
         wait_balanced(site, load, [node for node in site.nodes if node is not drained])
-    with checks.check("removing the running storage members returns all replicas to the voters"):
+    with check("removing the running storage members returns all replicas to the voters"):
         for node in site.nodes[3:]:
             remove(site, node)
-        wait_balanced(site, load, site.voters)
+        wait_balanced(site, load, site.founders)
 
 
-def run(checks, site):
-    site.start()
-    site.wait_serving()
+@pytest.fixture
+def site(sites):
+    return sites(["--log-bytes-kept", str(LOG_BYTES)])
+
+
+@pytest.fixture
+def load(site):
     for keyspace in KEYSPACES:
         site.ok("keyspace", "create", keyspace)
     site.ok("keyspace", "create", SHARDED, "--sharded", "--partition-segments", 1)
     load = Load(site)
+    yield load
+    load.close()
+
+
+def test_a_fourth_member_takes_a_replica_under_load(site, load):
     load.wait_progress()
-    oldest = [min((node.data / "log").glob("segment-*")) for node in site.voters]
+    node = site.add_storage("z1")
+    eventually("a replica on the new member", lambda: any(
+        placement.get(node.name, {}).get("state") == SERVING for placement in placements(site).values()))
+    eventually("a request at each member", lambda: len(load.served) == 4)
+    load.wait_progress()
+    verify(site, load, 4)
+
+
+@pytest.mark.full
+def test_growing_to_nine_members_and_back_under_load(site, load):
+    load.wait_progress()
+    oldest = [min((node.data / "log").glob("segment-*")) for node in site.founders]
     # More than the log keeps, so that a new replica cannot catch up from the log.
     for number in range(2 * LOG_BYTES >> 19):
-        load.write(site.client(site.voters[0], KEYSPACES[0]), load.histories[KEYSPACES[0]], [b"scan/%d" % number],
+        load.write(site.client(site.founders[0], KEYSPACES[0]), load.histories[KEYSPACES[0]], [b"scan/%d" % number],
                    os.urandom(1 << 19), timeout=60)
     eventually("the truncation of the logs", lambda: not any(file.exists() for file in oldest))
-    grow(checks, site, load)
-    shrink(checks, site, load)
-    with checks.check("every member served requests, and every error was transient"):
+    grow(site, load)
+    shrink(site, load)
+    verify(site, load, MEMBERS_MAX)
+
+
+def verify(site, load, members):
+    with check("every member served requests, and every error was transient"):
         load.finish()
         print(f"        served {dict(sorted(load.served.items()))}, errors {dict(load.errors)}")
         assert not load.problems, load.problems[:10]
-        assert len(load.served) == support.MEMBERS_MAX, load.served
-    with checks.check("the sharded keyspace is linearizable, and its feed has every write once"):
+        assert len(load.served) == members, load.served
+    with check("the sharded keyspace is linearizable, and its feed has every write once"):
         load.ledger.finish()
         load.feed.finish(load.ledger)
-    with checks.check("no server logged an error"):
-        errors = [f"{file.parent.name}: {line}" for file in sorted(site.folder.glob("n*/log"))
-                  for line in file.read_text(errors="replace").splitlines() if re.match(r"\S+ (error|critical) ", line)]
-        assert not errors, "\n".join(errors[:10])
-    with checks.check("each history is linearizable, and every replica has every acknowledged write"):
+    assert_no_errors_logged(site)
+    with check("each history is linearizable, and every replica has every acknowledged write"):
         for keyspace, history in load.histories.items():
             history.settle()
             history.counters()
             assert not history.problems and not history.answered and not history.reads, (keyspace, history.problems)
-            for node in site.voters:
+            for node in site.founders:
                 stored = {kv["key"]: (kv["mod_revision"], kv["value"]) for kv in site.client(node, keyspace).all(revision=history.applied)}
                 assert stored == history.state, f"{keyspace} differs at {node.name}"
-
-
-if __name__ == "__main__":
-    support.main("Scaling", run, flags=["--log-bytes-kept", str(LOG_BYTES)])

@@ -5,10 +5,11 @@ import queue
 import random
 import re
 
-from Keyspaces import support
-from Keyspaces.support import Feed, Watch, eventually, failure, log
-
-# isort: split
+import pytest
+from Harness.calls import eventually, failure
+from Harness.checks import check
+from Harness.cluster import log
+from Keyspaces.support import Feed, Watch, placements
 from lib import auth, etcd, records
 from lib.ledger import Ledger
 
@@ -38,30 +39,48 @@ def contents(client):
     return [(kv["key"], kv["value"], kv["create_revision"], kv["mod_revision"], kv["version"]) for kv in client.get(b"\0", range_end=b"\0")["kvs"]]
 
 
-def commands(checks, site):
-    with checks.check("bad options are refused, and create nothing"):
-        for words, saying in [
-                (["--partition-bytes", 4], "need --sharded"), (["--sharded", "--split-bytes", 5], "at least"),
-                (["--sharded", "--partition-bytes", 4, "--partition-segments", 1], "either"),
-                (["--sharded", "--partition-segments", 1, "--partition-separator", "::"], "one-byte"),
-                (["--sharded", "--partition-bytes", 999], "1 to 256")]:
-            site.refuses("keyspace", "create", NAME, *words, saying=saying)
-        site.refuses("keyspace", "create", "fhir-x", "--sharded", saying="cannot be sharded")
-        site.refuses("shard", "list", "default", saying="not sharded")
-        site.refuses("shard", "list", NAME, saying="does not exist")
-    with checks.check("a sharded keyspace starts with one shard, and its name is taken"):
+@pytest.fixture(scope="module")
+def site(module_sites):
+    return module_sites()
+
+
+@pytest.fixture
+def four_shards(sites):
+    """A cluster of its own, with the keys in four shards and the hold `reader`."""
+    site = sites()
+    site.ok("keyspace", "create", NAME, "--sharded", "--partition-segments", 2)
+    for key in KEYS + KEYS[::7]:
+        site.client(keyspace=NAME).put(key, os.urandom(8), timeout=30)
+    site.ok("hold", "set", "reader", "--for", "1d", "--keyspace", NAME)
+    for key in ("p/m/", "p/g/", "p/t"):
+        site.ok("shard", "split", NAME, "--at", key)
+    return site
+
+
+def test_bad_options_are_refused(site):
+    """bad options are refused, and create nothing"""
+    for words, saying in [
+            (["--partition-bytes", 4], "need --sharded"), (["--sharded", "--split-bytes", 5], "at least"),
+            (["--sharded", "--partition-bytes", 4, "--partition-segments", 1], "either"),
+            (["--sharded", "--partition-segments", 1, "--partition-separator", "::"], "one-byte"),
+            (["--sharded", "--partition-bytes", 999], "1 to 256")]:
+        site.refuses("keyspace", "create", "refused", *words, saying=saying)
+    site.refuses("keyspace", "create", "fhir-x", "--sharded", saying="cannot be sharded")
+    site.refuses("shard", "list", "default", saying="not sharded")
+    site.refuses("shard", "list", "refused", saying="does not exist")
+
+
+def test_a_keyspace_is_split_and_used_across_its_shards(site):
+    with check("a sharded keyspace starts with one shard, and its name is taken"):
         site.ok("keyspace", "create", NAME, "--sharded", "--partition-segments", 2)
         assert bounds(site) == [""]
         site.refuses("keyspace", "create", NAME, saying="exists already")
         site.refuses("get", "k", "--keyspace", NAME + ".1", saying="does not exist")
-    with checks.check("a split inside a partition, and a merge of the last shard, are refused"):
+    with check("a split inside a partition, and a merge of the last shard, are refused"):
         site.refuses("shard", "split", NAME, "--at", "p/k/3", saying="inside a partition")
         site.refuses("shard", "split", NAME, "--shard", 1, saying="fewer than two partitions")
         site.refuses("shard", "merge", NAME, "--shard", 1, saying="is the last")
         site.refuses("shard", "abort", NAME, saying="no split or merge")
-
-
-def across_shards(checks, site):
     client, other = (site.client(node, NAME) for node in site.nodes[:2])
     session = client.open_session(600)["session"]
     for key in KEYS + KEYS[::7]:
@@ -71,26 +90,26 @@ def across_shards(checks, site):
     before, history = contents(client), client.versions(KEYS[0])
     site.ok("hold", "set", "reader", "--for", "1d", "--keyspace", NAME)
     page = client.records("Query", {"clauses": [TERM], "limit": 7})
-    with checks.check("splits keep every record, revision and version, and the holds"):
+    with check("splits keep every record, revision and version, and the holds"):
         site.ok("shard", "split", NAME, "--shard", 1)
         assert bounds(site) == ["", "p/m/"], bounds(site)
         site.ok("shard", "split", NAME, "--at", "p/g/")
         site.ok("shard", "split", NAME, "--at", "p/t")
         assert contents(other) == before and other.versions(KEYS[0]) == history
         assert "reader" in site.ok("hold", "list", "--keyspace", NAME)
-        eventually("the old shards' deletion", lambda: len(site.placements()) == 4 and log(site.nodes[0]).count("replica erased") == 3)
-    with checks.check("a token is applied once, even if a split has parted its keys"):
+        eventually("the old shards' deletion", lambda: len(placements(site)) == 4 and log(site.nodes[0]).count("replica erased") == 3)
+    with check("a token is applied once, even if a split has parted its keys"):
         assert other.write(spanning, records.token(session, 1)) == first
         unordered(other.write, spanning, records.token(session, 2))
         assert other.records("KeepSession", {"session": session})["seconds"] == 600
-    with checks.check("ranges cross shards, with limits, counts and both orders"):
+    with check("ranges cross shards, with limits, counts and both orders"):
         for limit in (1, 10, 11, 39, 40, 41):
             for order, keys in ((0, KEYS), (2, KEYS[::-1])):
                 found = client.get(b"p/", range_end=b"p0", limit=limit, sort_order=order)
                 assert ([kv["key"] for kv in found["kvs"]], found["count"], found["more"]) == (keys[:limit], 40, limit < 40), (limit, found)
         assert client.get(b"p/d", range_end=b"p/r", count_only=1)["count"] == 25
         assert client.get(b"p/", range_end=b"p0")["header"]["revision"] == 0
-    with checks.check("a query crosses shards, and its continuation outlasts splits"):
+    with check("a query crosses shards, and its continuation outlasts splits"):
         for limit in (3, 10, 100):
             pages = list(client.pages([TERM], clients=[client, other], limit=limit))
             assert [record["key"] for one in pages for record in one["records"]] == KEYS
@@ -101,7 +120,7 @@ def across_shards(checks, site):
             found += page["records"]
         assert [record["key"] for record in found] == KEYS
         assert failure(client.records, "Query", {"clauses": [TERM], "continuation": b"x" * 30})[0] == "INVALID_ARGUMENT"
-    with checks.check("transactions, past reads and pipelines work within a shard"):
+    with check("transactions, past reads and pipelines work within a shard"):
         response = client.txn([{"key": KEYS[1], "target": etcd.MOD, "mod_revision": before[1][3]}],
                               [{"request_put": {"key": key, "value": b"t"}} for key in KEYS[1:7]])
         assert response["succeeded"] and client.get(KEYS[1], revision=response["header"]["revision"] - 1)["kvs"][0]["value"] == before[1][1]
@@ -110,7 +129,7 @@ def across_shards(checks, site):
         results = pipeline.results(3)
         assert [results[n]["get"]["record"]["value"] for n in (1, 2)] == [b"t", b"1"] and results[3]["error"]["code"] == 9, results
         assert pipeline.end() == []
-    with checks.check("what needs an order across shards is refused, and changes nothing"):
+    with check("what needs an order across shards is refused, and changes nothing"):
         before = contents(client)
         unordered(client.txn, [], [{"request_put": {"key": key}} for key in (KEYS[0], KEYS[-1])])
         unordered(client.txn, [{"key": KEYS[-1], "version": 1}], [{"request_txn": {"success": [{"request_put": {"key": KEYS[0]}}]}}])
@@ -125,11 +144,12 @@ def across_shards(checks, site):
         unordered(lambda: next(client.feed(from_revision=5, by_position=1)))
         assert "total order" in Watch(client, b"p/").end()
         assert contents(client) == before
-    return client
 
 
-def watches_and_merges(checks, site, client):
-    with checks.check("one stream watches keys of two shards"):
+@pytest.mark.full
+def test_merges_keep_histories_and_watches_resume(four_shards):
+    site, client = four_shards, four_shards.client(keyspace=NAME)
+    with check("one stream watches keys of two shards"):
         requests = queue.SimpleQueue()
         stream = client.stream("Watch", iter(requests.get, None), 60)
         for key in (KEYS[0], KEYS[-1]):
@@ -141,7 +161,7 @@ def watches_and_merges(checks, site, client):
             assert (response["watch_id"], response["events"][0]["kv"]["key"]) == (number, key)
         requests.put({"cancel_request": {"watch_id": 1}})
         assert (response := next(stream))["canceled"] and response["watch_id"] == 1
-    with checks.check("a merge keeps both histories, and a watch resumes at its revision"):
+    with check("a merge keeps both histories, and a watch resumes at its revision"):
         for _ in range(10):
             client.put(b"p/k/0", b"busy")
         before, histories = contents(client), [client.versions(key) for key in KEYS]
@@ -152,11 +172,11 @@ def watches_and_merges(checks, site, client):
         merged = client.put(KEYS[0], b"m")["header"]["revision"]
         assert merged > max(histories[KEYS.index(b"p/k/0")])
         assert [event["kv"]["value"] for event in Watch(client, KEYS[0], start_revision=last + 1).events(1)] == [b"m"]
-    with checks.check("keys from two merged shards have no common past"):
+    with check("keys from two merged shards have no common past"):
         unordered(client.get, b"p/a", range_end=b"p/l", revision=last)
         assert client.get(b"p/a", range_end=b"p/e", revision=last)["count"] == 10
         assert client.get(b"p/a", range_end=b"p/l", revision=merged)["count"] == 20
-    with checks.check("retention reaches every shard, and a merge does not pass off erased history as complete"):
+    with check("retention reaches every shard, and a merge does not pass off erased history as complete"):
         site.ok("hold", "release", "reader", "--keyspace", NAME)
         for _ in range(30):
             top = client.put(KEYS[-1], b"busy")["header"]["revision"]
@@ -168,15 +188,18 @@ def watches_and_merges(checks, site, client):
         assert failure(lambda: next(client.feed(key=KEYS[-1], from_revision=top - 10)))[0] == "OUT_OF_RANGE"
 
 
-def under_load(checks, site):
-    name = "counts"
+@pytest.mark.full
+def test_splits_and_merges_under_load_are_linearizable(four_shards, request):
+    site, name = four_shards, "counts"
     site.ok("keyspace", "create", name, "--sharded", "--split-bytes", 0)
 
     def connect():
         return site.client(random.choice([node for node in site.nodes if node.process is not None]), name)
 
     ledger, feed = Ledger(connect, [bytes([letter]) for letter in b"acegikmoqs"]), Feed(connect)
-    with checks.check("clients get no error from splits and merges"):
+    request.addfinalizer(ledger.stopped.set)
+    request.addfinalizer(feed.close)
+    with check("clients get no error from splits and merges"):
         for change in ("k", "e", "", "q", "k", ""):
             ledger.wait_progress()
             merge(site, change, name) if change in bounds(site, name) else site.ok("shard", "split", name, "--at", change)
@@ -184,31 +207,31 @@ def under_load(checks, site):
         assert bounds(site, name) == [""] and not ledger.errors, ledger.errors[:3]
     for number in range(24):
         connect().put(b"z/%02d" % number, os.urandom(1 << 18), timeout=30)
-    with checks.check("an aborted split leaves the shard as it was"):
+    with check("an aborted split leaves the shard as it was"):
         site.ok("shard", "split", name, "--at", "z/1", "--no-wait")
         site.refuses("shard", "split", name, "--at", "b", saying="in progress")
         site.ok("shard", "abort", name)
         ledger.wait_progress()
         assert bounds(site, name) == [""] and "aborted" in site.ok("shard", "list", name)
-    with checks.check("the next leader finishes a split whose coordinator is killed"):
+    with check("the next leader finishes a split whose coordinator is killed"):
         site.ok("shard", "split", name, "--at", "z/1", "--no-wait")
         leader = etcd.leader_of(site.nodes, keyspace="system")
         site.kill([leader])
         eventually("the split", lambda: [shard["state"] for shard in shards(site, name)] == ["serving"] * 2, 0.5)
         site.start([leader])
         site.wait_serving()
-    with checks.check("a shard above its size splits by itself"):
+    with check("a shard above its size splits by itself"):
         for node in site.nodes:
             site.connect(node).call("Defragment", {}, 60)
         site.ok("shard", "set", name, "--split-bytes", 3 << 20)
         eventually("the split", lambda: [shard["state"] for shard in shards(site, name)] == ["serving"] * 3, 0.5)
         assert re.fullmatch(r"z/1[5-8]", bounds(site, name)[2]), bounds(site, name)
-    with checks.check("capacity adds the shards up under their keyspace"):
+    with check("capacity adds the shards up under their keyspace"):
         eventually("the measurements", lambda: [row["shards"] for row in site.json("capacity")["keyspaces"] if row["name"] == name] == [3], 1)
-    with checks.check("the history is linearizable, and the feed has every write once"):
+    with check("the history is linearizable, and the feed has every write once"):
         ledger.finish()
         feed.finish(ledger)
-    with checks.check("shards survive a restart of all members, and a deletion erases them all"):
+    with check("shards survive a restart of all members, and a deletion erases them all"):
         before = contents(site.client(site.nodes[0], NAME))
         site.kill()
         site.start()
@@ -216,36 +239,25 @@ def under_load(checks, site):
         site.ok("get", KEYS[0].decode(), "--keyspace", NAME)
         assert contents(site.connect(site.nodes[0], NAME)) == before
         site.ok("keyspace", "delete", name, "--confirm", name)
-        eventually("the deletion", lambda: all(shard.startswith(NAME) for shard in site.placements()))
+        eventually("the deletion", lambda: all(shard.startswith(NAME) for shard in placements(site)))
         site.refuses("get", "a", "--keyspace", name, saying="does not exist")
 
 
-def permissions(checks, site):
-    with checks.check("the keyspace's permissions hold in every shard, and a client cannot choose its shard"):
-        users = auth.Users(site, site.server.parent)
-        users.add_role("half", 2, b"p/t", NAME)
-        users.add("pharmacy", "half")
-        client = users.client("pharmacy", keyspace=NAME)
-        assert client.get(b"p/t", range_end=b"p/u")["count"] == 5 and client.open_session()["session"]
-        for call in (lambda: client.get(b"p/", range_end=b"p0"), lambda: client.put(KEYS[0], b""),
-                     lambda: next(client.feed(by_position=1)), lambda: client.records("SetRetention", {"policy": {"revisions": 1}})):
-            assert failure(call)[0] == "PERMISSION_DENIED"
-        stranger = auth.connect(site.nodes[0].endpoint, None, NAME)
-        for call in (stranger.open_session, lambda: stranger.delete(b"p/", range_end=b"p0"), lambda: next(stranger.feed())):
-            assert failure(call)[1] == "etcdserver: user name is empty"
-        assert failure(lambda: client.raw("/peer.spine.v1.Transfer/Read", b"").result())[0] == "UNIMPLEMENTED"
-        client.metadata.append(("spine-shard", str(users.ctl("root").json("shard", "list", NAME, *site.options())["shards"][0]["number"])))
-        assert client.get(b"p/t", range_end=b"p/u")["count"] == 5
-
-
-def run(checks, site):
-    site.start()
-    site.wait_serving()
-    commands(checks, site)
-    watches_and_merges(checks, site, across_shards(checks, site))
-    under_load(checks, site)
-    permissions(checks, site)
-
-
-if __name__ == "__main__":
-    support.main("Shards", run)
+@pytest.mark.full
+def test_permissions_hold_in_every_shard(four_shards):
+    """the keyspace's permissions hold in every shard, and a client cannot choose its shard"""
+    site = four_shards
+    users = auth.Users(site, site.binaries)
+    users.add_role("half", 2, b"p/t", NAME)
+    users.add("pharmacy", "half")
+    client = users.client("pharmacy", keyspace=NAME)
+    assert client.get(b"p/t", range_end=b"p/u")["count"] == 5 and client.open_session()["session"]
+    for call in (lambda: client.get(b"p/", range_end=b"p0"), lambda: client.put(KEYS[0], b""),
+                 lambda: next(client.feed(by_position=1)), lambda: client.records("SetRetention", {"policy": {"revisions": 1}})):
+        assert failure(call)[0] == "PERMISSION_DENIED"
+    stranger = auth.connect(site.nodes[0].endpoint, None, NAME)
+    for call in (stranger.open_session, lambda: stranger.delete(b"p/", range_end=b"p0"), lambda: next(stranger.feed())):
+        assert failure(call)[1] == "etcdserver: user name is empty"
+    assert failure(lambda: client.raw("/peer.spine.v1.Transfer/Read", b"").result())[0] == "UNIMPLEMENTED"
+    client.metadata.append(("spine-shard", str(users.ctl("root").json("shard", "list", NAME, *site.options())["shards"][0]["number"])))
+    assert client.get(b"p/t", range_end=b"p/u")["count"] == 5

@@ -1,13 +1,13 @@
 """A zone is lost while a replica moves, or a member is replaced, within it (docs/decisions/0040-placed-keyspaces.md)."""
 
-import shlex
 import threading
 
-from Keyspaces import support
-from Keyspaces.support import JOINING, SERVING, eventually
-
-# isort: split
 import grpc
+import pytest
+from Harness.calls import PATIENCE, eventually
+from Harness.checks import check, sized
+from Harness.cluster import log
+from Keyspaces.support import JOINING, SERVING, placements, wait_placed
 
 NAME = "allergies"
 
@@ -16,7 +16,7 @@ def put(site, keyspace, key):
     """Through a member outside the zone."""
     def is_written():
         try:
-            return site.client(site.voters[1], keyspace).put(key, b"v")
+            return site.client(site.founders[1], keyspace).put(key, b"v")
         except grpc.RpcError as error:
             assert error.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED), error
             return None
@@ -27,7 +27,7 @@ def put(site, keyspace, key):
 def lose_zone(site, words, condition, keyspaces, key):
     """Runs a command, kills zone z1 as soon as the condition holds, writes without the zone, and starts it again."""
     zone = [node for node in site.nodes if node.zone == "z1"]
-    command = threading.Thread(target=lambda: site.run(*words, at=site.voters[1]), daemon=True)
+    command = threading.Thread(target=lambda: site.run(*words, at=site.founders[1]), daemon=True)
     command.start()
     try:
         eventually("the moment to lose the zone", condition, pause=0.001)
@@ -41,20 +41,28 @@ def lose_zone(site, words, condition, keyspaces, key):
         command.join()
 
 
-def moves(checks, site):
+@pytest.fixture
+def site(sites):
+    """Zone z1 has a voter with a replica of the keyspace, and a storage member without one."""
+    site = sites()
     site.ok("keyspace", "create", NAME)
-    source, target = site.voters[0], site.add_storage("z1")
+    site.add_storage("z1")
     site.wait_serving()
+    return site
+
+
+def test_a_keyspace_outlives_the_zone_of_a_moving_replica(site):
+    source, target = site.founders[0], site.nodes[3]
     keys = []
-    for state, word in [(SERVING, "serves"), (JOINING, "joins"), (SERVING, "serves")]:
-        with checks.check(f"the keyspace outlives the zone when its new replica on {target.name} {word}, and the move ends"):
+    for state, word in [(SERVING, "serves"), (JOINING, "joins"), (SERVING, "serves")][:sized(1, 3)]:
+        with check(f"the keyspace outlives the zone when its new replica on {target.name} {word}, and the move ends"):
             keys.append(b"%d" % len(keys))
 
             def has_state(name=target.name, state=state):
-                return site.placements()[NAME].get(name, {}).get("state", 0) >= state
+                return placements(site)[NAME].get(name, {}).get("state", 0) >= state
 
             lose_zone(site, ["member", "drain", source.name], has_state, [NAME], keys[-1])
-            site.wait_placed("the move", lambda counts, old=source.name: old not in counts and len(counts) == 3)
+            wait_placed(site, "the move", lambda counts, old=source.name: old not in counts and len(counts) == 3)
             site.ok("member", "drain", source.name, "--undo")
             site.wait_serving()
             with_replica = site.connect(target, NAME)
@@ -62,30 +70,21 @@ def moves(checks, site):
         source, target = target, source
 
 
-def replacement(checks, site):
-    with checks.check("the built-in keyspaces outlive the zone when a successor gets its vote, and the replacement ends"):
-        old, new = site.voters[0], site.node(5, "z1")
-        added = site.json("member", "add", new.name, "--standby", "--peer-urls", new.peer, "--zone", new.zone)
-        site.printed[new.name] = shlex.split(" ".join(added["options"]))
-        site.nodes.append(new)
-        site.start([new])
-        site.wait_serving()
-        words = ["member", "replace", old.name, "--with", new.name]
-        eventually("the standby", lambda: site.run(*words, "--dry-run").returncode == 0)
-        client = site.connect(new)
-        lose_zone(site, words, lambda: not client.status()["isLearner"], ["default"], b"k")
-        assert old.process.wait(support.PATIENCE) is not None and "removed from the cluster" in support.log(old)
-        site.nodes.remove(old)
-        site.kill([site.voters[2]])
-        put(site, "default", b"needs the successor's vote")
-
-
-def run(checks, site):
-    site.start()
+@pytest.mark.full
+def test_built_in_keyspaces_outlive_the_zone_of_a_replacement(site):
+    """the built-in keyspaces outlive the zone when a successor gets its vote, and the replacement ends"""
+    site.ok("member", "drain", "n1")
+    wait_placed(site, "the move", lambda counts: "n1" not in counts)
+    site.ok("member", "drain", "n1", "--undo")
+    old, new = site.founders[0], site.new_node("z1")
+    added = site.json("member", "add", new.name, "--standby", "--peer-urls", new.peer, "--zone", new.zone)
+    site.join(new, added["options"])
     site.wait_serving()
-    moves(checks, site)
-    replacement(checks, site)
-
-
-if __name__ == "__main__":
-    support.main("Zone loss during moves", run)
+    words = ["member", "replace", old.name, "--with", new.name]
+    eventually("the standby", lambda: site.run(*words, "--dry-run").returncode == 0)
+    client = site.connect(new)
+    lose_zone(site, words, lambda: not client.status()["isLearner"], ["default"], b"k")
+    assert old.process.wait(PATIENCE) >= 0 and "removed from the cluster" in log(old)
+    site.nodes.remove(old)
+    site.kill([site.founders[2]])
+    put(site, "default", b"needs the successor's vote")
