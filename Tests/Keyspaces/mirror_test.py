@@ -181,7 +181,6 @@ def test_unfit_sources_and_targets_are_refused(pair):
     assert failure(lambda: new.client(new.nodes[0]).raw("/spine.v1.Transfer/Read", b"\n\x02\x08\x00").result())[0] == "INVALID_ARGUMENT"
 
 
-@pytest.mark.full
 def test_a_target_keeps_its_source_until_a_side_is_lost(pair):
     old, new = pair
     notes = Mirror(old, new, "--keyspace", "notes")

@@ -28,7 +28,7 @@ def fill(site, keyspace, mebibytes):
     for number in range(mebibytes * MIB // VALUE_BYTES):
         value = os.urandom(VALUE_BYTES)
         try:
-            client.put(b"%04d" % number, value)
+            client.put(b"%04d" % number, value, timeout=30)
         except grpc.RpcError as error:
             assert "space exceeded" in error.details(), error
             break
