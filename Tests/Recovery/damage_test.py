@@ -1,24 +1,15 @@
 """Timeline, diff, revert and drills with shards, FHIR bases, leases and keyspaces that are deleted and created again."""
 
-import time
 from contextlib import closing, contextmanager
 
-from Recovery import support
-from Recovery.support import client, content
-
-# isort: split
+import pytest
+from Harness.calls import PATIENCE
+from Harness.checks import check
 from lib import auth, fhir, processes
-from lib.backups import endpoints, now, wait_archived
+from lib.backups import endpoints, wait_archived
+from Recovery.support import client, content, moment, values
 
-PATIENCE = 90
 KEYS = [b"p/%c%d" % (letter, number) for letter in b"amt" for number in range(8)]
-
-
-def moment():
-    time.sleep(0.05)
-    taken = now()
-    time.sleep(0.05)
-    return taken
 
 
 def create(site, at, name, *words):
@@ -35,14 +26,11 @@ class Source:
         self.at = endpoints(self.cluster)
         self.archive = ["--repository", self.repository, *site.identity]
 
-    def ctl(self, *words):
-        return self.site.ctl.ok(*words, *self.at).stdout
-
     def create(self, name, *words):
         create(self.site, self.at, name, *words)
 
     def enable(self):
-        self.ctl("backup", "enable", "--repository", self.repository, "--recipient", self.site.recipient, "--archive-interval", "1s")
+        self.cluster.ok("backup", "enable", "--repository", self.repository, "--recipient", self.site.recipient, "--archive-interval", "1s")
         self.archived()
 
     def archived(self):
@@ -83,21 +71,22 @@ def outliers(timeline):
     return {(outlier["keyspace"], outlier["kind"]) for outlier in timeline["outliers"]}
 
 
-def shards(checks, site):
+@pytest.mark.full
+def test_damage_is_found_across_splits_and_merges(site):
     source = Source(site)
     source.create("people", "--sharded")
     source.create("fhir-trial")
     source.put("people", b"penicillin")
     source.put("default", b"penicillin")
-    source.ctl("shard", "split", "people", "--at", "p/m")
+    source.cluster.ok("shard", "split", "people", "--at", "p/m")
     source.enable()
     start = moment()
     source.delete("default", KEYS[::2])
     halved = moment()
     source.archived()
     with source.new_point():
-        source.ctl("shard", "split", "people", "--at", "p/t")
-    with checks.check("the timeline and a drill find a deletion from before a split"):
+        source.cluster.ok("shard", "split", "people", "--at", "p/t")
+    with check("the timeline and a drill find a deletion from before a split"):
         found = source.timeline()
         assert outliers(found) == {("default", "mass deletion")} and start <= found["last_clean"] < halved, found
         assert sum(row["deletes"] for row in found["rows"] if row["group"] == "p") == 12, found
@@ -109,8 +98,8 @@ def shards(checks, site):
     source.delete("people", KEYS)
     after = moment()
     with source.new_point():
-        source.ctl("shard", "merge", "people", "--shard", site.ctl.json("shard", "list", "people", *source.at)["shards"][0]["number"])
-    with checks.check("--keyspace selects all shards, across a merge, and the clean moment has every record"):
+        source.cluster.ok("shard", "merge", "people", "--shard", site.ctl.json("shard", "list", "people", *source.at)["shards"][0]["number"])
+    with check("--keyspace selects all shards, across a merge, and the clean moment has every record"):
         found = source.timeline("--keyspace", "people")
         assert outliers(found) == {("people", "mass deletion")} and found["last_clean"] < after, found
         assert sum(row["deletes"] for row in found["rows"] if row["group"] == "p") == len(KEYS), found
@@ -118,31 +107,36 @@ def shards(checks, site):
         with site.restored(source.repository, "--to-time", found["last_clean"]) as restored, closing(client(restored, "people")) as kv:
             assert all(kv.get(key, 30)["kvs"] for key in KEYS)
         assert "no keyspace poeple" in site.ctl.fails("backup", "timeline", *source.archive, "--keyspace", "poeple")
-    with checks.check("a diff crosses a split and a merge"):
+    with check("a diff crosses a split and a merge"):
         found = site.ctl.json("backup", "diff", *source.archive, start, "latest", "--keyspace", "people")
         assert (found["removed"], found["counts"][0]["keyspace"]) == (len(KEYS), "people"), found
-    with checks.check("deleting a FHIR base or a sharded keyspace, and shortening a retention, are outliers"):
+    with check("deleting a FHIR base or a sharded keyspace, and shortening a retention, are outliers"):
         before = moment()
         base = source.cluster.nodes[0].fhir + "-trial"
         assert fhir.Server(base).put("Patient/a", {"resourceType": "Patient", "id": "a"}).status == 201
         source.archived()
-        source.ctl("retention", "set", "--revisions", 1, "--erase-history", "--keyspace", "fhir-trial")
+        source.cluster.ok("retention", "set", "--revisions", 1, "--erase-history", "--keyspace", "fhir-trial")
         for name in ("fhir-trial", "people"):
-            source.ctl("keyspace", "delete", name, "--confirm", name)
+            source.cluster.ok("keyspace", "delete", name, "--confirm", name)
         source.archived()
         assert outliers(source.timeline("--from", before)) == {
             ("fhir-trial", "shortened retention"), ("fhir-trial", "keyspace deletion"), ("people", "keyspace deletion")}
-    with checks.check("the verbs that cover all keyspaces reject --keyspace"):
-        sealing = ["--recipient", site.recipient]
-        for words in (["backup", "enable", "--repository", source.repository, *sealing], ["backup", "status"], ["backup", "now"],
-                      ["backup", "disable"], ["backup", "list"], ["backup", "audit"], ["backup", "prune"],
-                      ["snapshot", "create", site.path("point")], ["snapshot", "abort"], ["snapshot", "release"],
-                      ["drill", "run", *site.identity]):
-            assert "omit --keyspace" in site.ctl.fails(*words, *source.at, "--keyspace", "default"), words
-    source.cluster.kill()
 
 
-def incarnations(checks, site, *kind):
+def test_verbs_for_all_keyspaces_reject_a_keyspace(site):
+    """The verbs that cover all keyspaces reject --keyspace."""
+    source = Source(site)
+    sealing = ["--recipient", site.recipient]
+    for words in (["backup", "enable", "--repository", source.repository, *sealing], ["backup", "status"], ["backup", "now"],
+                  ["backup", "disable"], ["backup", "list"], ["backup", "audit"], ["backup", "prune"],
+                  ["snapshot", "create", site.path("point")], ["snapshot", "abort"], ["snapshot", "release"],
+                  ["drill", "run", *site.identity]):
+        assert "omit --keyspace" in site.ctl.fails(*words, *source.at, "--keyspace", "default"), words
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("kind", [(), ("--sharded",)], ids=["plain", "sharded"])
+def test_a_keyspace_is_told_from_a_later_one_with_its_name(site, kind):
     """A bad import, and then a good one into a new keyspace with the same name."""
     label, source, keys = "sharded" if kind else "plain", Source(site), KEYS[:5]
     source.create("imports", *kind)
@@ -152,14 +146,14 @@ def incarnations(checks, site, *kind):
     end = moment()
     source.archived()
     stopped = site.copy(source.repository)
-    source.ctl("keyspace", "delete", "imports", "--confirm", "imports")
+    source.cluster.ok("keyspace", "delete", "imports", "--confirm", "imports")
     source.create("imports", *kind)
     source.archived()
     again = moment()
     later_revision = source.put("imports", b"good", keys)
     last = moment()
     source.archived()
-    with checks.check(f"{label}: a revert leaves the new keyspace alone, whether or not the archive knows it"):
+    with check(f"{label}: a revert leaves the new keyspace alone, whether or not the archive knows it"):
         for scope in ([], ["--keyspace", "imports"], ["--dry-run"]):
             for repository in (source.repository, stopped):
                 said = site.ctl.fails(*source.revert(start, end, *scope), "--repository", repository)
@@ -167,21 +161,21 @@ def incarnations(checks, site, *kind):
         said = site.ctl.fails(*source.revert(start, last))
         assert ("does not lead" if kind else "created again") in said, said
         assert source.values("imports") == [b"good"] * 5
-    with checks.check(f"{label}: timeline and diff report the deletion"):
+    with check(f"{label}: timeline and diff report the deletion"):
         found = source.timeline("--keyspace", "imports")
         assert outliers(found) == {("imports", "keyspace deletion")} and end < found["last_clean"] < again, found
         assert sum(row["writes"] for row in found["rows"]) == 10, found
         diff = site.ctl.ok("backup", "diff", *source.archive, end, "latest", "--actor", "")
         assert "0 added, 5 changed, 0 removed" in diff.stdout and "created again" in diff.stderr, diff
-    with checks.check(f"{label}: --to-revision never takes another keyspace's revision"):
+    with check(f"{label}: --to-revision never takes another keyspace's revision"):
         words = ["--to-revision", f"imports={revision}"]
         if kind or later_revision == revision:
             said = site.ctl.fails("snapshot", "restore", source.repository, *site.identity, *words, "--data-dir", site.path("data"))
             assert ("is sharded" if kind else "ambiguous") in said, said
         else:
             with site.restored(source.repository, *words) as restored:
-                assert list(support.values(restored, "imports").values()) == [b"bad"] * 5
-    with checks.check(f"{label}: in a restored cluster, a revert tells the restored keyspace from a later one"), \
+                assert list(values(restored, "imports").values()) == [b"bad"] * 5
+    with check(f"{label}: in a restored cluster, a revert tells the restored keyspace from a later one"), \
             site.restored(stopped, "--latest") as restored:
         at = endpoints(restored)
         revert = ["backup", "revert", "--repository", stopped, *site.identity, *at, "--from", start, "--to", end, "--restored-cluster"]
@@ -189,12 +183,11 @@ def incarnations(checks, site, *kind):
         site.ctl.ok("keyspace", "delete", "imports", "--confirm", "imports", *at)
         create(site, at, "imports", *kind)
         assert "created again" in site.ctl.fails(*revert)
-    with checks.check(f"{label}: a period after the creation is reverted in the new keyspace"):
+    with check(f"{label}: a period after the creation is reverted in the new keyspace"):
         assert site.ctl.json(*source.revert(again, last))["deleted"] == 5 and source.values("imports") == []
-    source.cluster.kill()
 
 
-def leases(checks, site):
+def test_damage_through_leases_is_attributed_and_reverted(site):
     source = Source(site)
     for name in ("people", "unrelated"):
         source.create(name)
@@ -219,11 +212,11 @@ def leases(checks, site):
     end = moment()
     processes.wait_until("the expiry", lambda: not root.get(KEYS[0], 30)["kvs"], PATIENCE, 0.3)
     wait_archived(team, source.cluster, PATIENCE)
-    with checks.check("the timeline blames the expired records on the user who attached the lease"):
+    with check("the timeline blames the expired records on the user who attached the lease"):
         found = source.timeline("--actor", "thief")
         assert outliers(found) >= {("people", "records put under a lease"), ("people", "mass deletion")}, found
         assert start <= found["last_clean"] < end, found
-    with checks.check("revert --actor undoes leases that have ended, end meanwhile or still run, with rights in one keyspace"):
+    with check("revert --actor undoes leases that have ended, end meanwhile or still run, with rights in one keyspace"):
         revert = source.revert(start, end, "--actor", "thief")
         plan = team.json(*revert, "--dry-run")
         assert (plan["restored"], plan["kept"]) == (len(KEYS), 0), plan
@@ -233,18 +226,6 @@ def leases(checks, site):
         assert team.json(*revert, "--dry-run")["plan"] == plan["plan"]
         assert team.json(*revert, "--repository", lagging, "--plan", plan["plan"])["restored"] == len(KEYS)
         assert [(kv["value"], kv["lease"]) for kv in root.all()] == [(b"penicillin", 0)] * len(KEYS)
-    with checks.check("a revert that needs rights in another keyspace fails in its dry run too"):
+    with check("a revert that needs rights in another keyspace fails in its dry run too"):
         for words in ([], ["--dry-run"]):
             assert "permission denied" in team.fails(*source.revert(start, end), *words)
-    source.cluster.kill()
-
-
-def run(checks, site):
-    shards(checks, site)
-    incarnations(checks, site)
-    incarnations(checks, site, "--sharded")
-    leases(checks, site)
-
-
-if __name__ == "__main__":
-    support.main("Finding and undoing damage", run)

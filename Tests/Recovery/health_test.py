@@ -3,131 +3,163 @@
 import os
 import shutil
 
-from Recovery import support
-from Recovery.support import client, content, manifests, records
-
-# isort: split
+import pytest
+from Harness.calls import PATIENCE
+from Harness.checks import check
 from lib import processes
 from lib.backups import endpoints, wait_archived
+from Recovery.support import client, content, manifests, records
 
-PATIENCE = 90
 
+class Backup:
+    """One node whose archive is up to date."""
 
-def run(checks, site):
-    source, repository, volume = site.cluster(), site.path("repository"), site.path("volume")
-    enable = ["backup", "enable", *endpoints(source), "--repository", repository, "--recipient", site.recipient,
-              "--archive-interval", "1s"]
-    signer = site.ctl.json(*enable)["signer"]
+    def __init__(self, site):
+        self.site, self.source = site, site.cluster()
+        self.repository, self.volume = site.path("repository"), site.path("volume")
+        self.enable = ["backup", "enable", *endpoints(self.source), "--repository", self.repository,
+                       "--recipient", site.recipient, "--archive-interval", "1s"]
+        self.write()
+        self.signer = site.ctl.json(*self.enable)["signer"]
+        self.write()
+        self.first = wait_archived(site.ctl, self.source, PATIENCE)
 
-    def status():
-        return site.ctl.json("backup", "status", *endpoints(source))
+    def status(self):
+        return self.site.ctl.json("backup", "status", *endpoints(self.source))
 
-    def await_alarm(text):
-        processes.wait_until(f"an alarm with {text!r}", lambda: text in status().get("alarm", ""), PATIENCE, 0.3)
-        assert text in site.ctl.run("doctor", *endpoints(source), "--output", "json").stdout
+    def await_alarm(self, text):
+        processes.wait_until(f"an alarm with {text!r}", lambda: text in self.status().get("alarm", ""), PATIENCE, 0.3)
+        assert text in self.site.ctl.run("doctor", *endpoints(self.source), "--output", "json").stdout
 
-    def await_point(after):
-        processes.wait_until("a new point", lambda: status().get("last_point_time", "") > after["last_point_time"], PATIENCE, 0.3)
+    def await_point(self, after):
+        processes.wait_until("a new point", lambda: self.status().get("last_point_time", "") > after["last_point_time"], PATIENCE, 0.3)
 
-    def write():
-        kv = client(source)
+    def write(self):
+        kv = client(self.source)
         kv.call("Compact", {"revision": kv.put(os.urandom(4), b"value")["header"]["revision"]})
 
-    def expect_restorable():
-        write()
-        healthy = wait_archived(site.ctl, source, PATIENCE)
-        with site.restored(repository, "--latest", "--signer", signer) as target:
-            assert records(target) == records(source)
+    def expect_restorable(self):
+        self.write()
+        healthy = wait_archived(self.site.ctl, self.source, PATIENCE)
+        with self.site.restored(self.repository, "--latest", "--signer", self.signer) as target:
+            assert records(target) == records(self.source)
         return healthy
 
-    def restart_without_volume():
-        source.stop()
-        repository.rename(volume)
-        repository.mkdir()
-        source.start()
-        source.wait_serving()
+    def restart_without_volume(self):
+        self.source.stop()
+        self.repository.rename(self.volume)
+        self.repository.mkdir()
+        self.source.start()
+        self.source.wait_serving()
 
-    def mount():
-        shutil.rmtree(repository)
-        volume.rename(repository)
+    def mount(self):
+        shutil.rmtree(self.repository)
+        self.volume.rename(self.repository)
 
-    write()
-    first = wait_archived(site.ctl, source, PATIENCE)
-    with checks.check("an empty mount point raises the alarm and gets no second chain; the archive then has no gap"):
-        restart_without_volume()
-        try:
-            write()
-            site.ctl.ok("backup", "now", *endpoints(source))
-            await_alarm("mount its volume")
-            assert "mount its volume" in site.ctl.fails(*enable)
-            assert not list(repository.iterdir())
-        finally:
-            mount()
-        await_point(first)
-        expect_restorable()
-        assert len(site.ctl.json("backup", "list", "--repository", repository)["restorable"]) == 1
-    with checks.check("after a second chain at the same path, the first one gets a new point"):
-        before = status()
-        restart_without_volume()
-        site.ctl.ok("backup", "disable", *endpoints(source))
-        write()
-        site.ctl.ok(*enable)
-        await_point(before)
-        before = wait_archived(site.ctl, source, PATIENCE)
-        source.stop()
-        mount()
-        source.start()
-        source.wait_serving()
-        await_point(before)
-        expect_restorable()
-    for name, damage in (("vanishes", lambda path: path.unlink()),
-                         ("is altered", lambda path: path.write_bytes(bytes(path.stat().st_size)))):
-        for kind in ("point", "segment"):
-            with checks.check(f"a {kind}'s pack that {name} starts a new point"):
-                write()
-                before = wait_archived(site.ctl, source, PATIENCE)
-                packs = [pack for manifest in map(content, manifests(repository)) if manifest["kind"] == kind
-                         for keyspace in manifest["keyspaces"] for pack in keyspace["packs"]]
-                damage(repository / "packs" / f"{packs[-1]['sha256']}.age")
-                await_point(before)
-                expect_restorable()
-    with checks.check("a --stale point with a one-time key does not cut the chain"):
-        stale = site.ctl.json("snapshot", "create", repository, "--stale", "--recipient", site.recipient, *endpoints(source))
-        assert stale["signer"] != signer
-        expect_restorable()
-    with checks.check("an invalid object after the chain's end keeps the alarm up until it is removed"):
-        junk = repository / "manifests" / "000000900000.json"
-        junk.write_text("junk")
-        await_alarm(junk.name)
-        assert "unreachable" in site.ctl.fails("snapshot", "restore", repository, *site.identity, "--latest", "--data-dir", site.path("data"))
-        junk.unlink()
-        expect_restorable()
-    with checks.check("a lost repository is started again by disable and enable"):
-        before = status()
-        repository.rename(site.path("lost"))
-        await_alarm(str(repository))
-        site.ctl.ok("backup", "disable", *endpoints(source))
-        site.ctl.ok(*enable)
-        await_point(before)
-        expect_restorable()
-    with checks.check("enable fails if it cannot write, and keeps the settings"):
-        blocked = site.path("blocked")
-        (blocked / "manifests").mkdir(parents=True)
-        (blocked / "packs").touch()
-        assert "cannot write" in site.ctl.fails(*(blocked if word == repository else word for word in enable))
-        assert status()["repository"] == str(repository)
-    with checks.check("spinectl reports a truncated pack and exits in order while others are being read"):
-        kv, damaged = client(source), site.path("damaged")
-        for number in range(64):
-            kv.put(b"large/%02d" % number, os.urandom(1 << 20))
-        point = site.ctl.json("snapshot", "create", damaged, "--recipient", site.recipient, *endpoints(source))
-        source.kill()
-        pack = content(manifests(damaged)[point["sequence"] - 1])["keyspaces"][0]["packs"][0]
-        os.truncate(damaged / "packs" / f"{pack['sha256']}.age", 100)
-        for _ in range(30):
-            assert "truncated" in site.ctl.fails("snapshot", "restore", damaged, *site.identity, "--data-dir", site.path("data"))
+
+@pytest.fixture
+def backup(site):
+    return Backup(site)
+
+
+@pytest.mark.full
+def test_an_empty_mount_point_raises_the_alarm(site, backup):
+    """An empty mount point raises the alarm and gets no second chain; the archive then has no gap."""
+    backup.restart_without_volume()
+    backup.write()
+    site.ctl.ok("backup", "now", *endpoints(backup.source))
+    backup.await_alarm("mount its volume")
+    assert "mount its volume" in site.ctl.fails(*backup.enable)
+    assert not list(backup.repository.iterdir())
+    backup.mount()
+    backup.await_point(backup.first)
+    backup.expect_restorable()
+    assert len(site.ctl.json("backup", "list", "--repository", backup.repository)["restorable"]) == 1
+
+
+@pytest.mark.full
+def test_a_chain_continues_after_a_second_one_at_its_path(site, backup):
+    """After a second chain at the same path, the first one gets a new point."""
+    before = backup.status()
+    backup.restart_without_volume()
+    site.ctl.ok("backup", "disable", *endpoints(backup.source))
+    backup.write()
+    site.ctl.ok(*backup.enable)
+    backup.await_point(before)
+    before = wait_archived(site.ctl, backup.source, PATIENCE)
+    backup.source.stop()
+    backup.mount()
+    backup.source.start()
+    backup.source.wait_serving()
+    backup.await_point(before)
+    backup.expect_restorable()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("kind", ["point", "segment"])
+@pytest.mark.parametrize(("name", "damage"), [
+    ("vanishes", lambda path: path.unlink()),
+    ("is altered", lambda path: path.write_bytes(bytes(path.stat().st_size)))], ids=["missing", "altered"])
+def test_a_damaged_pack_starts_a_new_point(site, backup, kind, name, damage):
+    with check(f"a {kind}'s pack that {name} starts a new point"):
+        backup.write()
+        before = wait_archived(site.ctl, backup.source, PATIENCE)
+        packs = [pack for manifest in map(content, manifests(backup.repository)) if manifest["kind"] == kind
+                 for keyspace in manifest["keyspaces"] for pack in keyspace["packs"]]
+        damage(backup.repository / "packs" / f"{packs[-1]['sha256']}.age")
+        backup.await_point(before)
+        backup.expect_restorable()
+
+
+@pytest.mark.full
+def test_a_stale_point_does_not_cut_the_chain(site, backup):
+    """A --stale point with a one-time key does not cut the chain."""
+    stale = site.ctl.json("snapshot", "create", backup.repository, "--stale", "--recipient", site.recipient, *endpoints(backup.source))
+    assert stale["signer"] != backup.signer
+    backup.expect_restorable()
+
+
+def test_an_invalid_object_keeps_the_alarm_up(site, backup):
+    """An invalid object after the chain's end keeps the alarm up until it is removed."""
+    junk = backup.repository / "manifests" / "000000900000.json"
+    junk.write_text("junk")
+    backup.await_alarm(junk.name)
+    assert "unreachable" in site.ctl.fails("snapshot", "restore", backup.repository, *site.identity, "--latest", "--data-dir", site.path("data"))
+    junk.unlink()
+    backup.expect_restorable()
+
+
+@pytest.mark.full
+def test_a_lost_repository_is_started_again(site, backup):
+    """A lost repository is started again by disable and enable."""
+    before = backup.status()
+    backup.repository.rename(site.path("lost"))
+    backup.await_alarm(str(backup.repository))
+    site.ctl.ok("backup", "disable", *endpoints(backup.source))
+    site.ctl.ok(*backup.enable)
+    backup.await_point(before)
+    backup.expect_restorable()
+
+
+def test_enable_fails_if_it_cannot_write(site, backup):
+    """Enable fails if it cannot write, and keeps the settings."""
+    blocked = site.path("blocked")
+    (blocked / "manifests").mkdir(parents=True)
+    (blocked / "packs").touch()
+    assert "cannot write" in site.ctl.fails(*(blocked if word == backup.repository else word for word in backup.enable))
+    assert backup.status()["repository"] == str(backup.repository)
+
+
+@pytest.mark.full
+def test_a_truncated_pack_ends_a_restore_in_order(site):
+    """spinectl reports a truncated pack and exits in order while others are being read."""
+    source = site.cluster()
+    kv, damaged = client(source), site.path("damaged")
+    for number in range(64):
+        kv.put(b"large/%02d" % number, os.urandom(1 << 20))
+    point = site.ctl.json("snapshot", "create", damaged, "--recipient", site.recipient, *endpoints(source))
     source.kill()
-
-
-if __name__ == "__main__":
-    support.main("The health of backups", run)
+    pack = content(manifests(damaged)[point["sequence"] - 1])["keyspaces"][0]["packs"][0]
+    os.truncate(damaged / "packs" / f"{pack['sha256']}.age", 100)
+    for _ in range(30):
+        assert "truncated" in site.ctl.fails("snapshot", "restore", damaged, *site.identity, "--data-dir", site.path("data"))

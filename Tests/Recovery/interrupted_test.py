@@ -5,16 +5,16 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from typing import NamedTuple
 
 import grpc
-from Recovery import support
-
-# isort: split
+import pytest
+from Harness.calls import PATIENCE
+from Harness.checks import check
 from lib import processes, records
 from lib.backups import endpoints, now, wait_archived
 
 KEYS = [b"a/1", b"m/1", b"t/1"]
-PATIENCE = 90
 # The restore is killed when the cluster has executed this call for the nth time. It fills `default`, `fhir`, `later`
 # and the three shards of `people`, in that order.
 STAGES = [("BeginRestore", 1), ("Create", 1), ("Create", 2), ("BeginRestore", 4), ("BeginRestore", 6), ("ApplyRestoreRows", 3),
@@ -85,71 +85,75 @@ def state(site, cluster):
     return found
 
 
-def make_backup(site, repository):
-    """Returns an earlier time with its state, and the latest state, which has another keyspace and other shards."""
+class Backup(NamedTuple):
+    """The arguments that restore an earlier time and the latest one, and the state at each."""
+
+    to_early: list
+    early: dict
+    to_latest: list
+    latest: dict
+
+
+@pytest.fixture(scope="module")
+def backup(module_site):
+    """The latest state has another keyspace and other shards."""
+    site, repository = module_site, module_site.path("repository")
     source = site.cluster()
-
-    def ctl(*words):
-        site.ctl.ok(*words, *endpoints(source))
-
-    ctl("keyspace", "create", "people", "--replicas", 1, "--sharded", "--partition-segments", 1)
+    source.ok("keyspace", "create", "people", "--replicas", 1, "--sharded", "--partition-segments", 1)
     write(source, "people", b"early")
     write(source, "default", b"early")
-    ctl("shard", "split", "people", "--at", "m/")
-    ctl("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
+    source.ok("shard", "split", "people", "--at", "m/")
+    source.ok("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
     wait_archived(site.ctl, source, PATIENCE)
-    early = now(), state(site, source)
+    moment, early = now(), state(site, source)
     time.sleep(0.05)
     wait_archived(site.ctl, source, PATIENCE)
-    ctl("keyspace", "create", "later", "--replicas", 1)
-    ctl("shard", "split", "people", "--at", "t/")
+    source.ok("keyspace", "create", "later", "--replicas", 1)
+    source.ok("shard", "split", "people", "--at", "t/")
     for keyspace in ("default", "later", "people"):
         write(source, keyspace, b"late")
     wait_archived(site.ctl, source, PATIENCE)
     latest = state(site, source)
     source.kill()
-    return *early, latest
-
-
-def run(checks, site):
-    repository = site.path("repository")
-    moment, early, latest = make_backup(site, repository)
     restore = ["snapshot", "restore", repository, *site.identity]
-    to_latest, to_early = [*restore, "--latest"], [*restore, "--to-time", moment]
-
-    def repeat(target, _):
-        site.ctl.ok(*to_latest, *endpoints(target))
-        assert state(site, target) == latest
-
-    def abort(target, stage):
-        if stage[0] == "ActivateRestore":
-            assert "already serves" in site.ctl.fails("snapshot", "abort", *endpoints(target))
-        else:
-            assert site.ctl.json("snapshot", "abort", *endpoints(target))
-            assert not any(state(site, target).values())
-        repeat(target, stage)
-
-    def discard(target, stage):
-        assert "--discard-interrupted" in site.ctl.fails(*to_early, *endpoints(target))
-        if stage[0] == "ActivateRestore":
-            assert "already serves" in site.ctl.fails(*to_early, "--discard-interrupted", *endpoints(target))
-            repeat(target, stage)
-            return
-        site.ctl.ok(*to_early, "--discard-interrupted", *endpoints(target))
-        # A keyspace that the restore had only created cannot be told from one that the operator has.
-        assert state(site, target) == early | ({"later": []} if stage == ("Create", 1) else {})
-        site.ctl.ok("snapshot", "create", site.path("point"), *endpoints(target))
-
-    for stage in STAGES:
-        for follow in (repeat, abort, discard):
-            with checks.check(f"killed after {stage[0]} {stage[1]}: {follow.__name__}"):
-                target = site.cluster()
-                try:
-                    kill_at(site, target, stage, to_latest)
-                    follow(target, stage)
-                finally:
-                    target.kill()
+    return Backup([*restore, "--to-time", moment], early, [*restore, "--latest"], latest)
 
 
-if __name__ == "__main__":
-    support.main("Interrupted online restores", run)
+def repeat(site, backup, target, _):
+    site.ctl.ok(*backup.to_latest, *endpoints(target))
+    assert state(site, target) == backup.latest
+
+
+def abort(site, backup, target, stage):
+    if stage[0] == "ActivateRestore":
+        assert "already serves" in site.ctl.fails("snapshot", "abort", *endpoints(target))
+    else:
+        assert site.ctl.json("snapshot", "abort", *endpoints(target))
+        assert not any(state(site, target).values())
+    repeat(site, backup, target, stage)
+
+
+def discard(site, backup, target, stage):
+    assert "--discard-interrupted" in site.ctl.fails(*backup.to_early, *endpoints(target))
+    if stage[0] == "ActivateRestore":
+        assert "already serves" in site.ctl.fails(*backup.to_early, "--discard-interrupted", *endpoints(target))
+        repeat(site, backup, target, stage)
+        return
+    site.ctl.ok(*backup.to_early, "--discard-interrupted", *endpoints(target))
+    # A keyspace that the restore had only created cannot be told from one that the operator has.
+    assert state(site, target) == backup.early | ({"later": []} if stage == ("Create", 1) else {})
+    site.ctl.ok("snapshot", "create", site.path("point"), *endpoints(target))
+
+
+SHORT = [(("ApplyRestoreRows", 3), repeat)]
+
+
+@pytest.mark.parametrize(("stage", "follow"), [
+    pytest.param(stage, follow, id=f"{stage[0]}-{stage[1]}-{follow.__name__}",
+                 marks=() if (stage, follow) in SHORT else pytest.mark.full)
+    for stage in STAGES for follow in (repeat, abort, discard)])
+def test_a_killed_restore_can_be_completed(site, backup, stage, follow):
+    with check(f"killed after {stage[0]} {stage[1]}: {follow.__name__}"):
+        target = site.cluster()
+        kill_at(site, target, stage, backup.to_latest)
+        follow(site, backup, target, stage)

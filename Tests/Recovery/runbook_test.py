@@ -4,19 +4,17 @@ import os
 import re
 import shlex
 import subprocess
-import sys
-from pathlib import Path
 
-from Recovery import support
-
-# isort: split
+import pytest
+from Harness import ROOT
 from lib import auth
 from lib.backups import endpoints, now, wait_archived
 
-PAGE = Path(__file__).resolve().parents[2] / "docs/operations/recovery.md"
+PAGE = ROOT / "docs/operations/recovery.md"
 RESTORE = ("Offline", "Release")
 # The page's ports are fixed, and its servers must end with the test whatever happens.
-ISOLATED = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c", 'ip link set lo up && "$@"', "runbook"]
+ISOLATED = ["setpriv", "--pdeathsig", "KILL", "unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc",
+            "sh", "-c", 'ip link set lo up && "$@"', "runbook"]
 # The page gives a server three seconds, which a busy machine can exceed.
 PATIENT_SLEEP = 'sleep() { command sleep $(($1 * 3)); }\n'
 
@@ -40,9 +38,16 @@ def incident_setup(**values):
     return script
 
 
-def bash(site, folder, script):
+@pytest.fixture(scope="module")
+def isolated():
+    if subprocess.run([*ISOLATED, "true"], capture_output=True, check=False).returncode:
+        pytest.skip("the runbook's commands need permission to create namespaces: run as root")
+    return ISOLATED
+
+
+def bash(site, folder, script, wrap=()):
     with open(folder / "output", "w+") as output:
-        code = subprocess.run(["bash", "-euxo", "pipefail", "-c", "trap 'kill $(jobs -p) || true; wait' EXIT\n" + PATIENT_SLEEP + script],
+        code = subprocess.run([*wrap, "bash", "-euxo", "pipefail", "-c", "trap 'kill $(jobs -p) || true; wait' EXIT\n" + PATIENT_SLEEP + script],
                               cwd=folder, stdin=subprocess.DEVNULL, stdout=output, stderr=output, timeout=600, check=False,
                               env=os.environ | {"PATH": f"{site.binaries}:{os.environ['PATH']}"}).returncode
         output.seek(0)
@@ -51,7 +56,9 @@ def bash(site, folder, script):
     return printed
 
 
-def incident(checks, site):
+@pytest.fixture
+def incident(site):
+    """A cluster whose records a service has deleted, the page's variables, and the time of the break-in."""
     cluster, repository, folder = site.cluster(), site.path("repository"), site.folder
     users = auth.Users(cluster, site.binaries)
     users.add_role("allergies", auth.READWRITE, b"allergy/")
@@ -72,31 +79,30 @@ def incident(checks, site):
     service.delete(b"allergy/", 30, range_end=b"allergy0")
     values = {"REPOSITORY": repository, "NEW_REPOSITORY": site.path("repository"), "OLD": cluster.endpoints[0], "END": now()}
     wait_archived(team, cluster)
-    damaged = site.copy(repository)
+    return cluster, values, break_in
 
-    with checks.check("in a cluster that is still trusted, the page's commands revert the damage"):
-        printed = bash(site, folder, incident_setup(**values, BREAK_IN="") + commands("Trust", "Find the damage", "Revert"))
-        assert "done: 21 restored" in printed, printed
+
+def test_the_commands_revert_damage(site, incident):
+    """In a cluster that is still trusted, the page's commands revert the damage."""
+    _, values, _ = incident
+    printed = bash(site, site.folder, incident_setup(**values, BREAK_IN="") + commands("Trust", "Find the damage", "Revert"))
+    assert "done: 21 restored" in printed, printed
+
+
+@pytest.mark.full
+def test_the_commands_restore_the_last_trusted_moment(isolated, site, incident):
+    """After a break-in that precedes the damage, they restore the last trusted moment."""
+    cluster, values, break_in = incident
     cluster.kill()
-    with checks.check("after a break-in that precedes the damage, they restore the last trusted moment"):
-        setup = incident_setup(**values | {"REPOSITORY": damaged, "BREAK_IN": break_in})
-        printed = bash(site, folder, setup + commands("Trust", "Find the damage", *RESTORE))
-        assert re.search(r"(?m)^last clean moment: (.*)", printed)[1] < break_in and "21 removed" in printed, printed
+    setup = incident_setup(**values, BREAK_IN=break_in)
+    printed = bash(site, site.folder, setup + commands("Trust", "Find the damage", *RESTORE), isolated)
+    assert re.search(r"(?m)^last clean moment: (.*)", printed)[1] < break_in and "21 removed" in printed, printed
 
 
-def run(checks, site):
-    with checks.check("the practice runs from its setup to its drill"):
-        folder = site.path("practice")
-        folder.mkdir()
-        printed = bash(site, folder, commands("Practice setup", "Trust", "Find the damage", "Revert", *RESTORE, "Drills"))
-        assert "done: 21 restored" in printed, printed
-    incident(checks, site)
-
-
-if __name__ == "__main__":
-    if "SPINE_TEST_ISOLATED" in os.environ:
-        support.main("Recovery runbook", run)
-    elif subprocess.run([*ISOLATED, "true"], capture_output=True, check=False).returncode == 0:
-        sys.exit(subprocess.run([*ISOLATED, sys.executable, *sys.argv], env=os.environ | {"SPINE_TEST_ISOLATED": "1"}, check=False).returncode)
-    else:
-        support.main("Recovery runbook", lambda checks, _: checks.skip("the runbook's commands", "needs permission to create namespaces", 3))
+@pytest.mark.full
+def test_the_practice_runs(isolated, site):
+    """The practice runs from its setup to its drill."""
+    folder = site.path("practice")
+    folder.mkdir()
+    printed = bash(site, folder, commands("Practice setup", "Trust", "Find the damage", "Revert", *RESTORE, "Drills"), isolated)
+    assert "done: 21 restored" in printed, printed

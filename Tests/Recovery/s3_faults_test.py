@@ -2,22 +2,22 @@
 
 import http.client
 import json
+import socket
 import sys
 import threading
 import time
 from datetime import UTC, datetime, timedelta
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from Recovery import support
-from Recovery.support import client, records
-
-# isort: split
+import pytest
+from Harness.checks import check
+from Harness.cluster import log
 from lib import processes, s3
 from lib.backups import endpoints, now, wait_archived
-from lib.cluster import HOST, free_base_port
+from lib.cluster import HOST
 from lib.spinectl import Spinectl
+from Recovery.support import BUCKET, client, records, versions
 
-BUCKET = "locked"
 # Longer than the retries of a segment, and than the time between two refreshes of credentials.
 OUTAGE_SECONDS = 14
 
@@ -75,13 +75,43 @@ class Forwarder(BaseHTTPRequestHandler):
         pass
 
 
-def keys(server, prefix):
-    return server.client().list_object_versions(Bucket=BUCKET, Prefix=prefix).get("Versions", [])
+@pytest.fixture
+def proxy(server):
+    with Proxy(server) as started:
+        yield started
+        started.shutdown()
 
 
-def schedule(checks, site, server, proxy, source):
-    admin, url = Spinectl(site.binaries, server.administrator), proxy.url("live")
-    enable = ["backup", "enable", *endpoints(source), "--recipient", site.recipient, "--archive-interval", "1s", "--repository"]
+def make_source(site, server, prefix):
+    """A node that may write below `prefix`, and the command that enables its backups, without the URL."""
+    role = server.role("cluster", BUCKET, prefix)
+    source = site.cluster(wrap=lambda _: ["env", *(f"{name}={value}" for name, value in role.items())])
+    client(source).put(b"key", b"value")
+    return source, ["backup", "enable", *endpoints(source), "--recipient", site.recipient, "--archive-interval", "1s",
+                    "--repository"]
+
+
+def expect_conditional_writes(proxy):
+    with check("every write is one conditional PUT, as the members' policy demands"):
+        assert {(method, "?" in path, condition) for method, path, condition in proxy.writes} == {("PUT", False, "*")}
+        denied = [statement.get("Condition") for statement in json.loads((s3.ROOT / "Cluster/iam/cluster.json").read_text())["Statement"]
+                  if statement["Effect"] == "Deny" and "s3:PutObject" in statement["Action"]]
+        assert denied == [{"Null": {"s3:if-none-match": "true"}}, {"Bool": {"s3:ObjectCreationOperation": "false"}}]
+
+
+def test_members_write_only_what_their_role_allows(site, server, proxy):
+    source, enable = make_source(site, server, "allowed")
+    with check("enable fails if the members may list but not write"):
+        assert "AccessDenied" in site.ctl.fails(*enable, proxy.url("another"))
+        assert not source.json("backup", "status")["enabled"]
+    site.ctl.ok(*enable, proxy.url("allowed"))
+    wait_archived(site.ctl, source)
+    expect_conditional_writes(proxy)
+
+
+@pytest.mark.full
+def test_backups_and_restores_outlast_throttling_and_a_deleted_pack(site, server, proxy):
+    (source, enable), url = make_source(site, server, "live"), proxy.url("live")
 
     def status():
         return site.ctl.json("backup", "status", *endpoints(source))
@@ -91,29 +121,22 @@ def schedule(checks, site, server, proxy, source):
         site.ctl.ok("backup", "now", *endpoints(source))
         processes.wait_until("the point", lambda: status().get("last_point_time", "") > moment, 120, 0.5)
 
-    with checks.check("enable fails if the members may list but not write"):
-        assert "AccessDenied" in site.ctl.fails(*enable, proxy.url("another"))
-        assert not status()["enabled"]
     site.ctl.ok(*enable, url)
     wait_archived(site.ctl, source)
-    with checks.check("a point outlasts SlowDown"):
+    with check("a point outlasts SlowDown"):
         proxy.throttle("PUT")
         take_point()
-        assert proxy.until and "the recovery point failed" not in (source.nodes[0].folder / "log").read_text()
-    with checks.check("a pack that is deleted from the bucket starts a new point"):
+        assert proxy.until and "the recovery point failed" not in log(source.nodes[0])
+    with check("a pack that is deleted from the bucket starts a new point"):
         site.ctl.ok(*enable, url, "--object-lock", "none")
         take_point()
-        before, newest = wait_archived(site.ctl, source), max(keys(server, "live/packs/"), key=lambda pack: pack["LastModified"])
+        before, newest = wait_archived(site.ctl, source), max(versions(server, "live/packs/"), key=lambda pack: pack["LastModified"])
         server.client().delete_object(Bucket=BUCKET, Key=newest["Key"], VersionId=newest["VersionId"])
         processes.wait_until("a new point", lambda: status()["last_point"] > before["last_point"], 120, 0.5)
         wait_archived(site.ctl, source)
     site.ctl.ok("backup", "disable", *endpoints(source))
-    with checks.check("every write is one conditional PUT, as the members' policy demands"):
-        assert {(method, "?" in path, condition) for method, path, condition in proxy.writes} == {("PUT", False, "*")}
-        denied = [statement.get("Condition") for statement in json.loads((s3.ROOT / "Cluster/iam/cluster.json").read_text())["Statement"]
-                  if statement["Effect"] == "Deny" and "s3:PutObject" in statement["Action"]]
-        assert denied == [{"Null": {"s3:if-none-match": "true"}}, {"Bool": {"s3:ObjectCreationOperation": "false"}}]
-    with checks.check("a restore outlasts SlowDown and a failing source of credentials, and says that it waits"):
+    expect_conditional_writes(proxy)
+    with check("a restore outlasts SlowDown and a failing source of credentials, and says that it waits"):
         role = server.role("recovery", BUCKET, "live")
         proxy.credentials = [json.dumps({
             "AccessKeyId": role["AWS_ACCESS_KEY_ID"], "SecretAccessKey": role["AWS_SECRET_ACCESS_KEY"], "Token": role["AWS_SESSION_TOKEN"],
@@ -122,19 +145,29 @@ def schedule(checks, site, server, proxy, source):
         proxy.throttle("GET")
         result = team.ok("snapshot", "restore", url, *site.identity, "--latest", "--data-dir", site.path("data"))
         assert "SlowDown; retrying" in result.stderr and proxy.refreshes > 1, result
-    with checks.check("an endpoint at which nothing listens is tried only six times"):
-        assert "after 6 attempts" in admin.fails("snapshot", "verify", f"s3://{BUCKET}/x?endpoint=http://{HOST}:{free_base_port(1)}")
 
 
-def holds(checks, site, server, source):
+@pytest.mark.full
+def test_a_refused_connection_is_tried_six_times(binaries, server):
+    """An endpoint at which nothing listens is tried only six times."""
+    with socket.socket() as closed:
+        closed.bind((HOST, 0))
+        url = f"s3://{BUCKET}/x?endpoint=http://{HOST}:{closed.getsockname()[1]}"
+        assert "after 6 attempts" in Spinectl(binaries, server.administrator).fails("snapshot", "verify", url)
+
+
+@pytest.mark.full
+def test_pruning_respects_holds_and_multipart_uploads_are_not_trusted(site, server):
+    source = site.cluster()
+    client(source).put(b"key", b"value")
     admin, url = Spinectl(site.binaries, server.administrator), server.url(BUCKET, "held")
     create = ["snapshot", "create", url, "--recipient", site.recipient, *endpoints(source)]
-    with checks.check("pruning passes a long-kept point and a pack under a legal hold, and both still restore"):
+    with check("pruning passes a long-kept point and a pack under a legal hold, and both still restore"):
         admin.ok(*create, "--keep", "365d")
         admin.ok(*create, "--keep", "3s")
-        earlier = {pack["Key"] for pack in keys(server, "held/packs/")}
+        earlier = {pack["Key"] for pack in versions(server, "held/packs/")}
         admin.ok(*create, "--keep", "3s")
-        (held,) = (pack for pack in keys(server, "held/packs/") if pack["Key"] not in earlier)
+        (held,) = (pack for pack in versions(server, "held/packs/") if pack["Key"] not in earlier)
         server.client().put_object_legal_hold(Bucket=BUCKET, Key=held["Key"], VersionId=held["VersionId"], LegalHold={"Status": "ON"})
         for _ in range(2):
             admin.ok(*create, "--keep", "3s")
@@ -146,28 +179,10 @@ def holds(checks, site, server, source):
         for point in (1, 3):
             with site.restored(url, "--point", point, ctl=pruner) as target:
                 assert records(target) == records(source)
-    with checks.check("a version from a multipart upload is not trusted with --trusted-before"):
+    with check("a version from a multipart upload is not trusted with --trusted-before"):
         place, bucket = {"Bucket": BUCKET, "Key": "held/manifests/000000000006.json"}, server.client()
         upload = bucket.create_multipart_upload(**place)["UploadId"]
         part = bucket.upload_part(**place, UploadId=upload, PartNumber=1, Body=b"junk")
         bucket.complete_multipart_upload(**place, UploadId=upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]})
         assert "000000000006.json" in admin.fails("snapshot", "verify", url)
         admin.ok("snapshot", "verify", url, "--trusted-before", "2999-01-01T00:00:00Z")
-
-
-def run(checks, site):
-    if not s3.program():
-        checks.skip("Faults of S3", "minio is not installed")
-        return
-    server = s3.Server(site.path("s3"))
-    server.create_bucket(BUCKET)
-    role = server.role("cluster", BUCKET, "live")
-    source = site.cluster(wrap=lambda _: ["env", *(f"{name}={value}" for name, value in role.items())])
-    client(source).put(b"key", b"value")
-    schedule(checks, site, server, Proxy(server), source)
-    holds(checks, site, server, source)
-    source.kill()
-
-
-if __name__ == "__main__":
-    support.main("Faults of S3", run)

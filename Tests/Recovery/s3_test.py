@@ -7,30 +7,39 @@ import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from Recovery import support
-from Recovery.support import client, records
-
-# isort: split
-from lib import processes, s3
+import pytest
+from Harness.checks import check
+from lib import processes
 from lib.backups import endpoints, now, wait_archived
 from lib.spinectl import Spinectl
-
-BUCKET = "locked"
-
-
-def versions(server, prefix):
-    listed = server.client().list_object_versions(Bucket=BUCKET, Prefix=prefix)
-    return listed.get("Versions", [])
+from Recovery.support import BUCKET, client, records, versions
 
 
-def overlays(checks, site, server, source):
+@pytest.fixture(scope="module")
+def source(single):
+    client(single).put(b"key", b"value")
+    return single
+
+
+@pytest.fixture
+def admin(binaries, server):
+    return Spinectl(binaries, server.administrator)
+
+
+@pytest.fixture
+def create(site, source):
+    """Without the repository."""
+    return ["snapshot", "create", "--recipient", site.recipient, *endpoints(source)]
+
+
+def test_locked_objects_cannot_be_deleted_or_hidden(site, server, source):
     prefix = "a b+c/ü"
     url, admin = server.url(BUCKET, prefix), server.client()
     writer, team = (Spinectl(site.binaries, server.role(role, BUCKET, "a b+c/*")) for role in ("cluster", "recovery"))
     create = ["snapshot", "create", url, "--recipient", site.recipient, *endpoints(source)]
     first = writer.json(*create)
     expected = records(source)
-    with checks.check("every object has a compliance lock, which even the administrator cannot lift"):
+    with check("every object has a compliance lock, which even the administrator cannot lift"):
         audit = team.json("backup", "audit", "--repository", url)
         assert audit["objects"] == len(versions(server, prefix)) == 2 and not audit["findings"], audit
         for version in versions(server, prefix):
@@ -39,13 +48,13 @@ def overlays(checks, site, server, source):
                 raise AssertionError(f"{version['Key']} was deleted")
             except admin.exceptions.ClientError:
                 pass
-    with checks.check("an audit with the wrong signer fails, and a missing bucket is named"):
+    with check("an audit with the wrong signer fails, and a missing bucket is named"):
         assert "incomplete" in team.fails("backup", "audit", "--repository", url, "--signer", "ed25519:" + "11" * 32)
         assert "NoSuchBucket" in Spinectl(site.binaries, server.administrator).fails(
             "snapshot", "create", server.url("absent", "x"), *create[3:])
-    with checks.check("the recovery role cannot write"):
+    with check("the recovery role cannot write"):
         assert "AccessDenied" in team.fails(*create)
-    with checks.check("delete markers and newer versions hide nothing, also across pages of the listing"):
+    with check("delete markers and newer versions hide nothing, also across pages of the listing"):
         for version in versions(server, prefix):
             admin.delete_object(Bucket=BUCKET, Key=version["Key"])
             admin.put_object(Bucket=BUCKET, Key=version["Key"], Body=os.urandom(version["Size"]))
@@ -57,7 +66,7 @@ def overlays(checks, site, server, source):
         assert "laid over" in result.stderr and first["manifest_sha256"] in result.stdout, result
         with site.restored(url, ctl=team) as target:
             assert records(target) == expected
-    with checks.check("--trusted-before goes by the repository's timestamps, and the chain continues past the overlay"):
+    with check("--trusted-before goes by the repository's timestamps, and the chain continues past the overlay"):
         time.sleep(1.1)
         moment = now()
         time.sleep(0.1)
@@ -68,49 +77,57 @@ def overlays(checks, site, server, source):
         assert team.json("snapshot", "verify", url)["points"] == 2
 
 
-def locks(checks, site, server, source):
-    admin = Spinectl(site.binaries, server.administrator)
-    create = ["snapshot", "create", "--recipient", site.recipient, *endpoints(source)]
-    with checks.check("audit lists objects without a lock, and locks that end too early"):
-        url = server.url(BUCKET, "weak")
-        admin.ok(*create, url, "--object-lock", "none")
-        weak = versions(server, "weak/packs")[0]
-        server.client().put_object_retention(Bucket=BUCKET, Key=weak["Key"], VersionId=weak["VersionId"],
-                                             Retention={"Mode": "COMPLIANCE", "RetainUntilDate": time.time() + 600})
-        result = admin.run("backup", "audit", "--repository", url, "-o", "json")
-        findings = {f["object"].split("/")[0]: f["finding"] for f in json.loads(result.stdout)["findings"]}
-        assert result.returncode == 1 and findings["manifests"] == "has no lock" and "too early" in findings["packs"], result
-    with checks.check("a bucket without Object Lock is refused unless the lock is waived"):
-        server.create_bucket("plain", locks=False)
-        assert "--object-lock none" in admin.fails(*create, server.url("plain", "x"))
-        admin.ok(*create, server.url("plain", "x"), "--object-lock", "none")
-        admin.ok("snapshot", "verify", server.url("plain", "x"), *site.identity)
-        assert "NoSuchBucket" in admin.fails("snapshot", "verify", server.url("absent", "x"))
-    with checks.check("only the pruning role prunes, and the last point stays"):
-        url = server.url(BUCKET, "short")
-        for _ in range(3):
-            admin.ok(*create, url, "--keep", "3s")
-        time.sleep(5.5)
-        prune = ["backup", "prune", "--repository", url]
-        assert "AccessDenied" in Spinectl(site.binaries, server.role("cluster", BUCKET, "short")).fails(*prune)
-        pruner = Spinectl(site.binaries, server.role("prune", BUCKET, "short"))
-        assert pruner.json(*prune, "--dry-run")["manifests"] == 2 and len(versions(server, "short/")) == 6
-        assert pruner.json(*prune)["kept_point"] == 3 and len(versions(server, "short/")) == 2
-        assert pruner.json(*prune)["manifests"] == 0
-        pruner.ok("snapshot", "verify", url, *site.identity)
-    with checks.check("pruning keeps a manifest that has a locked overlay, and names it"):
-        url = server.url(BUCKET, "overlaid")
-        for _ in range(3):
-            admin.ok(*create, url, "--keep", "3s")
-        server.client().put_object(Bucket=BUCKET, Key="overlaid/manifests/000000000002.json", Body=b"junk",
-                                   ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=time.time() + 600)
-        time.sleep(5.5)
-        result = admin.ok("backup", "prune", "--repository", url, "-o", "json")
-        assert json.loads(result.stdout)["kept_point"] == 2 and "000000000002.json stays" in result.stderr, result
+def test_audit_lists_weak_locks(server, admin, create):
+    """Audit lists objects without a lock, and locks that end too early."""
+    url = server.url(BUCKET, "weak")
+    admin.ok(*create, url, "--object-lock", "none")
+    weak = versions(server, "weak/packs")[0]
+    server.client().put_object_retention(Bucket=BUCKET, Key=weak["Key"], VersionId=weak["VersionId"],
+                                         Retention={"Mode": "COMPLIANCE", "RetainUntilDate": time.time() + 600})
+    result = admin.run("backup", "audit", "--repository", url, "-o", "json")
+    findings = {f["object"].split("/")[0]: f["finding"] for f in json.loads(result.stdout)["findings"]}
+    assert result.returncode == 1 and findings["manifests"] == "has no lock" and "too early" in findings["packs"], result
 
 
-def credentials(checks, site, server):
-    role, requests = server.role("recovery", BUCKET, "weak"), []
+def test_a_bucket_without_object_lock_is_refused(site, server, admin, create):
+    """A bucket without Object Lock is refused unless the lock is waived."""
+    server.create_bucket("plain", locks=False)
+    assert "--object-lock none" in admin.fails(*create, server.url("plain", "x"))
+    admin.ok(*create, server.url("plain", "x"), "--object-lock", "none")
+    admin.ok("snapshot", "verify", server.url("plain", "x"), *site.identity)
+    assert "NoSuchBucket" in admin.fails("snapshot", "verify", server.url("absent", "x"))
+
+
+def test_only_the_pruning_role_prunes(site, server, admin, create):
+    """Only the pruning role prunes, and the last point stays."""
+    url = server.url(BUCKET, "short")
+    for _ in range(3):
+        admin.ok(*create, url, "--keep", "3s")
+    time.sleep(5.5)
+    prune = ["backup", "prune", "--repository", url]
+    assert "AccessDenied" in Spinectl(site.binaries, server.role("cluster", BUCKET, "short")).fails(*prune)
+    pruner = Spinectl(site.binaries, server.role("prune", BUCKET, "short"))
+    assert pruner.json(*prune, "--dry-run")["manifests"] == 2 and len(versions(server, "short/")) == 6
+    assert pruner.json(*prune)["kept_point"] == 3 and len(versions(server, "short/")) == 2
+    assert pruner.json(*prune)["manifests"] == 0
+    pruner.ok("snapshot", "verify", url, *site.identity)
+
+
+def test_pruning_keeps_a_manifest_with_a_locked_overlay(server, admin, create):
+    """Pruning keeps a manifest that has a locked overlay, and names it."""
+    url = server.url(BUCKET, "overlaid")
+    for _ in range(3):
+        admin.ok(*create, url, "--keep", "3s")
+    server.client().put_object(Bucket=BUCKET, Key="overlaid/manifests/000000000002.json", Body=b"junk",
+                               ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=time.time() + 600)
+    time.sleep(5.5)
+    result = admin.ok("backup", "prune", "--repository", url, "-o", "json")
+    assert json.loads(result.stdout)["kept_point"] == 2 and "000000000002.json stays" in result.stderr, result
+
+
+def test_each_source_of_credentials_is_used(site, server, admin, create, request):
+    admin.ok(*create, server.url(BUCKET, "readable"))
+    role, requests = server.role("recovery", BUCKET, "readable"), []
     fields = {"AccessKeyId": role["AWS_ACCESS_KEY_ID"], "SecretAccessKey": role["AWS_SECRET_ACCESS_KEY"],
               "Expiration": "2999-01-01T00:00:00Z"}
     document = json.dumps({**fields, "Token": role["AWS_SESSION_TOKEN"]})
@@ -140,20 +157,21 @@ def credentials(checks, site, server):
 
     provider = ThreadingHTTPServer(("127.0.0.1", 0), Provider)
     threading.Thread(target=provider.serve_forever, daemon=True).start()
+    request.addfinalizer(provider.shutdown)
     base, token, profile = f"http://127.0.0.1:{provider.server_port}", site.path("token"), site.path("credentials")
     token.write_text("t0ken\n")
     profile.write_text("\ufeff[other]\r\naws_access_key_id=x\r\n[team]\r\n"
                        + "".join(f"{name.lower()} = {value}\r\n" for name, value in role.items()))
-    verify = ["snapshot", "verify", f"s3://{BUCKET}/weak/"]
+    verify = ["snapshot", "verify", f"s3://{BUCKET}/readable/"]
     for name, variables in {
             "a profile": {"AWS_SHARED_CREDENTIALS_FILE": str(profile), "AWS_PROFILE": "team"},
             "a web identity": {"AWS_WEB_IDENTITY_TOKEN_FILE": str(token), "AWS_ROLE_ARN": "r", "AWS_ENDPOINT_URL_STS": f"{base}/sts"},
             "the container endpoint": {"AWS_CONTAINER_CREDENTIALS_FULL_URI": f"{base}/container",
                                        "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": str(token)},
             "instance metadata": {"AWS_EC2_METADATA_DISABLED": "false", "AWS_EC2_METADATA_SERVICE_ENDPOINT": base}}.items():
-        with checks.check(f"credentials come from {name}"):
+        with check(f"credentials come from {name}"):
             Spinectl(site.binaries, {**variables, "AWS_ENDPOINT_URL_S3": server.endpoint}).ok(*verify)
-    with checks.check("missing and wrong credentials are named, without the secret"):
+    with check("missing and wrong credentials are named, without the secret"):
         del requests[:]
         isolated = {"AWS_ENDPOINT_URL": server.endpoint, "AWS_EC2_METADATA_SERVICE_ENDPOINT": base}
         assert "no AWS credentials" in Spinectl(site.binaries, isolated).fails(*verify) and not requests
@@ -162,18 +180,20 @@ def credentials(checks, site, server):
         assert "SignatureDoesNotMatch" in text and secret not in text, text
 
 
-def outage(checks, site, server):
+def test_the_archive_outlasts_a_restart_of_s3(site, server):
     role = server.role("cluster", BUCKET, "live")
     source = site.cluster(wrap=lambda _: ["env", *(f"{name}={value}" for name, value in role.items())])
     url, team = server.url(BUCKET, "live"), Spinectl(site.binaries, server.role("recovery", BUCKET, "live"))
-    with checks.check("the archive outlasts a restart of the S3 server, and its locks cover what depends on them"):
+    with check("the archive outlasts a restart of the S3 server, and its locks cover what depends on them"):
         site.ctl.ok("backup", "enable", *endpoints(source), "--repository", url, "--recipient", site.recipient,
                     "--archive-interval", "1s", "--full-every", "1h", "--keep", "1h")
         wait_archived(site.ctl, source)
         server.stop()
-        client(source).put(b"during", b"the outage")
-        processes.wait_until("the alarm", lambda: "alarm" in site.ctl.json("backup", "status", *endpoints(source)), 90, pause=0.5)
-        server.start()
+        try:
+            client(source).put(b"during", b"the outage")
+            processes.wait_until("the alarm", lambda: "alarm" in site.ctl.json("backup", "status", *endpoints(source)), 90, pause=0.5)
+        finally:
+            server.start()
         wait_archived(site.ctl, source)
         site.ctl.ok("backup", "now", *endpoints(source))
         processes.wait_until("the point", lambda: len(team.json("backup", "list", "--repository", url)["points"]) == 2, 90, pause=0.5)
@@ -181,23 +201,3 @@ def outage(checks, site, server):
         assert len(team.json("backup", "list", "--repository", url)["restorable"]) == 1
         with site.restored(url, "--latest", ctl=team) as target:
             assert records(target) == records(source)
-    source.kill()
-
-
-def run(checks, site):
-    if not s3.program():
-        checks.skip("S3 repositories", "minio is not installed")
-        return
-    server = s3.Server(site.path("s3"))
-    server.create_bucket(BUCKET)
-    source = site.cluster()
-    client(source).put(b"key", b"value")
-    overlays(checks, site, server, source)
-    locks(checks, site, server, source)
-    source.kill()
-    credentials(checks, site, server)
-    outage(checks, site, server)
-
-
-if __name__ == "__main__":
-    support.main("S3 repositories", run)

@@ -1,18 +1,16 @@
 """Backups, restores, reverts and drills of a sharded keyspace, across splits and merges."""
 
-import time
 from contextlib import closing
 
-from Recovery import support
-from Recovery.support import content
-
-# isort: split
+import pytest
+from Harness.calls import PATIENCE
+from Harness.checks import check
 from lib import processes, records
-from lib.backups import endpoints, now, wait_archived
+from lib.backups import endpoints, wait_archived
+from Recovery.support import content, moment
 
 NAME = "people"
 KEYS = [b"%c/%d" % (letter, number) for letter in b"agmt" for number in range(3)]
-PATIENCE = 90
 
 
 def connect(cluster):
@@ -25,13 +23,6 @@ def write(cluster, value, keys=KEYS):
             client.write([records.put(key, value, [(b"value", value)])], timeout=30)
 
 
-def moment():
-    time.sleep(0.05)
-    taken = now()
-    time.sleep(0.05)
-    return taken
-
-
 def state(site, cluster):
     shards = site.ctl.json("shard", "list", NAME, *endpoints(cluster))
     with connect(cluster) as client:
@@ -39,37 +30,68 @@ def state(site, cluster):
                 "records": client.query([records.clause((b"value", "prefix", b""))]), "histories": [client.versions(key) for key in KEYS]}
 
 
-def run(checks, site):
+def make_source(site):
+    """Two shards, and their archive."""
     source, repository = site.cluster(3), site.path("repository")
+    source.ok("keyspace", "create", NAME, "--sharded", "--partition-segments", 1)
+    source.ok("retention", "set", "--all", "--keyspace", NAME)
+    write(source, b"first")
+    source.ok("shard", "split", NAME, "--at", "m/")
+    source.ok("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
+    wait_archived(site.ctl, source, PATIENCE)
+    return source, repository
 
-    def ctl(*words):
-        return site.ctl.ok(*words, *endpoints(source)).stdout
+
+def revert_all_shards(site, source):
+    with check("a revert undoes writes in all shards"):
+        expected, start = state(site, source), moment()
+        write(source, b"damage")
+        end = moment()
+        wait_archived(site.ctl, source, PATIENCE)
+        revert = ["backup", "revert", "--from", start, "--to", end, *site.identity, "--keyspace", NAME,
+                  *endpoints(source)]
+        site.ctl.ok(*revert, "--plan", site.ctl.json(*revert, "--dry-run")["plan"])
+        assert [record["value"] for record in state(site, source)["records"]] == [record["value"] for record in expected["records"]]
+
+
+def restore_stopped_member(site, source):
+    with check("a stopped member's directory gives a point with its shards"):
+        expected, point = state(site, source), site.path("point")
+        source.stop()
+        site.ctl.ok("snapshot", "create", point, "--data-dir", source.nodes[0].data, "--recipient", site.recipient)
+        with site.restored(point) as restored:
+            assert state(site, restored) == expected
+
+
+def test_two_shards_are_reverted_and_restored(site):
+    source, _ = make_source(site)
+    revert_all_shards(site, source)
+    restore_stopped_member(site, source)
+
+
+@pytest.mark.full
+def test_backups_follow_splits_and_merges(site):
+    source, repository = make_source(site)
 
     def await_point(count):
         processes.wait_until("a new point", lambda: len(site.ctl.json("backup", "list", "--repository", repository)["points"]) >= count, PATIENCE, 0.5)
         wait_archived(site.ctl, source, PATIENCE)
 
-    ctl("keyspace", "create", NAME, "--sharded", "--partition-segments", 1)
-    ctl("retention", "set", "--all", "--keyspace", NAME)
-    write(source, b"first")
-    ctl("shard", "split", NAME, "--at", "m/")
-    ctl("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
-    wait_archived(site.ctl, source, PATIENCE)
     write(source, b"second")
     before_split, two = moment(), state(site, source)
     wait_archived(site.ctl, source, PATIENCE)
 
-    with checks.check("a split starts a new point, and times on both sides of it restore their own shards"):
-        ctl("shard", "split", NAME, "--at", "t/")
+    with check("a split starts a new point, and times on both sides of it restore their own shards"):
+        source.ok("shard", "split", NAME, "--at", "t/")
         await_point(2)
         write(source, b"third")
         wait_archived(site.ctl, source, PATIENCE)
         for words, expected in ((["--to-time", before_split], two), (["--latest"], state(site, source))):
             with site.restored(repository, *words) as restored:
                 assert state(site, restored) == expected
-    with checks.check("merged shards, whose revisions overlap, restore online, and split and merge there"):
+    with check("merged shards, whose revisions overlap, restore online, and split and merge there"):
         write(source, b"fourth", KEYS[:3])
-        ctl("shard", "merge", NAME, "--shard", state(site, source)["shards"][0][0])
+        source.ok("shard", "merge", NAME, "--shard", state(site, source)["shards"][0][0])
         await_point(3)
         write(source, b"fifth", KEYS[::2])
         wait_archived(site.ctl, source, PATIENCE)
@@ -85,29 +107,12 @@ def run(checks, site):
         target.kill()
         with site.restored(point) as restored:
             assert state(site, restored) == expected
-    with checks.check("a revert undoes writes in all shards"):
-        expected, start = state(site, source), moment()
-        write(source, b"damage")
-        end = moment()
-        wait_archived(site.ctl, source, PATIENCE)
-        revert = ["backup", "revert", "--from", start, "--to", end, *site.identity, "--keyspace", NAME,
-                  *endpoints(source)]
-        site.ctl.ok(*revert, "--plan", site.ctl.json(*revert, "--dry-run")["plan"])
-        assert [record["value"] for record in state(site, source)["records"]] == [record["value"] for record in expected["records"]]
-    with checks.check("the repository verifies, and a drill passes"):
+    revert_all_shards(site, source)
+    with check("the repository verifies, and a drill passes"):
         wait_archived(site.ctl, source, PATIENCE)
         site.ctl.ok("snapshot", "verify", repository, *site.identity)
         folder = site.path("report")
         site.ctl.ok("drill", "run", "--repository", repository, *site.identity, "--report-dir", folder)
         report = content(folder / "report.json")
         assert report["passed"] and f"{NAME}." in str(report), report
-    with checks.check("a stopped member's directory gives a point with its shards"):
-        expected, point = state(site, source), site.path("point")
-        source.stop()
-        site.ctl.ok("snapshot", "create", point, "--data-dir", source.nodes[0].data, "--recipient", site.recipient)
-        with site.restored(point) as restored:
-            assert state(site, restored) == expected
-
-
-if __name__ == "__main__":
-    support.main("Backups of shards", run)
+    restore_stopped_member(site, source)

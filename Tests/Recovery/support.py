@@ -1,26 +1,24 @@
 """What the recovery tests share."""
 
-import argparse
 import json
 import shutil
-import sys
+import time
 from contextlib import contextmanager
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import backups, etcd, processes
-from lib.checks import Checks
-from lib.cluster import LocalCluster
+from lib import backups, etcd
 from lib.spinectl import Spinectl
+
+BUCKET = "locked"
 
 
 class Site:
     """A scratch directory with the recovery team's identity."""
 
-    def __init__(self, folder, binaries):
-        self.folder, self.binaries, self.count = folder, binaries, 0
-        self.ctl = Spinectl(binaries)
-        self.identity_file = folder / "identity.txt"
+    def __init__(self, clusters):
+        self.clusters, self.folder, self.binaries, self.count = clusters, clusters.folder, clusters.binaries, 0
+        self.ctl = Spinectl(self.binaries)
+        self.identity_file = self.folder / "identity.txt"
         self.recipient = backups.make_identity(self.identity_file)
         self.identity = ["--identity", self.identity_file]
 
@@ -28,12 +26,8 @@ class Site:
         self.count += 1
         return self.folder / f"{name}-{self.count}"
 
-    def cluster(self, nodes=1, start=True, **options):
-        cluster = LocalCluster(self.path("cluster"), self.binaries / "spined", nodes=nodes, **options)
-        if start:
-            cluster.start()
-            cluster.wait_serving()
-        return cluster
+    def cluster(self, nodes=1, **options):
+        return self.clusters.serving(nodes=nodes, **options)
 
     def copy(self, repository):
         return Path(shutil.copytree(repository, self.path("copy")))
@@ -41,13 +35,14 @@ class Site:
     @contextmanager
     def restored(self, source, *words, nodes=1, ctl=None):
         """A cluster that was restored offline."""
-        cluster = self.cluster(nodes, start=False)
+        cluster = self.clusters.new(nodes=nodes)
         directories = [word for node in cluster.nodes for word in ("--data-dir", node.data)]
-        cluster.result = (ctl or self.ctl).json("snapshot", "restore", source, *self.identity, *words, *directories)
+        (ctl or self.ctl).json("snapshot", "restore", source, *self.identity, *words, *directories)
         cluster.start()
         try:
             cluster.wait_serving()
             yield cluster
+            cluster.assert_running()
         finally:
             cluster.kill()
 
@@ -75,12 +70,14 @@ def content(manifest):
     return json.loads(manifest.read_text())["content"]
 
 
-def main(title, run):
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    binaries = parser.parse_args().bin.resolve()
-    processes.exit_on_signals()
-    checks = Checks(title)
-    with processes.scratch() as folder:
-        run(checks, Site(Path(folder), binaries))
-    checks.finish()
+def moment():
+    """A time that is apart from the writes before and after it, whichever member's clock stamps them."""
+    time.sleep(0.05)
+    taken = backups.now()
+    time.sleep(0.05)
+    return taken
+
+
+def versions(server, prefix):
+    """Of the objects in S3."""
+    return server.client().list_object_versions(Bucket=BUCKET, Prefix=prefix).get("Versions", [])
