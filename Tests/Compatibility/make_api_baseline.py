@@ -8,9 +8,11 @@ debug build in --bin. Run it again when a new toolchain prints declarations diff
 
 import argparse
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from Compatibility import swift_api
 
 CORE = ("Primitives", "Consensus", "MultiRaft", "RecordModel", "StorageEngine", "RecordStore", "WireProtocol",

@@ -16,7 +16,7 @@ import tarfile
 import time
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
+sys.path[:0] = [str(Path(__file__).resolve().parents[2] / name) for name in ("Cluster", "Tests")]
 from Compatibility.service_writer import USERS, ServiceWriter
 from Compatibility.stored_data import FIXTURES, SECONDS, Json, read_contents, session_write
 from Compatibility.stored_services import read_audit_log, read_services, restore_offline

@@ -1,13 +1,9 @@
 """Writes the part of the 0.2.0 fixtures that stored_services.py reads back. All patients are invented."""
 
 import json
-import sys
 import uuid
 from contextlib import closing
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "NHS"))
 from Compatibility.stored_data import SECONDS, Json
 from Compatibility.stored_services import (
     BASE,

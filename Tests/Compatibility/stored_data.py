@@ -1,14 +1,11 @@
 """The requests that read back the fixtures. make_fixtures.py sends them to the release, the test to this build."""
 
 import json
-import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import grpc
-
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
 from lib import auth, fhir, records
 from lib.cluster import Node
 

@@ -3,16 +3,14 @@
 make_fixtures.py wrote them, and each release's responses: `xzcat 998d1de/expected.json.xz` shows them.
 """
 
-import argparse
 import json
 import lzma
 import struct
 import subprocess
-import sys
 import time
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
+import pytest
 from Compatibility.stored_data import FIXTURES, SECONDS, fhir_get, outcome, read_contents, session_write, sort_matches
 from Compatibility.stored_services import (
     audit_entries,
@@ -23,11 +21,11 @@ from Compatibility.stored_services import (
     read_services,
     restore_offline,
 )
-from lib import auth, fhir, processes, records, recovery, reindexing
-from lib.checks import Checks
-from lib.cluster import LocalCluster
+from Harness.checks import check
+from lib import auth, fhir, records, reindexing
 from lib.secured import SecuredCluster
 
+SECURED = [release for release in FIXTURES if release != "0.1.0"]
 # A recovery point does not carry these, and a restore skips revisions (docs/formats/recovery-point.md).
 NOT_RESTORED = ("identity", "revisions", "leases", "retention and holds", "logins")
 # Searches that release 0.1.0 could not run, and their matches. Deleted resources and old versions do not match.
@@ -76,15 +74,19 @@ def expect_same(expected, found):
 class Site:
     """One node, on random ports. A single member never dials the peer URL that its data directory remembers."""
 
-    def __init__(self, title, release, folder, binaries, clock, plan):
-        self.title, self.fixtures, self.plan = f"{release} {title}", FIXTURES[release], plan
-        self.is_secured = release != "0.1.0"
+    def __init__(self, clusters, release, title):
+        self.title, self.fixtures = f"{release} {title}", FIXTURES[release]
+        written = json.loads(lzma.decompress((self.fixtures / "expected.json.xz").read_bytes()))
+        self.plan, self.expected, self.audit = written["plan"], written["contents"], written.get("audit")
+        sort_matches(self.expected["FHIR searches"])
+        clock = set_clock(clusters.folder / "clock", written["written at"] + 86400)
+        self.is_secured = release in SECURED
         options = {"nodes": 1, "wrap": lambda node: clock, "flags": ["--disk-reserve-bytes", "0"]}
         if self.is_secured:
-            unpack(self.fixtures / "test-only-keys.tar.xz", folder)
-            self.cluster = SecuredCluster(folder, binaries, tls=False, **options)
+            self.cluster = clusters.new(SecuredCluster, tls=False, **options)
+            unpack(self.fixtures / "test-only-keys.tar.xz", self.cluster.folder)
         else:
-            self.cluster = LocalCluster(folder, binaries / "spined", **options)
+            self.cluster = clusters.new(**options)
         self.node = self.cluster.nodes[0]
 
     def start(self):
@@ -105,8 +107,8 @@ class Site:
         expect_same(restorable(expected), self.contents() | services)
 
 
-def check_new_searches(checks, site, expected):
-    with checks.check(f"{site.title}: new search parameters find the old resources, with their versions unchanged"):
+def check_new_searches(site, expected):
+    with check(f"{site.title}: new search parameters find the old resources, with their versions unchanged"):
         reindexing.wait_complete(site.fhir, 4 * SECONDS)
         for query, paths in NEW_SEARCHES.items():
             response = fhir_get(site.fhir, site.node, query)
@@ -115,22 +117,21 @@ def check_new_searches(checks, site, expected):
             assert found == [expected["FHIR reads"][path]["body"] for path in paths], (query, found)
 
 
-def check_contents(checks, site, expected):
-    found = {}
-    with checks.check(f"{site.title}: serves every read"):
+def check_contents(site, expected):
+    with check(f"{site.title}: serves every read"):
         found = site.contents()
-    for area in expected if found else ():
-        with checks.check(f"{site.title}: {area} as in the release"):
+    for area in expected:
+        with check(f"{site.title}: {area} as in the release"):
             expect_same(expected[area], found[area])
-    check_new_searches(checks, site, expected)
-    with checks.check(f"{site.title}: the same contents after a clean restart"):
+    check_new_searches(site, expected)
+    with check(f"{site.title}: the same contents after a clean restart"):
         assert not site.cluster.stop(), "the node had to be killed"
         site.start()
         expect_same(expected, site.contents())
 
 
-def check_writes(checks, site, expected):
-    with checks.check(f"{site.title}: new writes continue the old versions and survive kill -9"):
+def check_writes(site, expected):
+    with check(f"{site.title}: new writes continue the old versions and survive kill -9"):
         old = next(kv for kv in expected["keys at each revision"]["0"]["kvs"] if kv["key"] == "versions")
         revision = site.kv.put(b"versions", b"new", SECONDS)["header"]["revision"]
         assert revision > site.plan["revisions"]["default"], revision
@@ -158,116 +159,89 @@ def open_data_directory(site):
     site.start()
 
 
-def check_data_directory(checks, site, expected):
-    check_contents(checks, site, expected)
-    with checks.check(f"{site.title}: a repeated write of a session gets the release's response"):
+def check_data_directory(site, expected):
+    check_contents(site, expected)
+    with check(f"{site.title}: a repeated write of a session gets the release's response"):
         for write in site.plan["session writes"]:
             expect_same(write["response"], session_write(site.kv, write["session"], write["sequence"]))
         assert site.kv.get(b"x", SECONDS)["header"]["revision"] == site.plan["revisions"]["default"]
-    check_writes(checks, site, expected)
-    with checks.check(f"{site.title}: revoking an old lease deletes its keys"):
+    check_writes(site, expected)
+    with check(f"{site.title}: revoking an old lease deletes its keys"):
         revision = site.kv.call("LeaseRevoke", {"ID": 0x1001}, SECONDS)["header"]["revision"]
         assert [kv["key"] for kv in site.kv.all(b"leased/", b"leased0")] == [b"leased/1003"]
-    with checks.check(f"{site.title}: the old hold protects history from a new compaction"):
+    with check(f"{site.title}: the old hold protects history from a new compaction"):
         site.kv.call("Compact", {"revision": revision}, SECONDS)
         assert site.kv.record(b"record/b", SECONDS, revision=site.plan["held"])["value"] == b'{"ward":"west"}'
         assert outcome(site.kv.records, "Get", key=b"record/b", revision=site.plan["held"] - 1) == "OUT_OF_RANGE"
-
-
-def check_recovery_point(checks, site, expected, spinectl):
-    unpack(site.fixtures / "recovery-point.tar.xz", site.cluster.folder)
-    site.start()
-    with checks.check(f"{site.title}: restores at the release's revisions"):
-        output = recovery.spinectl(spinectl, "snapshot", "restore", site.cluster.folder / "point", "-o", "json",
-                                   "--endpoints", site.node.endpoint, "--timeout", SECONDS)
-        keyspaces, _ = json.JSONDecoder().raw_decode(output)  # standard error follows
-        assert {keyspace["name"]: keyspace["revision"] for keyspace in keyspaces} == expected["revisions"], output
-    check_contents(checks, site, restorable(expected))
-    check_writes(checks, site, restorable(expected))
 
 
 def restorable(contents):
     return {area: responses for area, responses in contents.items() if area not in NOT_RESTORED}
 
 
-def check_audit_log(checks, site, audit, *source):
-    with checks.check(f"{site.title}: the audit log verifies against the old checkpoint, and has the old entries"):
+def check_audit_log(site, audit, *source):
+    with check(f"{site.title}: the audit log verifies against the old checkpoint, and has the old entries"):
         trust = ["--signer", audit["signer"], "--checkpoint", audit["checkpoint"], *source]
         assert ctl_json(site.cluster, "audit", "verify", *trust)["ok"]
         expect_same(audit["entries"], audit_entries(site.cluster, audit["block"], *source))
 
 
-def check_old_requests(checks, site, expected):
-    with checks.check(f"{site.title}: a repeated PDS or NRL request finds its old receipt, and writes nothing"):
+def check_old_requests(site, expected):
+    with check(f"{site.title}: a repeated PDS or NRL request finds its old receipt, and writes nothing"):
         for request in site.plan["requests"]:
             response = national(site.cluster, "POST", request["path"], request["body"], request["id"], site.token)
             assert response.status == 201 and request["created"] in f"{response.headers}{response.body}", response
         expect_same(expected, {path: national_get(site.cluster, path, site.token) for path in expected})
 
 
-def check_first_release(checks, site_for, fixture):
-    site = site_for("data directory")
+def test_the_data_directory_of_the_first_release_opens(clusters):
+    site = Site(clusters, "0.1.0", "data directory")
     open_data_directory(site)
-    check_data_directory(checks, site, fixture["contents"])
-    site.cluster.kill()
-    site = site_for("recovery point")
-    check_recovery_point(checks, site, fixture["contents"], site.cluster.server.with_name("spinectl"))
-    site.cluster.kill()
+    check_data_directory(site, site.expected)
 
 
-def check_secured_release(checks, site_for, fixture):
-    expected = fixture["contents"]
-    site = site_for("data directory")
+def test_the_recovery_point_of_the_first_release_restores(clusters):
+    site = Site(clusters, "0.1.0", "recovery point")
+    expected = site.expected
+    unpack(site.fixtures / "recovery-point.tar.xz", site.cluster.folder)
+    site.start()
+    with check(f"{site.title}: restores at the release's revisions"):
+        keyspaces = site.cluster.json("snapshot", "restore", site.cluster.folder / "point")
+        assert {keyspace["name"]: keyspace["revision"] for keyspace in keyspaces} == expected["revisions"], keyspaces
+    check_contents(site, restorable(expected))
+    check_writes(site, restorable(expected))
+
+
+@pytest.mark.parametrize("release", SECURED)
+def test_a_secured_data_directory_opens(clusters, release):
+    site = Site(clusters, release, "data directory")
+    expected = site.expected
     open_data_directory(site)
     services = read_services(site.cluster, site.plan)
     for area, found in services.items():
-        with checks.check(f"{site.title}: {area} as in the release"):
+        with check(f"{site.title}: {area} as in the release"):
             expect_same(expected[area], found)
-    check_data_directory(checks, site, {area: responses for area, responses in expected.items() if area not in services})
-    check_audit_log(checks, site, fixture["audit"])
-    check_old_requests(checks, site, expected["PDS and NRL"])
-    site.cluster.kill()
+    check_data_directory(site, {area: responses for area, responses in expected.items() if area not in services})
+    check_audit_log(site, site.audit)
+    check_old_requests(site, expected["PDS and NRL"])
 
-    site = site_for("sealed repository")
+
+@pytest.mark.parametrize("release", SECURED)
+def test_a_sealed_repository_restores(clusters, release):
+    site = Site(clusters, release, "sealed repository")
     unpack(site.fixtures / "repository.tar.xz", site.cluster.folder)
     repository, identity = site.cluster.folder / "repository", ["--identity", site.cluster.secrets / "identity.txt"]
-    with checks.check(f"{site.title}: verifies under the old signer, and restores whole"):
+    with check(f"{site.title}: verifies under the old signer, and restores whole"):
         site.cluster.ctl("root").ok("snapshot", "verify", repository, *identity, "--signer", site.plan["backup signer"])
         site.node.folder.mkdir()
         restore_offline(site.cluster, repository, site.node.data)
-        site.expect_restored(expected)
-    check_audit_log(checks, site, fixture["audit"]["copy"], "--repository", repository, *identity)
-    site.cluster.kill()
+        site.expect_restored(site.expected)
+    check_audit_log(site, site.audit["copy"], "--repository", repository, *identity)
 
-    site = site_for("offline restore")
-    with checks.check(f"{site.title}: a directory that the release restored and never started has everything"):
+
+@pytest.mark.parametrize("release", SECURED)
+def test_a_directory_that_the_release_restored_opens(clusters, release):
+    site = Site(clusters, release, "offline restore")
+    with check(f"{site.title}: a directory that the release restored and never started has everything"):
         unpack(site.fixtures / "restored-directory.tar.xz", site.node.folder)
-        site.expect_restored(expected)
-    site.cluster.kill()
-
-
-def check_release(checks, release, folder, binaries):
-    fixture = json.loads(lzma.decompress((FIXTURES[release] / "expected.json.xz").read_bytes()))
-    sort_matches(fixture["contents"]["FHIR searches"])
-    clock = set_clock(folder, fixture["written at"] + 86400)
-
-    def site_for(title):
-        return Site(title, release, folder / title.replace(" ", "-"), binaries, clock, fixture["plan"])
-
-    (check_first_release if release == "0.1.0" else check_secured_release)(checks, site_for, fixture)
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    binaries = parser.parse_args().bin.resolve()
-    processes.exit_on_signals()
-    checks = Checks("stored data of the releases")
-    with processes.scratch() as scratch:
-        for release in FIXTURES:
-            check_release(checks, release, Path(scratch) / release, binaries)
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()
+        site.expect_restored(site.expected)

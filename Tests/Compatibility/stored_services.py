@@ -1,15 +1,12 @@
 """The requests that read back what release 0.2.0 added: keyspaces, shards, users, the audit log, PDS and the NRL."""
 
 import json
-import sys
 import uuid
 from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import grpc
-
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
 from Compatibility.stored_data import EVERYTHING, SECONDS, Json, fhir_get, outcome, sort_matches
 from lib import auth, fhir, records, reindexing
 from lib.secured import SecuredCluster
