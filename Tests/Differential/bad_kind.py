@@ -1,12 +1,8 @@
 """Requests that no careful client makes. Each kind of them is a method of its own; what could change
 state if it were taken is worded so that it changes nothing, or the same everywhere."""
 
-import sys
-from pathlib import Path
-
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd  # noqa: E402
-from Differential.space import INT64_MAX, INT64_MIN  # noqa: E402
+from lib import etcd
+from Differential.space import INT64_MAX, INT64_MIN
 
 REQUEST_BYTES_MAX = 3 * 512 * 1024  # etcd's --max-request-bytes
 OPERATIONS_MAX = 128  # etcd's --max-txn-ops

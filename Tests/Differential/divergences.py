@@ -4,14 +4,12 @@ An entry that no operation met over the committed seeds is reported: either the 
 and so must the row, or the programs no longer reach it.
 """
 
-import sys
 from dataclasses import dataclass, field
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd  # noqa: E402
-from Differential.auth_divergences import AUTH_KNOWN  # noqa: E402
-from Differential.ties import only_ties_differ  # noqa: E402
+from lib import etcd
+from Differential.auth_divergences import AUTH_KNOWN
+from Differential.ties import only_ties_differ
 
 DOCUMENT = Path(__file__).resolve().parent.parent.parent / "docs" / "divergence.md"
 

@@ -1,19 +1,17 @@
 """Two servers that run the same program, step by step, and the first step at which they differ."""
 
 import re
-import sys
 import tempfile
 import time
 from dataclasses import dataclass
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, processes  # noqa: E402
-from lib.cluster import LocalCluster  # noqa: E402
+from lib import etcd, processes
+from lib.cluster import LocalCluster
 
-from Differential import divergences  # noqa: E402
-from Differential.comparison import canonical, difference  # noqa: E402
-from Differential.session import Session  # noqa: E402
+from Differential import divergences
+from Differential.comparison import canonical, difference
+from Differential.session import Session
 
 CONNECT_SECONDS = 60  # the longest that it takes on a machine that does much else
 CRASH_SECONDS = 2  # how long a process that crashes may take to be gone

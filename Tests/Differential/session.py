@@ -1,13 +1,9 @@
 """One server during one program: its client, and what the program's symbols mean there."""
 
-import sys
-from pathlib import Path
-
 import grpc
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd  # noqa: E402
-from Differential.space import is_symbol  # noqa: E402
+from lib import etcd
+from Differential.space import is_symbol
 
 CALL_SECONDS = 20  # the longest that a call may take before it counts as unanswered
 
