@@ -24,6 +24,8 @@ from Harness.checks import check, sized
 # title -> (kinds, program)
 WRITTEN = {title: (DATA, program) for title, _, program in SCRIPTS} | {
     title: (AUTH, program) for title, program in AUTH_SCRIPTS}
+SHORT_TITLES = ["a watch from the compaction's own revision", "prev_kv of a key that one revision changes twice",
+                "compaction, in order of its errors", "checks that etcd does not make"]
 # (version of etcd, kinds, seed)
 SEEDS = [(OLD, DATA, 1), (OLD, DATA, 2), (OLD, DATA, 3), (OLD, DATA, 4), (OLD, AUTH, 1), (NEW, DATA, 1)]
 SHORT_SEEDS = [(OLD, DATA, 1), (OLD, AUTH, 1)]
@@ -71,7 +73,8 @@ def committed(module_folder, binaries):
     return Committed(module_folder, binaries / "spined")
 
 
-@pytest.mark.parametrize("title", WRITTEN)
+@pytest.mark.parametrize("title", [
+    *SHORT_TITLES, *(pytest.param(title, marks=pytest.mark.full) for title in WRITTEN if title not in SHORT_TITLES)])
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_written_program_behaves_as_in_etcd(committed, version, title):
     committed.script(version, title)

@@ -141,6 +141,7 @@ def test_a_lost_repository_is_started_again(site, backup):
     backup.expect_restorable()
 
 
+@pytest.mark.full
 def test_enable_fails_if_it_cannot_write(site, backup):
     """Enable fails if it cannot write, and keeps the settings."""
     blocked = site.path("blocked")

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import grpc
 import pytest
-from Harness.checks import check
+from Harness.checks import check, sized
 from lib import auth, etcd, processes
 from lib.backups import wait_archived
 from Recovery.support import client, content, moment, records, values
@@ -236,7 +236,7 @@ def test_an_offline_restore_settles_and_survives_restarts(module_site, points, n
         assert_state(target, points.expected)
         wait_placed(target, scripts=scripts, notes=("ready", 1, 1))
         assert_state(target, points.expected)
-        for end in (target.stop, target.kill):
+        for end in sized([target.kill], [target.stop, target.kill]):
             assert_revisions_jump(target, points.began)
             before = state(target)
             assert not end(), "a node ignored SIGTERM"
