@@ -1,18 +1,15 @@
-"""Rest-hook Subscriptions on three nodes, with receivers that this script starts on loopback."""
+"""Rest-hook Subscriptions on three nodes, with receivers that the tests start on loopback."""
 
-import argparse
 import json
 import ssl
-import sys
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import etcd, fhir, processes, records
+import pytest
+from Harness.checks import check
+from lib import fhir, processes, records
 from lib.certificates import Authority
-from lib.checks import Checks
-from lib.cluster import HOST, LocalCluster
+from lib.cluster import HOST
 
 SECONDS = 60
 
@@ -46,7 +43,7 @@ class Receiver(ThreadingHTTPServer):
             self.socket = context.wrap_socket(self.socket, server_side=True)
         self.address = f"{HOST}:{self.server_port}"
         self.url = f"{'https' if certificate else 'http'}://{self.address}/in"
-        threading.Thread(target=self.serve_forever, daemon=True).start()
+        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
 
     def handle_error(self, request, client_address):
         """A node that is killed, or has read enough, resets its connection."""
@@ -79,13 +76,49 @@ def wait_for_delivery(receiver, name):
     processes.wait_until(f"delivery of {name}", lambda: name in receiver.accepted(), SECONDS)
 
 
-def check_delivery(checks, server, receivers, ca_file, other_ca):
+@pytest.fixture
+def authorities(folder):
+    """The nodes trust only the first."""
+    return Authority(folder / "trusted"), Authority(folder / "untrusted", "second-ca")
+
+
+@pytest.fixture
+def receivers(authorities):
+    """The nodes may call all but "other"."""
+    (authority, second), other = authorities, Receiver()
+    made = {
+        "good": Receiver(), "slow": Receiver(), "failing": Receiver(status=500),
+        "redirect": Receiver(status=307, headers={"Location": other.url}),
+        "verbose": Receiver(headers={f"X-{i}": "x" * 4000 for i in range(18)}),
+        "trusted": Receiver(authority.issue("hook")),
+        "misnamed": Receiver(authority.issue("misnamed", "subjectAltName=DNS:hooks.example")),
+        "untrusted": Receiver(second.issue("hook")), "other": other}
+    yield made
+    for receiver in made.values():
+        receiver.responding.set()
+        receiver.shutdown()
+        receiver.server_close()
+
+
+@pytest.fixture
+def cluster(authorities, receivers, clusters):
+    made = clusters.serving(flags=[
+        "--fhir-subscription-hosts", ",".join(r.address for name, r in receivers.items() if name != "other"),
+        "--fhir-subscription-trusted-ca-file", authorities[0].certificate])
+    yield made
+    with check("the nodes stop on SIGTERM"):
+        assert made.stop() == []
+
+
+def test_delivery_to_working_and_faulty_endpoints(cluster, receivers, authorities):
+    server = fhir.Server(cluster.nodes[0].fhir)
+    ca_file, other_ca = (authority.certificate for authority in authorities)
     good, slow, failing = receivers["good"], receivers["slow"], receivers["failing"]
     names = [f"a{i}" for i in range(20)]
-    with checks.check("a port that is not allowed is rejected"):
+    with check("a port that is not allowed is rejected"):
         response = subscribe(server, "other", receivers["other"], "abara")
         assert response.status == 422 and b"--fhir-subscription-hosts" in response.body, response
-    with checks.check("notifications arrive in order while other endpoints hang or fail"):
+    with check("notifications arrive in order while other endpoints hang or fail"):
         slow.responding.clear()
         for name, receiver in receivers.items():
             assert name == "other" or subscribe(server, name, receiver, "abara").status == 201
@@ -98,35 +131,35 @@ def check_delivery(checks, server, receivers, ca_file, other_ca):
         assert set(slow.accepted()) <= {"a0"}, slow.accepted()
         slow.responding.set()
         wait_for_delivery(slow, names[-1])
-    with checks.check("a failing endpoint gives status error, and then gets everything"):
+    with check("a failing endpoint gives status error, and then gets everything"):
         assert "status 500" in wait_for_status(server, "failing", "error")["error"]
         failing.status = 200
         wait_for_delivery(failing, names[-1])
         assert failing.accepted() == names, failing.accepted()
         assert "error" not in wait_for_status(server, "failing", "active")
-    with checks.check("a redirect is not followed"):
+    with check("a redirect is not followed"):
         assert "redirect" in wait_for_status(server, "redirect", "error")["error"]
         assert not receivers["other"].requests
-    with checks.check("a response's head is limited"):
+    with check("a response's head is limited"):
         assert "exceeds" in wait_for_status(server, "verbose", "error")["error"]
-    with checks.check("https needs a trusted certificate for the endpoint's host"):
+    with check("https needs a trusted certificate for the endpoint's host"):
         wait_for_delivery(receivers["trusted"], names[-1])
         for name in ("untrusted", "misnamed"):
             error = wait_for_status(server, name, "error")["error"]
             assert "certificate" in error and not receivers[name].requests, error
-    with checks.check("a CA that is added to the file is trusted without a restart"):
+    with check("a CA that is added to the file is trusted without a restart"):
         ca_file.write_text(ca_file.read_text() + other_ca.read_text())
         wait_for_delivery(receivers["untrusted"], names[-1])
     for name in receivers:
-        server.request("DELETE", f"Subscription/{name}")
+        assert server.request("DELETE", f"Subscription/{name}").status in (200, 204, 404)
 
 
-def check_failover(checks, cluster, receiver):
-    with checks.check("nothing is lost or reordered when the leader is killed during writes"):
-        leader = processes.wait_until(
-            "a leader", lambda: etcd.leader_of(cluster.nodes, keyspace="fhir"), SECONDS)
+@pytest.mark.full
+def test_delivery_continues_after_the_leader_is_killed(cluster, receivers):
+    receiver = receivers["good"]
+    with check("nothing is lost or reordered when the leader is killed during writes"):
+        leader = cluster.leader("fhir")
         server = fhir.Server(next(node for node in cluster.nodes if node is not leader).fhir)
-        receiver.requests.clear()
         assert subscribe(server, "failover", receiver, "bello").status == 201
         names = [f"b{i}" for i in range(60)]
         killer = threading.Thread(target=cluster.kill, args=([leader],))
@@ -149,39 +182,3 @@ def check_failover(checks, cluster, receiver):
         wait_for_delivery(receiver, names[-1])
         assert list(dict.fromkeys(receiver.accepted())) == names, receiver.accepted()
         server.close()
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    binaries = parser.parse_args().bin.resolve()
-    processes.exit_on_signals()
-    checks = Checks("FHIR Subscriptions")
-    with processes.scratch() as scratch:
-        folder = Path(scratch)
-        authority, other = Authority(folder / "trusted"), Receiver()
-        second = Authority(folder / "untrusted", "second-ca")
-        receivers = {
-            "good": Receiver(), "slow": Receiver(), "failing": Receiver(status=500),
-            "redirect": Receiver(status=307, headers={"Location": other.url}),
-            "verbose": Receiver(headers={f"X-{i}": "x" * 4000 for i in range(18)}),
-            "trusted": Receiver(authority.issue("hook")),
-            "misnamed": Receiver(authority.issue("misnamed", "subjectAltName=DNS:hooks.example")),
-            "untrusted": Receiver(second.issue("hook"))}
-        cluster = LocalCluster(folder / "cluster", binaries / "spined", flags=[
-            "--fhir-subscription-hosts", ",".join(r.address for r in receivers.values()),
-            "--fhir-subscription-trusted-ca-file", authority.certificate])
-        cluster.start()
-        cluster.wait_serving()
-        server = fhir.Server(cluster.nodes[0].fhir)
-        check_delivery(checks, server, {**receivers, "other": other},
-                       Path(authority.certificate), Path(second.certificate))
-        server.close()
-        check_failover(checks, cluster, receivers["good"])
-        with checks.check("the nodes stop on SIGTERM"):
-            assert cluster.stop() == []
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()
