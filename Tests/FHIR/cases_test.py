@@ -1,25 +1,24 @@
 """Every row of ../shared/cases/fhir/README.md, against a cluster of three nodes."""
 
-import argparse
 import json
 import socket
-import sys
 import urllib.error
 import urllib.request
-from pathlib import Path
 from xml.etree import ElementTree
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "Cluster"))
+import pytest
+from Harness import ROOT
+from Harness.checks import check
 from lib import fhir, processes
-from lib.checks import Checks
-from lib.cluster import HOST, LocalCluster
+from lib.cluster import HOST
 
 CASES = ROOT.parent / "shared" / "cases" / "fhir"
 SECONDS = 45  # below the server's idle timeout, so that a hang fails
 NHS = "https://fhir.nhs.uk/Id/nhs-number"
 UCUM = "http://unitsofmeasure.org"
 JSON_PATCH = {"Content-Type": "application/json-patch+json"}
+
+pytestmark = pytest.mark.skipif(not CASES.is_dir(), reason="provide ../shared/cases/fhir (CONTRIBUTING.md)")
 
 MATCHES = {
     "AllergyIntolerance?patient=ada": "",
@@ -131,166 +130,270 @@ class Ward:
         return ids(self.get("_history?_count=1000"))
 
 
-def check_search(checks, ward):
-    for query, expected in MATCHES.items():
-        with checks.check(f"GET {query}"):
-            bundle = ward.get(query)
-            assert sorted(ids(bundle)) == sorted(ids(bundle, "match")) == expected.split(), bundle
-    for query, (match, included) in INCLUDES.items():
-        with checks.check(f"GET {query}"):
-            bundle = ward.get(query)
-            assert (ids(bundle, "match"), sorted(ids(bundle, "include"))) == ([match], included.split()), bundle
-    for query, expected in ORDERS.items():
-        with checks.check(f"GET {query}"):
-            assert (found := ids(ward.get(query))) == expected.split(), found
-    for query, entries in TOTALS.items():
-        with checks.check(f"GET {query}"):
-            bundle = ward.get(query)
-            assert (len(ids(bundle)), bundle.get("total")) == (entries, 3), bundle
-    with checks.check("GET Observation?date=yesterday"):
-        assert "'date'" in errors(body(ward.reader.get("Observation?date=yesterday"), 400))
-    with checks.check("GET Patient/ada?_summary=true"):
-        ada = ward.get("Patient/ada?_summary=true")
-        assert "maritalStatus" not in ada and "name" in ada, ada
-        assert "SUBSETTED" in [tag["code"] for tag in ada["meta"]["tag"]], ada
-    with checks.check("GET Patient/ada?_elements=active,name"):
-        ada = ward.get("Patient/ada?_elements=active,name")
-        assert set(ada) == {"resourceType", "id", "meta", "active", "name"}, ada
-        assert "SUBSETTED" in [tag["code"] for tag in ada["meta"]["tag"]], ada
-    with checks.check("GET Observation?patinet=ada"):
-        assert "Did you mean 'patient'?" in errors(body(ward.reader.get("Observation?patinet=ada"), 400))
+def load(clusters):
+    cluster = clusters.serving()
+    Ward(cluster.nodes).transact("ward.json")
+    return cluster
 
 
-def check_history_and_operations(checks, ward):
-    with checks.check("GET Patient/ada/_history?_since=2099-01-01T00:00:00Z"):
-        assert ids(ward.get("Patient/ada/_history?_since=2099-01-01T00:00:00Z")) == []
-    with checks.check("GET Patient/_history"):
-        assert sorted(ids(ward.get("Patient/_history"))) == ["ada", "ben", "cy"]
-    with checks.check("GET _history?_count=5"):
-        path, found = "_history?_count=5", []
-        while path:
-            page = ward.get(path)
-            assert len(ids(page)) <= 5 and len(found) <= 15, page
-            found += ids(page)
-            path = next((path_of(link["url"]) for link in page["link"] if link["relation"] == "next"), None)
-        assert sorted(found) == sorted(ids(json.loads(case("ward.json")))), found
-    with checks.check("GET Patient/ben/$everything"):
-        # plan2 is filed by his NHS number.
-        found = sorted(ids(ward.get("Patient/ben/$everything")))
-        assert found == ["ben", "high", "k2", "low", "open", "penicillin", "plan2"], found
-    with checks.check("GET ValueSet/$expand"):
-        expansion = ward.get("ValueSet/$expand?url=http://hl7.org/fhir/ValueSet/name-use")["expansion"]
-        assert sorted(item["code"] for item in expansion["contains"]) == [
-            "anonymous", "maiden", "nickname", "official", "old", "temp", "usual"], expansion
-    with checks.check("GET $export?_type=Patient"):
-        accepted = ward.writer.get("$export?_type=Patient", Prefer="respond-async")
-        assert accepted.status == 202, accepted
+@pytest.fixture(scope="module")
+def read_only_cluster(module_clusters):
+    return load(module_clusters)
 
-        def finished():
-            response = ward.reader.get(path_of(accepted.headers["content-location"]), Accept="application/json")
-            return response.status != 202 and body(response)
 
-        lines = []
-        for file in processes.wait_until("the export", finished, SECONDS, pause=0.2)["output"]:
-            response = ward.reader.get(path_of(file["url"]), Accept="application/fhir+ndjson")
-            assert response.status == 200 and file["type"] == "Patient", (file, response)
-            lines += map(json.loads, response.body.splitlines())
-        assert sorted(lines, key=lambda patient: patient["id"]) == [
-            ward.get(f"Patient/{name}") for name in ("ada", "ben", "cy")], lines
-    with checks.check("POST Patient/$validate"):
+@pytest.fixture(scope="module")
+def cluster(module_clusters):
+    return load(module_clusters)
+
+
+@pytest.fixture
+def pristine(read_only_cluster):
+    """Holds nothing but ward.json."""
+    return Ward(read_only_cluster.nodes)
+
+
+@pytest.fixture
+def ward(cluster):
+    """Holds ward.json, and whatever other tests have written."""
+    return Ward(cluster.nodes)
+
+
+@pytest.mark.parametrize("query", MATCHES)
+def test_search_finds_exactly_the_matches(pristine, query):
+    with check(f"GET {query}"):
+        bundle = pristine.get(query)
+        assert sorted(ids(bundle)) == sorted(ids(bundle, "match")) == MATCHES[query].split(), bundle
+
+
+@pytest.mark.parametrize("query", INCLUDES)
+def test_search_includes_related_resources(pristine, query):
+    with check(f"GET {query}"):
+        bundle = pristine.get(query)
+        match, included = INCLUDES[query]
+        assert (ids(bundle, "match"), sorted(ids(bundle, "include"))) == ([match], included.split()), bundle
+
+
+@pytest.mark.parametrize("query", ORDERS)
+def test_search_sorts(pristine, query):
+    with check(f"GET {query}"):
+        assert (found := ids(pristine.get(query))) == ORDERS[query].split(), found
+
+
+@pytest.mark.parametrize("query", TOTALS)
+def test_search_counts(pristine, query):
+    with check(f"GET {query}"):
+        bundle = pristine.get(query)
+        assert (len(ids(bundle)), bundle.get("total")) == (TOTALS[query], 3), bundle
+
+
+def test_an_invalid_date_is_rejected(pristine):
+    """GET Observation?date=yesterday"""
+    assert "'date'" in errors(body(pristine.reader.get("Observation?date=yesterday"), 400))
+
+
+def test_summary_leaves_out_elements(pristine):
+    """GET Patient/ada?_summary=true"""
+    ada = pristine.get("Patient/ada?_summary=true")
+    assert "maritalStatus" not in ada and "name" in ada, ada
+    assert "SUBSETTED" in [tag["code"] for tag in ada["meta"]["tag"]], ada
+
+
+def test_elements_selects_elements(pristine):
+    """GET Patient/ada?_elements=active,name"""
+    ada = pristine.get("Patient/ada?_elements=active,name")
+    assert set(ada) == {"resourceType", "id", "meta", "active", "name"}, ada
+    assert "SUBSETTED" in [tag["code"] for tag in ada["meta"]["tag"]], ada
+
+
+def test_a_misspelt_parameter_is_rejected(pristine):
+    """GET Observation?patinet=ada"""
+    assert "Did you mean 'patient'?" in errors(body(pristine.reader.get("Observation?patinet=ada"), 400))
+
+
+def test_history_since_the_future_is_empty(pristine):
+    """GET Patient/ada/_history?_since=2099-01-01T00:00:00Z"""
+    assert ids(pristine.get("Patient/ada/_history?_since=2099-01-01T00:00:00Z")) == []
+
+
+def test_history_of_a_type(pristine):
+    """GET Patient/_history"""
+    assert sorted(ids(pristine.get("Patient/_history"))) == ["ada", "ben", "cy"]
+
+
+def test_history_in_pages(pristine):
+    """GET _history?_count=5"""
+    path, found = "_history?_count=5", []
+    while path:
+        page = pristine.get(path)
+        assert len(ids(page)) <= 5 and len(found) <= 15, page
+        found += ids(page)
+        path = next((path_of(link["url"]) for link in page["link"] if link["relation"] == "next"), None)
+    assert sorted(found) == sorted(ids(json.loads(case("ward.json")))), found
+
+
+def test_everything_of_a_patient(pristine):
+    """GET Patient/ben/$everything"""
+    # plan2 is filed by his NHS number.
+    found = sorted(ids(pristine.get("Patient/ben/$everything")))
+    assert found == ["ben", "high", "k2", "low", "open", "penicillin", "plan2"], found
+
+
+def test_expand_lists_the_codes(pristine):
+    """GET ValueSet/$expand"""
+    expansion = pristine.get("ValueSet/$expand?url=http://hl7.org/fhir/ValueSet/name-use")["expansion"]
+    assert sorted(item["code"] for item in expansion["contains"]) == [
+        "anonymous", "maiden", "nickname", "official", "old", "temp", "usual"], expansion
+
+
+def test_export_of_a_type(pristine):
+    """GET $export?_type=Patient"""
+    accepted = pristine.writer.get("$export?_type=Patient", Prefer="respond-async")
+    assert accepted.status == 202, accepted
+
+    def finished():
+        response = pristine.reader.get(path_of(accepted.headers["content-location"]), Accept="application/json")
+        return response.status != 202 and body(response)
+
+    lines = []
+    for file in processes.wait_until("the export", finished, SECONDS, pause=0.2)["output"]:
+        response = pristine.reader.get(path_of(file["url"]), Accept="application/fhir+ndjson")
+        assert response.status == 200 and file["type"] == "Patient", (file, response)
+        lines += map(json.loads, response.body.splitlines())
+    assert sorted(lines, key=lambda patient: patient["id"]) == [
+        pristine.get(f"Patient/{name}") for name in ("ada", "ben", "cy")], lines
+
+
+def test_validate_stores_nothing(ward):
+    """POST Patient/$validate"""
+    before = ward.versions()
+    assert '["Patient.birthDate"]' in errors(body(ward.post("Patient/$validate", "date-day-first.json")))
+    assert ward.versions() == before
+
+
+def test_history_of_a_create_says_post(ward):
+    """the history of a create says POST"""
+    patient = ward.created(ward.post("Patient", "patient.json"))
+    entries = ward.get(f"Patient/{patient['id']}/_history")["entry"]
+    assert [entry["request"]["method"] for entry in entries] == ["POST"], entries
+
+
+@pytest.mark.parametrize("name", INVALID)
+def test_an_invalid_resource_is_not_stored(ward, name):
+    kind, element = INVALID[name]
+    with check(f"POST {kind} {name}"):
         before = ward.versions()
-        assert '["Patient.birthDate"]' in errors(body(ward.post("Patient/$validate", "date-day-first.json")))
+        assert element in (found := errors(body(ward.post(kind, name), 400, 422))), found
         assert ward.versions() == before
-    with checks.check("the history of a create says POST"):
-        patient = ward.created(ward.post("Patient", "patient.json"))
-        entries = ward.get(f"Patient/{patient['id']}/_history")["entry"]
-        assert [entry["request"]["method"] for entry in entries] == ["POST"], entries
 
 
-def check_invalid(checks, ward):
-    for name, (kind, element) in INVALID.items():
-        with checks.check(f"POST {kind} {name}"):
-            before = ward.versions()
-            assert element in (found := errors(body(ward.post(kind, name), 400, 422))), found
-            assert ward.versions() == before
+def test_transaction_resolves_a_versioned_reference(ward):
+    """POST / versioned-reference.json"""
+    patient, observation = ward.transact("versioned-reference.json")
+    assert "/_history/" in patient and ward.get(patient)["name"] == [{"family": "Newcomer"}], patient
+    assert (subject := ward.get(observation)["subject"]) == {"reference": patient}, subject
 
 
-def check_transactions(checks, ward):
-    with checks.check("POST / versioned-reference.json"):
-        patient, observation = ward.transact("versioned-reference.json")
-        assert "/_history/" in patient and ward.get(patient)["name"] == [{"family": "Newcomer"}], patient
-        assert (subject := ward.get(observation)["subject"]) == {"reference": patient}, subject
-    with checks.check("POST / attachment-url.json"):
-        binary, document = ward.transact("attachment-url.json")
-        url = ward.get(document)["content"][0]["attachment"]["url"]
-        assert path_of(url) == binary.split("/_history")[0], url
-    with checks.check("POST / bundle-in-bundle.json"):
-        inner = ward.get(ward.transact("bundle-in-bundle.json")[1])
-        assert content(inner) == json.loads(case("bundle-in-bundle.json"))["entry"][1]["resource"], inner
-    with checks.check("POST / placeholder-without-entry.json"):
-        before = ward.versions()
-        outcome = body(ward.post("", "placeholder-without-entry.json"), 400)
-        assert "urn:uuid:5b0c1c52-7a53-4c0e-9d55-0a6f3d1e2b77" in errors(outcome), outcome
-        assert ward.versions() == before
-    with checks.check("POST / plus-in-criteria.json, twice"):
-        statuses = [ward.post("", "plus-in-criteria.json").status for _ in range(2)]
-        stored = len(ids(ward.get("Observation?identifier=urn:example:lab|20240810%2B0100")))
-        assert (statuses, stored) in (([200, 200], 1), ([400, 400], 0)), (statuses, stored)
-    with checks.check("POST Patient?identifier=… same-nhs-number.json"):
-        assert body(ward.post(f"Patient?identifier={NHS}%7C9990000018", "same-nhs-number.json"))["id"] == "ada"
-        assert ids(ward.get(f"Patient?identifier={NHS}|9990000018")) == ["ada"]
+def test_transaction_resolves_an_attachment_url(ward):
+    """POST / attachment-url.json"""
+    binary, document = ward.transact("attachment-url.json")
+    url = ward.get(document)["content"][0]["attachment"]["url"]
+    assert path_of(url) == binary.split("/_history")[0], url
 
 
-def check_patch(checks, ward):
-    ben = ward.get("Patient/ben")
-
-    def patch(path, name, headers):
-        assert ward.writer.put("Patient/ben", {**content(ben), "id": "ben"}).status == 200
-        before = ward.get("Patient/ben")
-        return before, ward.writer.request("PATCH", path, case(name), headers), ward.get("Patient/ben")
-
-    for title, name, headers, statuses in (
-            ("a failing test", "patch-failing-test.json", JSON_PATCH, (400, 409, 422)),
-            ("a stale If-Match", "patch.json", {**JSON_PATCH, "If-Match": 'W/"999999"'}, (412,))):
-        with checks.check(f"PATCH Patient/ben with {title}"):
-            before, response, after = patch("Patient/ben", name, headers)
-            assert response.status in statuses and after == before, (response, after)
-    for path, name, headers, change in (
-            ("Patient/ben", "patch.json", JSON_PATCH, {"active": True}),
-            ("Patient?identifier=9990000026", "patch.json", JSON_PATCH, {"active": True}),
-            ("Patient/ben", "patch-fhirpath.json", {}, {"birthDate": "1951-02-11"})):
-        with checks.check(f"PATCH {path} {name}"):
-            before, response, after = patch(path, name, headers)
-            assert body(response) == after and content(after) == content(before) | change, after
+def test_transaction_leaves_an_inner_bundle_unchanged(ward):
+    """POST / bundle-in-bundle.json"""
+    inner = ward.get(ward.transact("bundle-in-bundle.json")[1])
+    assert content(inner) == json.loads(case("bundle-in-bundle.json"))["entry"][1]["resource"], inner
 
 
-def check_formats(checks, ward):
+def test_transaction_rejects_an_unknown_placeholder(ward):
+    """POST / placeholder-without-entry.json"""
+    before = ward.versions()
+    outcome = body(ward.post("", "placeholder-without-entry.json"), 400)
+    assert "urn:uuid:5b0c1c52-7a53-4c0e-9d55-0a6f3d1e2b77" in errors(outcome), outcome
+    assert ward.versions() == before
+
+
+def test_conditional_create_with_a_plus_makes_no_duplicate(ward):
+    """POST / plus-in-criteria.json, twice"""
+    statuses = [ward.post("", "plus-in-criteria.json").status for _ in range(2)]
+    stored = len(ids(ward.get("Observation?identifier=urn:example:lab|20240810%2B0100")))
+    assert (statuses, stored) in (([200, 200], 1), ([400, 400], 0)), (statuses, stored)
+
+
+def test_conditional_create_returns_the_existing_patient(ward):
+    """POST Patient?identifier=… same-nhs-number.json"""
+    assert body(ward.post(f"Patient?identifier={NHS}%7C9990000018", "same-nhs-number.json"))["id"] == "ada"
+    assert ids(ward.get(f"Patient?identifier={NHS}|9990000018")) == ["ada"]
+
+
+def patch(ward, path, name, headers):
+    """Resets Patient/ben. Returns him before the patch, the response, and him after it."""
+    ben, = [entry["resource"] for entry in json.loads(case("ward.json"))["entry"] if entry["resource"].get("id") == "ben"]
+    assert ward.writer.put("Patient/ben", ben).status == 200
+    before = ward.get("Patient/ben")
+    return before, ward.writer.request("PATCH", path, case(name), headers), ward.get("Patient/ben")
+
+
+@pytest.mark.parametrize("title, name, headers, statuses", [
+    ("a failing test", "patch-failing-test.json", JSON_PATCH, (400, 409, 422)),
+    ("a stale If-Match", "patch.json", {**JSON_PATCH, "If-Match": 'W/"999999"'}, (412,)),
+])
+def test_a_failed_patch_changes_nothing(ward, title, name, headers, statuses):
+    with check(f"PATCH Patient/ben with {title}"):
+        before, response, after = patch(ward, "Patient/ben", name, headers)
+        assert response.status in statuses and after == before, (response, after)
+
+
+@pytest.mark.parametrize("path, name, headers, change", [
+    ("Patient/ben", "patch.json", JSON_PATCH, {"active": True}),
+    ("Patient?identifier=9990000026", "patch.json", JSON_PATCH, {"active": True}),
+    ("Patient/ben", "patch-fhirpath.json", {}, {"birthDate": "1951-02-11"}),
+])
+def test_a_patch_is_applied(ward, path, name, headers, change):
+    with check(f"PATCH {path} {name}"):
+        before, response, after = patch(ward, path, name, headers)
+        assert body(response) == after and content(after) == content(before) | change, after
+
+
+@pytest.mark.parametrize("name, headers", [
+    ("patient.xml", {"Content-Type": "application/fhir+xml"}),
+    ("patient.json.gz", {"Content-Encoding": "gzip"}),
+    ("byte-order-mark.json", {}),
+])
+def test_create_accepts_other_encodings(ward, name, headers):
     patient = json.loads(case("patient.json"))
-    for name, headers in (("patient.xml", {"Content-Type": "application/fhir+xml"}),
-                          ("patient.json.gz", {"Content-Encoding": "gzip"}), ("byte-order-mark.json", {})):
-        with checks.check(f"POST Patient {name}"):
-            assert content(stored := ward.created(ward.post("Patient", name, **headers))) == patient, stored
-    with checks.check("GET Patient/ada as XML"):
-        response = ward.reader.get("Patient/ada", Accept="application/fhir+xml")
-        assert response.status == 200 and response.headers["content-type"].startswith("application/fhir+xml"), response
-        family = ElementTree.fromstring(response.body).find("name/family", {"": "http://hl7.org/fhir"})
-        assert family.get("value") == "Thwaite", response
-    with checks.check("POST Binary letter.txt"):
-        binary = ward.created(ward.post("Binary", "letter.txt", **{"Content-Type": "text/plain"}))
-        response = ward.reader.get(f"Binary/{binary['id']}", Accept="text/plain")
-        assert (response.status, response.body) == (200, case("letter.txt")), response
-        assert response.headers["content-type"].startswith("text/plain"), response
+    with check(f"POST Patient {name}"):
+        assert content(stored := ward.created(ward.post("Patient", name, **headers))) == patient, stored
 
 
-def check_http(checks, ward):
-    with checks.check("GET Patient behind a proxy"):
-        bundle = body(ward.reader.get(
-            "Patient?_count=1", **{"X-Forwarded-Proto": "https", "X-Forwarded-Host": "spine.example"}))
-        urls = [link["url"] for link in bundle["link"]] + [entry["fullUrl"] for entry in bundle["entry"]]
-        assert len(urls) >= 3 and all(url.startswith("https://spine.example/") for url in urls), urls
-    with (checks.check("POST Patient with Expect: 100-continue"),
-          socket.create_connection((HOST, ward.node.fhir_port), SECONDS) as connection,
-          connection.makefile("rb") as lines):
+def test_read_as_xml(ward):
+    """GET Patient/ada as XML"""
+    response = ward.reader.get("Patient/ada", Accept="application/fhir+xml")
+    assert response.status == 200 and response.headers["content-type"].startswith("application/fhir+xml"), response
+    family = ElementTree.fromstring(response.body).find("name/family", {"": "http://hl7.org/fhir"})
+    assert family.get("value") == "Thwaite", response
+
+
+def test_binary_is_stored_and_read_raw(ward):
+    """POST Binary letter.txt"""
+    binary = ward.created(ward.post("Binary", "letter.txt", **{"Content-Type": "text/plain"}))
+    response = ward.reader.get(f"Binary/{binary['id']}", Accept="text/plain")
+    assert (response.status, response.body) == (200, case("letter.txt")), response
+    assert response.headers["content-type"].startswith("text/plain"), response
+
+
+def test_links_follow_the_proxy_headers(ward):
+    """GET Patient behind a proxy"""
+    bundle = body(ward.reader.get(
+        "Patient?_count=1", **{"X-Forwarded-Proto": "https", "X-Forwarded-Host": "spine.example"}))
+    urls = [link["url"] for link in bundle["link"]] + [entry["fullUrl"] for entry in bundle["entry"]]
+    assert len(urls) >= 3 and all(url.startswith("https://spine.example/") for url in urls), urls
+
+
+def test_expect_continue_is_answered(ward):
+    """POST Patient with Expect: 100-continue"""
+    with socket.create_connection((HOST, ward.node.fhir_port), SECONDS) as connection, connection.makefile("rb") as lines:
         patient = case("patient.json")
         connection.sendall(f"POST /fhir/Patient HTTP/1.1\r\nHost: {HOST}\r\nContent-Type: {fhir.MEDIA_TYPE}\r\n"
                            f"Content-Length: {len(patient)}\r\nExpect: 100-continue\r\n\r\n".encode())
@@ -299,41 +402,21 @@ def check_http(checks, ward):
             pass
         connection.sendall(patient)
         assert (line := lines.readline()).startswith(b"HTTP/1.1 201"), line
-    with checks.check("POST Binary with 24 MiB and Connection: close"):
-        request = urllib.request.Request(f"{ward.node.fhir}/Binary", bytes(24 << 20), {"Content-Type": fhir.MEDIA_TYPE})
-        try:
-            status = urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=SECONDS).status
-        except urllib.error.HTTPError as error:
-            status = error.code
-        assert status == 413, status
-    with checks.check("GET metadata does not deny that conditional creates are atomic"):
-        statement = ward.get("metadata")
-        assert "may both create" not in json.dumps(statement)
-        assert all(resource["conditionalCreate"] for resource in statement["rest"][0]["resource"]
-                   if resource["type"] == "Patient")
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    binaries = parser.parse_args().bin.resolve()
-    processes.exit_on_signals()
-    checks = Checks("FHIR cases")
-    if not CASES.is_dir():
-        checks.skip("FHIR cases", f"{CASES} does not exist")
-        checks.finish()
-    with processes.scratch() as folder:
-        cluster = LocalCluster(Path(folder), binaries / "spined")
-        cluster.start()
-        cluster.wait_serving()
-        ward = Ward(cluster.nodes)
-        ward.transact("ward.json")
-        # The first two expect nothing but ward.json in the store.
-        for section in (check_search, check_history_and_operations, check_invalid, check_transactions, check_patch,
-                        check_formats, check_http):
-            section(checks, ward)
-    checks.finish()
+def test_an_oversized_body_gets_413(ward):
+    """POST Binary with 24 MiB and Connection: close"""
+    request = urllib.request.Request(f"{ward.node.fhir}/Binary", bytes(24 << 20), {"Content-Type": fhir.MEDIA_TYPE})
+    try:
+        status = urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=SECONDS).status
+    except urllib.error.HTTPError as error:
+        status = error.code
+    assert status == 413, status
 
 
-if __name__ == "__main__":
-    main()
+def test_metadata_offers_atomic_conditional_creates(ward):
+    """GET metadata does not deny that conditional creates are atomic"""
+    statement = ward.get("metadata")
+    assert "may both create" not in json.dumps(statement)
+    assert all(resource["conditionalCreate"] for resource in statement["rest"][0]["resource"]
+               if resource["type"] == "Patient")

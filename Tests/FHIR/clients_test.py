@@ -1,6 +1,5 @@
 """PyPI's `fhirclient` and `fhirpy`, unchanged, against a cluster of three nodes with strict handling."""
 
-import argparse
 import os
 import shutil
 import subprocess
@@ -9,11 +8,10 @@ import tempfile
 from contextlib import contextmanager
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "Cluster"))
-from lib import processes
-from lib.checks import Checks
-from lib.cluster import HOST, LocalCluster
+import pytest
+from Harness import ROOT
+from Harness.checks import check
+from lib.cluster import HOST
 
 REQUIREMENTS = ("fhirclient==4.4.0", "fhirpy==2.3.1")
 PACKAGES = ROOT / ".build" / "downloads" / "-".join(REQUIREMENTS).replace("==", "-")
@@ -67,7 +65,18 @@ def admission(family):
         *({"resource": weight, "request": {"method": "POST", "url": "Observation"}} for weight in weights)]}
 
 
-def check_fhirclient(checks, base):
+@pytest.fixture(scope="module")
+def cluster(module_clusters):
+    """Also makes the libraries importable."""
+    if reason := install():
+        (pytest.fail if os.environ.get("SPINE_CI") else pytest.skip)(f"cannot install fhirclient and fhirpy: {reason}")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.syspath_prepend(PACKAGES)
+        patch.setenv("no_proxy", HOST)
+        yield module_clusters.serving(flags=["--fhir-handling", "strict"])
+
+
+def test_fhirclient_works_unchanged(cluster):
     """Its models are strict: a response with an unknown or missing element raises."""
     from fhirclient.models.bundle import Bundle
     from fhirclient.models.observation import Observation
@@ -76,13 +85,13 @@ def check_fhirclient(checks, base):
     from fhirclient.server import FHIRNotFoundException, FHIRServer
     from requests import HTTPError
 
-    server = FHIRServer(None, base)
-    with checks.check("fhirclient: parses the CapabilityStatement"):
+    server = FHIRServer(None, cluster.nodes[0].fhir)
+    with check("fhirclient: parses the CapabilityStatement"):
         statement = server.capabilityStatement
         resources = {resource.type: resource for resource in statement.rest[0].resource}
         assert statement.fhirVersion == "4.0.1"
         assert {"patient", "code", "date"} <= {parameter.name for parameter in resources["Observation"].searchParam}
-    with checks.check("fhirclient: create, read, update, history and delete"):
+    with check("fhirclient: create, read, update, history and delete"):
         created = Patient({"name": [{"family": "Núñez"}], "birthDate": "1984-01-31"}).create(server)
         patient = Patient.read(created["id"], server)
         assert patient.as_json() == created
@@ -94,24 +103,24 @@ def check_fhirclient(checks, base):
             Patient.read(patient.id, server)
         history = Bundle.read_from(f"Patient/{patient.id}/_history", server)
         assert [entry.request.method for entry in history.entry] == ["DELETE", "PUT", "POST"]
-    with checks.check("fhirclient: transaction"):
+    with check("fhirclient: transaction"):
         response = Bundle(Bundle(admission("Garside")).create(server))
         assert [entry.response.status[:3] for entry in response.entry] == ["201"] * 6
     garside = {"subject:Patient.family": "garside"}
-    with checks.check("fhirclient: chained search, sorted, in pages"):
+    with check("fhirclient: chained search, sorted, in pages"):
         search = Observation.where({**garside, "_sort": "-date", "_count": "2"})
         assert [len(page.entry) for page in search.perform_iter(server)] == [2, 2, 1]
         assert [weight.effectiveDateTime.date.year for weight in search.perform_resources_iter(server)] == [
             2024, 2023, 2022, 2021, 2020]
-    with checks.check("fhirclient: count, with a date prefix"):
+    with check("fhirclient: count, with a date prefix"):
         assert Observation.where({**garside, "date": "ge2022", "_summary": "count"}).perform(server).total == 3
-    with checks.check("fhirclient: include and reverse include"):
+    with check("fhirclient: include and reverse include"):
         found = Observation.where({**garside, "date": "2020"}).include("subject").perform_resources_iter(server)
         assert [type(resource) for resource in found] == [Observation, Patient]
         search = Patient.where({"family": "garside"}).include("subject", Observation, reverse=True)
         found = search.perform_resources_iter(server)
         assert [type(resource) for resource in found] == [Patient] + [Observation] * 5
-    with checks.check("fhirclient: errors and warnings"):
+    with check("fhirclient: errors and warnings"):
         with raises(FHIRNotFoundException):
             Patient.read("nobody", server)
         with raises(HTTPError, "Patient.gender"):
@@ -126,15 +135,16 @@ def check_fhirclient(checks, base):
         assert [type(resource) for resource in found] == [OperationOutcome]
 
 
-def check_fhirpy(checks, base):
+def test_fhirpy_works_unchanged(cluster):
     from fhirpy import SyncFHIRClient
     from fhirpy.base.exceptions import MultipleResourcesFound, OperationOutcome, ResourceNotFound
 
+    base = cluster.nodes[1].fhir
     client = SyncFHIRClient(base, requests_config={"timeout": SECONDS})
     patients, weights = client.resources("Patient"), client.resources("Observation")
-    with checks.check("fhirpy: reads the CapabilityStatement"):
+    with check("fhirpy: reads the CapabilityStatement"):
         assert client.execute("metadata", method="get").fhirVersion == "4.0.1"
-    with checks.check("fhirpy: create, read, update and delete"):
+    with check("fhirpy: create, read, update and delete"):
         patient = client.resource("Patient", name=[{"family": "O'Neill"}])
         patient.save()
         patient["birthDate"] = "1951-11-02"
@@ -144,24 +154,24 @@ def check_fhirpy(checks, base):
         patient.delete()
         with raises(ResourceNotFound):
             patient.refresh()
-    with checks.check("fhirpy: transaction"):
+    with check("fhirpy: transaction"):
         response = client.execute("", data=admission("Okoro"))
         assert [entry.response.status[:3] for entry in response.entry] == ["201"] * 6
     okoro = weights.search(subject__Patient__family="okoro")
-    with checks.check("fhirpy: chained search, sorted, in pages"):
+    with check("fhirpy: chained search, sorted, in pages"):
         assert len(okoro.limit(2).fetch()) == 2
         assert [weight.valueQuantity.value for weight in okoro.sort("-date").limit(2)] == [74.5, 73.5, 72.5, 71.5, 70.5]
         assert okoro.first().subject.to_resource().name[0].family == "Okoro"
-    with checks.check("fhirpy: count"):
+    with check("fhirpy: count"):
         assert (okoro.count(), okoro.search(date__ge="2023").count()) == (5, 2)
-    with checks.check("fhirpy: include, reverse include, has and elements"):
+    with check("fhirpy: include, reverse include, has and elements"):
         entries = okoro.search(date="2020").include("Observation", "subject").fetch_raw().entry
         assert [entry.resource.resourceType for entry in entries] == ["Observation", "Patient"]
         named = patients.search(family="okoro")
         assert len(named.revinclude("Observation", "subject").fetch_raw().entry) == 6
         assert [named.has("Observation", "patient", date=year).count() for year in ("2020", "2019")] == [1, 0]
         assert "valueQuantity" not in okoro.elements("status").first()
-    with checks.check("fhirpy: saving a resource that was read with elements() is rejected"):
+    with check("fhirpy: saving a resource that was read with elements() is rejected"):
         with raises(OperationOutcome, "SUBSETTED"):
             okoro.elements("status").first().save()
         assert all("valueQuantity" in weight for weight in okoro)
@@ -170,12 +180,12 @@ def check_fhirpy(checks, base):
     def seven(**elements):
         return client.resource("Patient", identifier=[{"system": MRN, "value": "7"}], **elements)
 
-    with checks.check("fhirpy: get_or_create and conditional update"):
+    with check("fhirpy: get_or_create and conditional update"):
         (first, was_new), (second, was_new_again) = (numbered.get_or_create(seven()) for _ in range(2))
         assert (was_new, was_new_again, second.id) == (True, False, first.id)
         updated, was_new = numbered.update(seven(active=False, gender="other"))
         assert (updated.id, updated.active, was_new) == (first.id, False, False)
-    with checks.check("fhirpy: JSON Patch and FHIRPath Patch"):
+    with check("fhirpy: JSON Patch and FHIRPath Patch"):
         path = numbered.get().reference
         patcher = SyncFHIRClient(base, extra_headers={"Content-Type": "application/json-patch+json"},
                                  requests_config={"timeout": SECONDS})
@@ -183,12 +193,12 @@ def check_fhirpy(checks, base):
         client.execute(path, "patch", {"resourceType": "Parameters", "parameter": [{"name": "operation", "part": [
             {"name": "type", "valueCode": "delete"}, {"name": "path", "valueString": "Patient.gender"}]}]})
         assert "gender" not in numbered.get()
-    with checks.check("fhirpy: patch() sends a partial resource, which R4 does not define: it is rejected"):
+    with check("fhirpy: patch() sends a partial resource, which R4 does not define: it is rejected"):
         before = numbered.get()
         with raises(OperationOutcome, "Patch"):
             numbered.get().patch(active=False)
         assert numbered.get().serialize() == before.serialize()
-    with checks.check("fhirpy: validation and errors"):
+    with check("fhirpy: validation and errors"):
         invalid = client.resource("Patient", birthDate="31/01/1984")
         assert seven().is_valid() and not invalid.is_valid()
         with raises(OperationOutcome, "Patient.birthDate"):
@@ -198,27 +208,3 @@ def check_fhirpy(checks, base):
         seven().save()
         with raises(MultipleResourcesFound):
             numbered.get_or_create(seven())
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    binaries = parser.parse_args().bin.resolve()
-    processes.exit_on_signals()
-    checks = Checks("FHIR client libraries")
-    if reason := install():
-        (checks.fail if os.environ.get("SPINE_CI") else checks.skip)("install fhirclient and fhirpy", reason)
-        checks.finish()
-    sys.path.insert(0, str(PACKAGES))
-    os.environ["no_proxy"] = HOST
-    with processes.scratch() as folder:
-        cluster = LocalCluster(Path(folder), binaries / "spined", flags=["--fhir-handling", "strict"])
-        cluster.start()
-        cluster.wait_serving()
-        check_fhirclient(checks, cluster.nodes[0].fhir)
-        check_fhirpy(checks, cluster.nodes[1].fhir)
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()

@@ -1,17 +1,10 @@
 """A Bulk Data export keeps its revision, and outlives the node that started it and a restart."""
 
-import argparse
 import json
-import sys
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent.parent / "Cluster"))
-from lib import fhir, processes
-from lib.checks import Checks
-from lib.cluster import LocalCluster
+from Harness.checks import check, sized
+from lib import fhir
 
-# Together they are larger than one chunk of a file.
-COUNT = 30
 NAME = "x" * 50_000
 
 
@@ -49,57 +42,39 @@ def by_id(resources):
     return sorted(resources, key=lambda resource: resource["id"])
 
 
-def run(checks, cluster):
+def test_an_export_outlives_its_node_and_a_restart(clusters):
+    # Thirty patients are larger than one chunk of a file.
+    cluster, count = clusters.serving(), sized(4, 30)
     first, second, third = cluster.nodes
     server = fhir.Server(first.fhir)
     stored = by_id(json.loads(server.put(f"Patient/p{n}", patient(n, NAME)).body)
-                   for n in range(COUNT))
+                   for n in range(count))
     status = kick_off(server, "$export")
     assert server.put("Patient/p1", patient(1, "Changed")).status == 200
-    assert server.put(f"Patient/p{COUNT}", patient(COUNT, "New")).status == 201
+    assert server.put(f"Patient/p{count}", patient(count, "New")).status == 201
     assert server.request("DELETE", "Patient/p2").status in (200, 204)
     cluster.kill([first])
     cluster.wait_serving([second, third])
 
-    with checks.check("another node serves the revision of the kick-off"):
+    with check("another node serves the revision of the kick-off"):
         server = fhir.Server(second.fhir)
         listed = manifest(server, status)
         assert all(file["url"].startswith(second.fhir) for file in listed["output"]), listed
         assert by_id(download(server, listed["output"])) == stored
-    with checks.check("an export since its transactionTime has exactly the later changes"):
+    with check("an export since its transactionTime has exactly the later changes"):
         later = manifest(server, kick_off(server, "$export?_since=" + listed["transactionTime"]))
         # A resource of the same millisecond as the transactionTime may be in both exports.
         changed = {r["id"] for r in download(server, later["output"])
                    if r not in stored or r["meta"]["lastUpdated"] != listed["transactionTime"]}
-        assert changed == {"p1", f"p{COUNT}"}, changed
+        assert changed == {"p1", f"p{count}"}, changed
         deleted = [b["entry"][0]["request"]["url"] for b in download(server, later["deleted"])]
         assert deleted == ["Patient/p2"], deleted
     cluster.kill()
-    cluster.start()
-    cluster.wait_serving()
+    cluster.serve()
     server = fhir.Server(first.fhir)
-    with checks.check("the files are the same after a restart of all nodes"):
+    with check("the files are the same after a restart of all nodes"):
         assert by_id(download(server, manifest(server, status)["output"])) == stored
-    with checks.check("a cancellation at one node holds at the others"):
+    with check("a cancellation at one node holds at the others"):
         assert fhir.Server(third.fhir).request("DELETE", status).status == 202
         assert server.get(status).status == 404
         assert server.get(below_base(listed["output"][0]["url"])).status == 404
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    binaries = parser.parse_args().bin.resolve()
-    processes.exit_on_signals()
-    checks = Checks("Bulk Data export")
-    with processes.scratch() as folder:
-        cluster = LocalCluster(Path(folder) / "cluster", binaries / "spined", nodes=3)
-        cluster.start()
-        cluster.wait_serving()
-        run(checks, cluster)
-        cluster.kill()
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()

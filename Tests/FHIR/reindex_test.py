@@ -1,32 +1,29 @@
 """The search index is built when the cluster level rises, while clients write and the leader is killed."""
 
-import argparse
 import json
-import sys
 import threading
 import time
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
-from lib import etcd, fhir, processes, reindexing
-from lib.checks import Checks
-from lib.cluster import LocalCluster
+import pytest
+from Harness.checks import check
+from lib import fhir, processes, reindexing
 
 # A search evaluates up to 10,000 unindexed resources directly.
 PATIENTS = 10_200
 BATCH = 600
 SECONDS = 240
 NEW_SEARCH = "Patient?active=true"
+LEVEL_ONE = ["--max-cluster-level", "1"]
 
 
 def patient(name, family, active):
     return {"resourceType": "Patient", "id": name, "active": active, "name": [{"family": family}]}
 
 
-def load(server):
+def load(server, count=PATIENTS):
     """Returns the version of each patient. Every tenth is active."""
     versions = {}
-    for first in range(0, PATIENTS, BATCH):
+    for first in range(0, count, BATCH):
         patients = [patient(f"p{i}", f"F{i}x", i % 10 == 0) for i in range(first, first + BATCH)]
         response = server.post("", {"resourceType": "Bundle", "type": "transaction", "entry": [
             {"resource": each, "request": {"method": "PUT", "url": f"Patient/{each['id']}"}} for each in patients]})
@@ -82,62 +79,65 @@ def wait_for_pass(server):
     processes.wait_until("reindexing", is_in_progress, SECONDS)
 
 
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    binaries = parser.parse_args().bin.resolve()
-    processes.exit_on_signals()
-    checks = Checks("FHIR reindexing")
-    with processes.scratch() as folder:
-        cluster = LocalCluster(Path(folder), binaries / "spined", flags=["--max-cluster-level", "1"])
-        cluster.start()
+def raise_level(cluster):
+    cluster.stop()
+    cluster.flags = []
+    cluster.serve()
+
+
+def test_a_small_store_is_searched_before_and_after_its_index_is_built(clusters):
+    cluster = clusters.serving(nodes=1, flags=LEVEL_ONE)
+    server = fhir.Server(cluster.nodes[0].fhir, SECONDS)
+    versions = load(server, BATCH)
+    active = {name: version for name, version in versions.items() if int(name[1:]) % 10 == 0}
+    assert reindexing.progress(server)["status"] == "not-started"
+    assert search(server, NEW_SEARCH) == active
+    server.close()
+    raise_level(cluster)
+    reindexing.wait_complete(server, SECONDS)
+    assert search(server, NEW_SEARCH) == active
+    assert search(server, "Patient?active=false") | active == versions
+
+
+@pytest.mark.full
+def test_reindexing_survives_writes_and_the_loss_of_the_leader(clusters):
+    cluster = clusters.serving(flags=LEVEL_ONE)
+    server = fhir.Server(cluster.nodes[0].fhir, SECONDS)
+    versions = load(server)
+    active = {name: version for name, version in versions.items() if int(name[1:]) % 10 == 0}
+    with check("at level 1 a new parameter gets 503 with the cause, and an old one works"):
+        response = server.get(NEW_SEARCH)
+        assert response.status == 503 and b"cluster level" in response.body, response.body[:400]
+        assert reindexing.progress(server)["status"] == "not-started"
+        assert search(server, "Patient?family=F77x") == {"p77": versions["p77"]}
+    server.close()
+
+    raise_level(cluster)
+    with check("reindexing starts when the level rises, and a search never returns a part as the whole"):
+        wait_for_pass(server)
+        response = server.get(f"{NEW_SEARCH}&_summary=count")
+        if response.status == 503:
+            assert b"$reindex" in response.body, response
+        else:
+            assert json.loads(response.body).get("total") == len(active), response
+
+    leader = cluster.leader("fhir")
+    survivors = [node for node in cluster.nodes if node is not leader]
+    server, writer = fhir.Server(survivors[0].fhir, SECONDS), Writer(survivors[1])
+    with check("reindexing finishes after kill -9 of the leader, while writes go on"):
+        writer.start()
+        processes.wait_until("a write", lambda: writer.versions, SECONDS)
+        wait_for_pass(server)
+        cluster.kill([leader])
+        written = len(writer.versions)
+        processes.wait_until("writes under the new leader", lambda: len(writer.versions) > written + 2, SECONDS)
+        reindexing.wait_complete(server, SECONDS)
+    with check("the new parameter finds every resource, with its version unchanged"):
+        writer.stopping.set()
+        assert not processes.join_all([writer], SECONDS)
+        assert search(server, NEW_SEARCH) == active | writer.versions
+        assert search(server, "Patient?active=false") | active == versions
+    with check("the killed node catches up and finds the same"):
+        cluster.start([leader])
         cluster.wait_serving()
-        server = fhir.Server(cluster.nodes[0].fhir, SECONDS)
-        versions = load(server)
-        active = {name: version for name, version in versions.items() if int(name[1:]) % 10 == 0}
-        with checks.check("at level 1 a new parameter gets 503 with the cause, and an old one works"):
-            response = server.get(NEW_SEARCH)
-            assert response.status == 503 and b"cluster level" in response.body, response.body[:400]
-            assert reindexing.progress(server)["status"] == "not-started"
-            assert search(server, "Patient?family=F77x") == {"p77": versions["p77"]}
-        server.close()
-
-        cluster.stop()
-        cluster.flags = []
-        cluster.start()
-        cluster.wait_serving()
-        with checks.check("reindexing starts when the level rises, and a search never returns a part as the whole"):
-            wait_for_pass(server)
-            response = server.get(f"{NEW_SEARCH}&_summary=count")
-            if response.status == 503:
-                assert b"$reindex" in response.body, response
-            else:
-                assert json.loads(response.body).get("total") == len(active), response
-        if checks.failed:
-            checks.finish()
-
-        leader = processes.wait_until("a leader", lambda: etcd.leader_of(cluster.nodes, keyspace="fhir"), SECONDS)
-        survivors = [node for node in cluster.nodes if node is not leader]
-        server, writer = fhir.Server(survivors[0].fhir, SECONDS), Writer(survivors[1])
-        with checks.check("reindexing finishes after kill -9 of the leader, while writes go on"):
-            writer.start()
-            processes.wait_until("a write", lambda: writer.versions, SECONDS)
-            wait_for_pass(server)
-            cluster.kill([leader])
-            written = len(writer.versions)
-            processes.wait_until("writes under the new leader", lambda: len(writer.versions) > written + 2, SECONDS)
-            reindexing.wait_complete(server, SECONDS)
-        with checks.check("the new parameter finds every resource, with its version unchanged"):
-            writer.stopping.set()
-            assert not processes.join_all([writer], SECONDS)
-            assert search(server, NEW_SEARCH) == active | writer.versions
-            assert search(server, "Patient?active=false") | active == versions
-        with checks.check("the killed node catches up and finds the same"):
-            cluster.start([leader])
-            cluster.wait_serving()
-            assert search(fhir.Server(leader.fhir, SECONDS), NEW_SEARCH) == active | writer.versions
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()
+        assert search(fhir.Server(leader.fhir, SECONDS), NEW_SEARCH) == active | writer.versions
