@@ -6,8 +6,8 @@ import uuid
 from dataclasses import dataclass
 from urllib.parse import urlencode
 
+from lib.fhir import Server
 from NHS import descriptions
-from NHS.harness import Server
 
 validated = []
 violations = set()

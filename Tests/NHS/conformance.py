@@ -1,7 +1,9 @@
-"""The checks that end each test: its responses were validated, and it saw its share of the documented errors."""
+"""The checks that end each test file: its responses were validated, and it saw its share of the documented errors."""
 
 import copy
 
+import pytest
+from Harness.checks import check, skip_check
 from NHS import clients, descriptions
 
 # docs/reference/nrl.md: "A search that finds nothing returns an empty bundle, never 404."
@@ -37,27 +39,32 @@ def area_of(row):
     return "pds" if api == "pds" else "nrl"
 
 
-def check(checks, area):
+def check_responses(area, is_whole):
+    """`is_whole`: every test of the file has run and passed."""
     if descriptions.UNAVAILABLE:
-        checks.skip("schema validation and the error tables", descriptions.UNAVAILABLE, count=3)
+        skip_check("schema validation and the error tables", descriptions.UNAVAILABLE)
         return
-    checks.expect(f"all {len(clients.validated)} responses match the OpenAPI schemas",
-                  clients.validated and not clients.violations, "\n".join(sorted(clients.violations)) or "none was sent")
+    with check(f"all {len(clients.validated)} responses match the OpenAPI schemas"):
+        assert clients.validated or not is_whole, "none was sent"
+        assert not clients.violations, "\n".join(sorted(clients.violations))
     documented = descriptions.documented_errors()
+    with check("no operation returned an error that its description lacks"):
+        others = {row for row in clients.errors - (documented - NEVER_RETURNED) - ADDED if row[2] not in ALWAYS_ALLOWED}
+        assert not others, sorted(others)
     wanted = {row for row in documented - NEVER_RETURNED if area_of(row) == area}
-    checks.expect(f"{len(wanted)} of the {len(documented)} documented errors belong here, and each was returned",
-                  wanted and wanted <= clients.errors, f"never returned: {sorted(wanted - clients.errors)}")
-    others = {row for row in clients.errors - (documented - NEVER_RETURNED) - ADDED if row[2] not in ALWAYS_ALLOWED}
-    checks.expect("no operation returned an error that its description lacks", not others, sorted(others))
-
-
-def check_validator(checks, response, changes):
-    """`changes`: by name, functions that make a valid body invalid."""
-    name = "the validator rejects doctored responses"
-    if descriptions.UNAVAILABLE:
-        checks.skip(name, descriptions.UNAVAILABLE)
+    name = f"{len(wanted)} of the {len(documented)} documented errors belong here, and each was returned"
+    if not is_whole:
+        skip_check(name, "needs every test of the file to pass: run it whole, with --full")
         return
-    with checks.check(name):
+    with check(name):
+        assert wanted and wanted <= clients.errors, f"never returned: {sorted(wanted - clients.errors)}"
+
+
+def check_validator(response, changes):
+    """`changes`: by name, functions that make a valid body invalid."""
+    if descriptions.UNAVAILABLE:
+        pytest.skip(descriptions.UNAVAILABLE)
+    with check("the validator rejects doctored responses"):
         real = response()
         assert not descriptions.violations(real.operation, 200, real.headers, real.json)
         assert descriptions.violations(real.operation, 202, real.headers, real.json)

@@ -9,7 +9,7 @@ import json
 import re
 from datetime import datetime
 
-from NHS.harness import ROOT
+from Harness import ROOT
 
 try:
     import jsonschema
@@ -21,9 +21,9 @@ PUBLISHED = ROOT.parent / "shared/nhs"
 FILES = {"pds": "pds-openapi/personal-demographics.yaml", "producer": "nrl/producer.yaml",
          "consumer": "nrl/consumer.yaml"}
 if not PUBLISHED.is_dir():
-    UNAVAILABLE = "../shared/nhs is absent"
+    UNAVAILABLE = "provide ../shared/nhs (CONTRIBUTING.md)"
 elif jsonschema is None:
-    UNAVAILABLE = "python3-jsonschema or python3-yaml is not installed"
+    UNAVAILABLE = "install python3-jsonschema and python3-yaml"
 else:
     UNAVAILABLE = None
 
@@ -71,6 +71,7 @@ def _resolve(value, path):
     return _resolved[id(value)]
 
 
+@functools.cache
 def _operations():
     """The responses of each implemented operation, by (API, operationId)."""
     result = {}
@@ -84,6 +85,7 @@ def _operations():
     return result
 
 
+@functools.cache
 def _formats():
     checker = jsonschema.FormatChecker(["date"])
 
@@ -96,18 +98,14 @@ def _formats():
     return checker
 
 
-OPERATIONS = {} if UNAVAILABLE else _operations()
-FORMATS = None if UNAVAILABLE else _formats()
-
-
 def _violations(schema, value):
-    errors = jsonschema.Draft4Validator(schema, format_checker=FORMATS).iter_errors(value)
+    errors = jsonschema.Draft4Validator(schema, format_checker=_formats()).iter_errors(value)
     return [f"{'/'.join(map(str, error.absolute_path))}: {error.message:.300}" for error in errors]
 
 
 def violations(operation, status, headers, body):
     """Each way in which a response differs from its description."""
-    responses = OPERATIONS[operation]
+    responses = _operations()[operation]
     described = responses.get(str(status)) or (responses["4XX"] if status >= 400 else None)
     if described is None:
         return [f"status {status} is not described"]
@@ -132,7 +130,7 @@ def violations(operation, status, headers, body):
 def documented_errors():
     """(API, operationId, status, code) for each row of the error tables, and each code in the text of a response."""
     rows = set()
-    for operation, responses in OPERATIONS.items():
+    for operation, responses in _operations().items():
         for key, response in responses.items():
             text = response["description"]
             table = re.findall(r"^\|\s*(\d{3})\s*\|\s*([A-Z_]+)\s*\|", text, re.MULTILINE)

@@ -1,5 +1,7 @@
 """NRL: create, update, delete and supersede, and who may do them."""
 
+import pytest
+from Harness.checks import check
 from NHS import people as p
 from NHS import pointers as n
 from NHS.clients import new_id
@@ -24,6 +26,9 @@ INVALID = [
     ("content/0/extension/0", None, None), ("content/0/attachment/contentType", "pdf", None),
     ("content/0/extension/0/valueCodeableConcept/coding/0/code", "liquid", None), ("author/0/identifier/value", "?", None),
 ]
+UNDO = {"deleted": lambda nrl, number, target: nrl.delete(target).ok(),
+        "superseded": lambda nrl, number, target: nrl.add(pointer(number, replaces=[target])),
+        "changed": lambda nrl, number, target: nrl.update(target, pointer(number, id=target, docStatus="final")).ok()}
 
 
 def changed(body, path, value):
@@ -38,8 +43,22 @@ def changed(body, path, value):
     return body
 
 
-def check_changes(checks, ours, theirs, fhir):
-    with checks.check("a create assigns the id and date, and stores the pointer at /fhir"):
+def check_race(producers, consumer):
+    number = p.number()
+    current = producers[0].add(pointer(number))
+    for _ in range(4):
+        body = pointer(number, replaces=[current])
+        *responses, seen = together([*[lambda nrl=nrl, body=body: nrl.create(body) for nrl in producers],
+                                     lambda: [consumer.search(about(number)).ids for _ in range(4)]])
+        assert sorted(response.status for response in responses) == [201] + [404] * (len(producers) - 1), responses
+        assert all(len(ids) == 1 for ids in seen), seen
+        current, = consumer.search(about(number)).ids
+        assert any(response.headers.get("location", "").endswith(current) for response in responses)
+
+
+class TestWrites:
+    def test_a_create_assigns_the_id_and_date(self, fhir, ours):
+        """a create assigns the id and date, and stores the pointer at /fhir"""
         body = pointer(p.number(), description="Zoë's plan")
         response = ours.create(body | {"id": "Y05868-mine", "date": "2001-01-01T00:00:00Z"}).ok(201)
         base, _, created = response.headers["location"].rpartition("/DocumentReference/")
@@ -49,7 +68,8 @@ def check_changes(checks, ours, theirs, fhir):
         assert created != "Y05868-mine" and found["date"][:10] >= p.day(-1)
         assert fhir.get(f"DocumentReference/{created}")["meta"]["tag"] == [{"system": "urn:spine:nrl", "code": "pointer"}]
 
-    with checks.check("an invalid pointer is neither created nor updated"):
+    def test_an_invalid_pointer_is_not_stored(self, fhir, ours):
+        """an invalid pointer is neither created nor updated"""
         number = p.number()
         target = ours.add(pointer(number))
         for path, value, error in INVALID:
@@ -59,14 +79,16 @@ def check_changes(checks, ours, theirs, fhir):
         ours.create(pointer(number), {"Content-Type": "application/fhir+xml"}).error(400, "BAD_REQUEST", "Content-Type")
         assert ours.search(about(number)).ids == [target] and fhir.versions(f"DocumentReference/{target}") == 1
 
-    with checks.check("a repeated create writes nothing"):
+    def test_a_repeated_create_writes_nothing(self, ours):
+        """a repeated create writes nothing"""
         number = p.number()
         for headers in ({"X-Correlation-ID": new_id()}, {"X-Request-ID": new_id()}):
             created, = set(together([lambda headers=headers: ours.add(pointer(number), headers)] * 4))
             assert ours.search(about(number)).ids == [created]
             ours.delete(created).ok()
 
-    with checks.check("a repeated X-Request-ID neither restores a deleted pointer nor reports success"):
+    def test_a_repeated_request_id_does_not_restore_a_pointer(self, ours):
+        """a repeated X-Request-ID neither restores a deleted pointer nor reports success"""
         for more in ({}, {"X-Correlation-ID": new_id()}):
             number, headers = p.number(), {"X-Request-ID": new_id()} | more
             created = ours.add(pointer(number), headers)
@@ -74,18 +96,18 @@ def check_changes(checks, ours, theirs, fhir):
             ours.create(pointer(number), headers).error(404, "RESOURCE_NOT_FOUND", "new X-Request-ID")
             assert ours.search(about(number)).ids == []
 
-    for event, undo in (("deleted", lambda number, target: ours.delete(target).ok()),
-                        ("superseded", lambda number, target: ours.add(pointer(number, replaces=[target]))),
-                        ("changed", lambda number, target: ours.update(target, pointer(number, id=target, docStatus="final")).ok())):
-        with checks.check(f"the same X-Correlation-ID creates a pointer again, once, after the first was {event}"):
+    @pytest.mark.parametrize("event", UNDO)
+    def test_a_correlation_id_creates_again_after_a_change(self, ours, event):
+        with check(f"the same X-Correlation-ID creates a pointer again, once, after the first was {event}"):
             number, headers = p.number(), {"X-Correlation-ID": new_id()}
             first = ours.add(pointer(number), headers)
-            undo(number, first)
+            UNDO[event](ours, number, first)
             others = ours.search(about(number)).ids
             second, = set(together([lambda number=number, headers=headers: ours.add(pointer(number), headers)] * 4))
             assert second != first and ours.search(about(number)).ids == [second, *others]
 
-    with checks.check("an update keeps the stored security labels and tags"):
+    def test_an_update_keeps_labels_and_tags(self, ours):
+        """an update keeps the stored security labels and tags"""
         number, headers = p.number(), {"X-Correlation-ID": new_id()}
         old, new = ({"system": "https://example.org/tags", "code": code} for code in ("old", "new"))
         body = pointer(number, meta=p.security("R") | {"tag": [old]})
@@ -96,7 +118,8 @@ def check_changes(checks, ours, theirs, fhir):
             assert (meta.get("security"), meta.get("tag")) == (body["meta"]["security"], tags), meta
         assert ours.add(body, headers) == target
 
-    with checks.check("a pointer that is tagged SUBSETTED is neither created nor updated"):
+    def test_a_subsetted_pointer_is_not_stored(self, fhir, ours):
+        """a pointer that is tagged SUBSETTED is neither created nor updated"""
         number = p.number()
         target = ours.add(pointer(number, description="Crisis plan"))
         partial = fhir.get(f"DocumentReference/{target}?_elements=subject,custodian,author,type,category,context")
@@ -104,12 +127,14 @@ def check_changes(checks, ours, theirs, fhir):
             response.error(*UNPROCESSABLE, naming="SUBSETTED")
         assert [found["description"] for found in ours.search(about(number)).resources] == ["Crisis plan"]
 
-    with checks.check("different pointers may share an X-Correlation-ID"):
+    def test_pointers_may_share_a_correlation_id(self, ours):
+        """different pointers may share an X-Correlation-ID"""
         number, headers = p.number(), {"X-Correlation-ID": "one admission"}
         created = [ours.add(pointer(number, kind), headers) for kind in (n.CRISIS_PLAN, n.NEWS2)]
         assert sorted(ours.search(about(number)).ids) == sorted(created)
 
-    with checks.check("an update changes a pointer, except for its fixed fields"):
+    def test_an_update_keeps_the_fixed_fields(self, ours):
+        """an update changes a pointer, except for its fixed fields"""
         number, master = p.number(), {"system": "urn:ietf:rfc:3986", "value": "urn:oid:1.2.3"}
         target = ours.add(pointer(number, masterIdentifier=master))
         before = ours.read(target).ok().json
@@ -124,7 +149,8 @@ def check_changes(checks, ours, theirs, fhir):
         after = ours.read(target).json
         assert after == before | {"docStatus": "final", "meta": after["meta"]}, after
 
-    with checks.check("a deleted pointer is gone, cannot be updated, and stays in the history"):
+    def test_a_deleted_pointer_stays_only_in_the_history(self, fhir, ours):
+        """a deleted pointer is gone, cannot be updated, and stays in the history"""
         number = p.number()
         target = ours.add(pointer(number))
         for missing in (target, target, "Y05868-never"):
@@ -133,7 +159,8 @@ def check_changes(checks, ours, theirs, fhir):
             ours.update(missing, pointer(number, id=missing)).error(404, "RESOURCE_NOT_FOUND")
         assert ours.search(about(number)).ids == [] and fhir.versions(f"DocumentReference/{target}") == 2
 
-    with checks.check("an organisation reaches only its own pointers, even if its code is a prefix of another"):
+    def test_an_organisation_reaches_only_its_own_pointers(self, fhir, ours, theirs):
+        """an organisation reaches only its own pointers, even if its code is a prefix of another"""
         number = p.number()
         target = ours.add(pointer(number))
         for code in (n.THEIRS, n.OURS[:-1]):
@@ -147,9 +174,8 @@ def check_changes(checks, ours, theirs, fhir):
             assert theirs.search(about(number), headers).ids == []
         assert fhir.versions(f"DocumentReference/{target}") == 1
 
-
-def check_supersede(checks, ours, consumer):
-    with checks.check("a supersede replaces several pointers, and can be repeated"):
+    def test_a_supersede_replaces_several_pointers(self, ours, consumer):
+        """a supersede replaces several pointers, and can be repeated"""
         number, headers = p.number(), {"X-Request-ID": new_id()}
         kept, *old = [ours.add(pointer(number)) for _ in range(3)]
         new = ours.add(pointer(number, replaces=old), headers)
@@ -160,7 +186,8 @@ def check_supersede(checks, ours, consumer):
         consumer.read(old[0]).error(404, "RESOURCE_NOT_FOUND")
         ours.update(new, ours.read(new).json | {"docStatus": "final"}).ok()
 
-    with checks.check("a supersede with one bad target changes nothing"):
+    def test_a_supersede_with_a_bad_target_changes_nothing(self, ours, consumer):
+        """a supersede with one bad target changes nothing"""
         number = p.number()
         good, other_type = ours.add(pointer(number)), ours.add(pointer(number, n.END_OF_LIFE_PLAN))
         for bad, error in (("Y05868-never", (404, "RESOURCE_NOT_FOUND")), (other_type, UNPROCESSABLE),
@@ -169,25 +196,14 @@ def check_supersede(checks, ours, consumer):
         assert ours.create(pointer(number, replaces=[good] + [f"Y05868-{i}" for i in range(100)])).status in (400, 422)
         assert consumer.search(about(number)).ids == [other_type, good]
 
-    with checks.check("neither another relation nor an update supersedes"):
+    def test_only_a_create_that_replaces_supersedes(self, ours, consumer):
+        """neither another relation nor an update supersedes"""
         number = p.number()
         first = ours.add(pointer(number))
         second = ours.add(changed(pointer(number, replaces=[first]), "relatesTo/0/code", "appends"))
         ours.update(second, pointer(number, id=second, replaces=[first])).error(*UNPROCESSABLE)
         assert consumer.search(about(number)).ids == [second, first]
 
-    with checks.check("of racing supersedes one wins, and a consumer always sees exactly one pointer"):
+    def test_one_of_racing_supersedes_wins(self, ours, consumer):
+        """of racing supersedes one wins, and a consumer always sees exactly one pointer"""
         check_race([ours] * 4, consumer)
-
-
-def check_race(producers, consumer):
-    number = p.number()
-    current = producers[0].add(pointer(number))
-    for _ in range(4):
-        body = pointer(number, replaces=[current])
-        *responses, seen = together([*[lambda nrl=nrl, body=body: nrl.create(body) for nrl in producers],
-                                     lambda: [consumer.search(about(number)).ids for _ in range(4)]])
-        assert sorted(response.status for response in responses) == [201] + [404] * (len(producers) - 1), responses
-        assert all(len(ids) == 1 for ids in seen), seen
-        current, = consumer.search(about(number)).ids
-        assert any(response.headers.get("location", "").endswith(current) for response in responses)

@@ -1,9 +1,12 @@
 """PDS: the published example requests."""
 
+import pytest
+from Harness.checks import check
 from NHS import descriptions
 from NHS import people as p
 
 FOLDER = "pds-openapi/components/examples/requests"
+PATCHES = descriptions.PUBLISHED / FOLDER / "PatientPatch"
 PERIOD = {"start": "2020-01-01", "end": "2021-12-31"}
 # The others break the description's own rules, as docs/reference/pds.md says.
 ACCEPTED = {
@@ -27,23 +30,25 @@ def sandbox_patient(example):
     return patient
 
 
-def check(checks, pds, fhir):
-    if not descriptions.PUBLISHED.is_dir():
-        checks.skip("the published PDS requests", descriptions.UNAVAILABLE)
-        return
-    patches = {path.stem: path.read_bytes() for path in (descriptions.PUBLISHED / FOLDER).glob("PatientPatch/*.json")}
-    for example in sorted({*patches, *ACCEPTED}):
-        with checks.check(f"the published patch {example} is {'applied' if example in ACCEPTED else 'rejected'}"):
+@pytest.mark.skipif(not descriptions.PUBLISHED.is_dir(), reason=str(descriptions.UNAVAILABLE))
+class TestExamples:
+    @pytest.mark.parametrize("example", sorted({*(path.stem for path in PATCHES.glob("*.json")), *ACCEPTED}))
+    def test_a_published_patch_is_applied_or_rejected(self, pds, fhir, example):
+        with check(f"the published patch {example} is {'applied' if example in ACCEPTED else 'rejected'}"):
             number = fhir.put(sandbox_patient(example))
-            response = pds.update(number, patches[example])
+            response = pds.update(number, (PATCHES / f"{example}.json").read_bytes())
             if example in ACCEPTED:
                 assert ACCEPTED[example](response.ok().json), response
             else:
                 assert response.status in (400, 403) and fhir.versions(f"Patient/{number}") == 1, response
 
-    for example, twins, status, code in (("Allocate_NHS_Number", 0, 201, None), ("Single_Match_found", 1, 200, "SINGLE_MATCH"),
-                                         ("Multi_Match_found", 2, 200, "MULTIPLE_MATCHES")):
-        with checks.check(f"the published create {example}"):
+    @pytest.mark.parametrize("example, twins, status, code", [
+        ("Allocate_NHS_Number", 0, 201, None),
+        ("Single_Match_found", 1, 200, "SINGLE_MATCH"),
+        ("Multi_Match_found", 2, 200, "MULTIPLE_MATCHES"),
+    ])
+    def test_a_published_create_gets_its_response(self, pds, fhir, example, twins, status, code):
+        with check(f"the published create {example}"):
             body = descriptions.example(f"{FOLDER}/PatientCreate/{example}.json")
             for _ in range(twins):
                 fhir.put(body | {"id": p.number()})

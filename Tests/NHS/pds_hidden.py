@@ -1,5 +1,7 @@
 """PDS: restricted, very restricted, invalidated and superseded patients. Nothing hidden is disclosed or matchable."""
 
+import pytest
+from Harness.checks import check
 from NHS import people as p
 from NHS.clients import new_id
 
@@ -37,46 +39,46 @@ def assert_number_withheld(pds, born, number):
     assert response.status in (200, 201) and number not in response.text, response
 
 
-def check_marks(checks, pds, fhir):
-    with checks.check("a restricted patient is found by name, without any location"):
-        born = p.birthday()
-        number = fhir.put(p.full_patient(born=born, managingOrganization=p.practice()))
-        fhir.put(p.relative(number))
-        assert all(pds.search(f"{query(born)}&{detail}").ids == [number] for detail in BY_LOCATION)
-        fhir.change(number, meta=p.security("U", "R"))
-        found = assert_hidden(pds.read(number).ok()).json
-        assert (found["meta"]["security"][0]["code"], found["name"][0]["family"]) == ("R", "Okafor"), found
-        assert all(assert_hidden(pds.search(f"{query(born)}&{option}")).ids == [number] for option in OPTIONS)
-        assert pds.related(number).resources == []
+class TestHidden:
+    def test_a_restriction_hides_every_location_until_it_is_lifted(self, pds, fhir):
+        with check("a restricted patient is found by name, without any location"):
+            born = p.birthday()
+            number = fhir.put(p.full_patient(born=born, managingOrganization=p.practice()))
+            fhir.put(p.relative(number))
+            assert all(pds.search(f"{query(born)}&{detail}").ids == [number] for detail in BY_LOCATION)
+            fhir.change(number, meta=p.security("U", "R"))
+            found = assert_hidden(pds.read(number).ok()).json
+            assert (found["meta"]["security"][0]["code"], found["name"][0]["family"]) == ("R", "Okafor"), found
+            assert all(assert_hidden(pds.search(f"{query(born)}&{option}")).ids == [number] for option in OPTIONS)
+            assert pds.related(number).resources == []
+        with check("no search, duplicate check or patch tests a restricted patient's location"):
+            assert_not_located(pds, born)
+            assert_postcode_not_tested(pds, born, number)
+            responses = [pds.update(number, [p.test("/address/0/postalCode", postcode), *MALE])
+                         for postcode in ("LS1 6AE", "HU1 1AA")]
+            assert len({response.error(403, "FORBIDDEN_UPDATE").text for response in responses}) == 1
+            neighbour = fhir.put(p.full_patient(born=born))
+            assert pds.search(f"{query(born)}&address-postalcode=LS1 6AE&_max-results=1").ids == [neighbour]
+        with check("lifting a restriction shows everything again"):
+            fhir.change(number, meta=p.security("U"))
+            assert number in pds.search(f"{query(born)}&address-postalcode=LS1 6AE").ids
+            assert "address" in pds.read(number).ok().json and len(pds.related(number).ids) == 1
 
-    with checks.check("no search, duplicate check or patch tests a restricted patient's location"):
-        assert_not_located(pds, born)
-        assert_postcode_not_tested(pds, born, number)
-        responses = [pds.update(number, [p.test("/address/0/postalCode", postcode), *MALE])
-                     for postcode in ("LS1 6AE", "HU1 1AA")]
-        assert len({response.error(403, "FORBIDDEN_UPDATE").text for response in responses}) == 1
-        neighbour = fhir.put(p.full_patient(born=born))
-        assert pds.search(f"{query(born)}&address-postalcode=LS1 6AE&_max-results=1").ids == [neighbour]
+    def test_a_very_restricted_patient_shows_only_a_number(self, pds, fhir):
+        with check("a very restricted patient shows only a number, and nothing finds the patient"):
+            born = p.birthday()
+            number = fhir.put(p.full_patient(born=born, meta=p.security("R", "V")))
+            fhir.put(p.relative(number))
+            found = pds.read(number).ok().json
+            assert set(found) == {"resourceType", "id", "identifier", "meta", "gender"} and found["gender"] == "unknown"
+            assert all(pds.search(f"{query(born)}&{option}").ids == [] for option in OPTIONS)
+            assert pds.related(number).resources == []
+            pds.update(number, [p.test("/birthDate", born), *MALE]).error(403, "FORBIDDEN_UPDATE")
+        with check("a create does not disclose a very restricted patient's number"):
+            assert_number_withheld(pds, born, number)
 
-    with checks.check("lifting a restriction shows everything again"):
-        fhir.change(number, meta=p.security("U"))
-        assert number in pds.search(f"{query(born)}&address-postalcode=LS1 6AE").ids
-        assert "address" in pds.read(number).ok().json and len(pds.related(number).ids) == 1
-
-    with checks.check("a very restricted patient shows only a number, and nothing finds the patient"):
-        born = p.birthday()
-        number = fhir.put(p.full_patient(born=born, meta=p.security("R", "V")))
-        fhir.put(p.relative(number))
-        found = pds.read(number).ok().json
-        assert set(found) == {"resourceType", "id", "identifier", "meta", "gender"} and found["gender"] == "unknown"
-        assert all(pds.search(f"{query(born)}&{option}").ids == [] for option in OPTIONS)
-        assert pds.related(number).resources == []
-        pds.update(number, [p.test("/birthDate", born), *MALE]).error(403, "FORBIDDEN_UPDATE")
-
-    with checks.check("a create does not disclose a very restricted patient's number"):
-        assert_number_withheld(pds, born, number)
-
-    with checks.check("an invalidated patient is never returned, and is no duplicate"):
+    def test_an_invalidated_patient_is_never_returned(self, pds, fhir):
+        """an invalidated patient is never returned, and is no duplicate"""
         born = p.birthday()
         number = fhir.put(p.full_patient(born=born, meta=p.security("REDACTED")))
         fhir.put(p.relative(number))
@@ -85,7 +87,8 @@ def check_marks(checks, pds, fhir):
         assert all(pds.search(f"{query(born)}&{option}").ids == [] for option in OPTIONS)
         assert pds.create(p.registration(born=born)).ok(201).json["id"] != number
 
-    with checks.check("a repeated request obeys a mark that was set after the first"):
+    def test_a_repeated_request_obeys_a_later_mark(self, pds, fhir):
+        """a repeated request obeys a mark that was set after the first"""
         updated, body = fhir.put(p.full_patient()), p.registration()
         headers, request = pds.replayable(updated), {"X-Request-ID": new_id()}
         assert "address" in pds.update(updated, MALE, headers).ok().json
@@ -101,20 +104,19 @@ def check_marks(checks, pds, fhir):
         fhir.put(p.patient(id=updated, meta=p.security("REDACTED")))
         assert_hidden(pds.update(updated, MALE, headers).error(404, "INVALIDATED_RESOURCE"), "Okafor")
 
-    for label, own in (("restricted", lambda: p.patient(meta=p.security("R"))),
-                       ("very restricted", lambda: p.patient(meta=p.security("V"))),
-                       ("superseded by a restricted one",
-                        lambda: p.patient(link=p.replaced_by(fhir.put(p.patient(meta=p.security("R"))))))):
-        with checks.check(f"a related person whose own record is {label} has no location"):
+    @pytest.mark.parametrize("label", ["restricted", "very restricted", "superseded by a restricted one"])
+    def test_a_restricted_relative_has_no_location(self, pds, fhir, label):
+        with check(f"a related person whose own record is {label} has no location"):
             child = fhir.put(p.patient())
-            fhir.put(p.relative(child, fhir.put(own())))
+            own = {"restricted": {"meta": p.security("R")}, "very restricted": {"meta": p.security("V")}}.get(label) or {
+                "link": p.replaced_by(fhir.put(p.patient(meta=p.security("R"))))}
+            fhir.put(p.relative(child, fhir.put(p.patient(**own))))
             response = assert_hidden(pds.related(child).ok(), *(["Ngozi"] if label == "very restricted" else []))
             assert label == "very restricted" or len(response.ids) == 1, response
 
-
-def check_superseded(checks, pds, fhir):
-    for label, marks in (("superseded", {}), ("superseded and invalidated", {"meta": p.security("REDACTED")})):
-        with checks.check(f"a {label} number leads to the surviving record"):
+    @pytest.mark.parametrize("label, marks", [("superseded", {}), ("superseded and invalidated", {"meta": p.security("REDACTED")})])
+    def test_a_superseded_number_leads_to_the_survivor(self, pds, fhir, label, marks):
+        with check(f"a {label} number leads to the surviving record"):
             born = p.birthday()
             survivor = fhir.put(p.patient("Garnett"))
             mother = fhir.put(p.relative(survivor))
@@ -126,14 +128,16 @@ def check_superseded(checks, pds, fhir):
             assert pds.update(old, MALE).ok().json["id"] == survivor
             assert (fhir.versions(f"Patient/{old}"), fhir.get(f"Patient/{survivor}")["gender"]) == (1, "male")
 
-    with checks.check("a record and its survivor count as one match"):
+    def test_a_record_and_its_survivor_are_one_match(self, pds, fhir):
+        """a record and its survivor count as one match"""
         born = p.birthday()
         survivor = fhir.put(p.full_patient(born=born))
         fhir.put(p.full_patient(born=born, link=p.replaced_by(survivor)))
         assert pds.search(f"{query(born)}&_max-results=1").ids == [survivor]
         pds.create(p.registration(born=born)).error(200, "SINGLE_MATCH", survivor)
 
-    with checks.check("ten links are followed; more, a cycle or a dangling link count as invalidated"):
+    def test_at_most_ten_links_are_followed(self, pds, fhir):
+        """ten links are followed; more, a cycle or a dangling link count as invalidated"""
         chain = [fhir.put(p.patient())]
         for _ in range(11):
             chain.append(fhir.put(p.patient(link=p.replaced_by(chain[-1]))))
@@ -145,7 +149,8 @@ def check_superseded(checks, pds, fhir):
             pds.read(number).error(404, "INVALIDATED_RESOURCE")
         assert pds.search(query(born)).ids == []
 
-    with checks.check("a superseded record does not reveal where its restricted survivor lives"):
+    def test_a_restricted_survivor_is_not_located(self, pds, fhir):
+        """a superseded record does not reveal where its restricted survivor lives"""
         born = p.birthday()
         survivor = fhir.put(p.full_patient(meta=p.security("R")))
         old = fhir.put(p.full_patient(born=born, link=p.replaced_by(survivor)))
@@ -156,21 +161,17 @@ def check_superseded(checks, pds, fhir):
         assert_postcode_not_tested(pds, born, survivor)
         pds.update(old, MALE).error(403, "FORBIDDEN_UPDATE")
 
-    with checks.check("a superseded record does not lead a search to its very restricted survivor"):
-        born = p.birthday()
-        survivor = fhir.put(p.patient(meta=p.security("V")))
-        fhir.put(p.full_patient(born=born, link=p.replaced_by(survivor)))
-        assert all(pds.search(f"{query(born)}&{option}").ids == [] for option in OPTIONS)
+    def test_a_very_restricted_survivor_is_not_disclosed(self, pds, fhir):
+        with check("a superseded record does not lead a search to its very restricted survivor"):
+            born = p.birthday()
+            survivor = fhir.put(p.patient(meta=p.security("V")))
+            fhir.put(p.full_patient(born=born, link=p.replaced_by(survivor)))
+            assert all(pds.search(f"{query(born)}&{option}").ids == [] for option in OPTIONS)
+        with check("a create does not disclose a very restricted survivor's number"):
+            assert_number_withheld(pds, born, survivor)
 
-    with checks.check("a create does not disclose a very restricted survivor's number"):
-        assert_number_withheld(pds, born, survivor)
-
-    with checks.check("the location in a restricted record stays unmatchable after it is superseded"):
+    def test_a_superseded_restricted_record_is_not_located(self, pds, fhir):
+        """the location in a restricted record stays unmatchable after it is superseded"""
         born = p.birthday()
         fhir.put(p.full_patient(born=born, meta=p.security("R"), link=p.replaced_by(fhir.put(p.patient()))))
         assert_not_located(pds, born)
-
-
-def check(checks, pds, fhir):
-    check_marks(checks, pds, fhir)
-    check_superseded(checks, pds, fhir)

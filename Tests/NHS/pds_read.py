@@ -14,8 +14,9 @@ def operations(pds, number):
         "create": lambda headers=None: pds.create(p.registration(), headers)}
 
 
-def check(checks, pds, fhir):
-    with checks.check("a read returns the Patient of /fhir, with its version as ETag"):
+class TestRead:
+    def test_returns_the_patient_with_its_version(self, pds, fhir):
+        """a read returns the Patient of /fhir, with its version as ETag"""
         written = p.full_patient(multipleBirthInteger=2, managingOrganization=p.practice("Y54321"))
         response = pds.read(fhir.put(written), {"X-Correlation-ID": "any value, 1.2"}).ok()
         found = response.json
@@ -25,7 +26,8 @@ def check(checks, pds, fhir):
         version = fhir.get(f"Patient/{written['id']}")["meta"]["versionId"]
         assert (found["meta"]["versionId"], response.headers["etag"]) == (version, f'W/"{version}"')
 
-    with checks.check("patients with little, partial or foreign data can be read"):
+    def test_partial_and_foreign_data_can_be_read(self, pds, fhir):
+        """patients with little, partial or foreign data can be read"""
         bare = fhir.put({"resourceType": "Patient", "id": p.number()})
         assert set(pds.read(bare).ok().json) == {"resourceType", "id", "identifier", "meta"}
         found = pds.read(fhir.put(p.patient(
@@ -40,14 +42,16 @@ def check(checks, pds, fhir):
         assert [(a["use"], a["line"]) for a in found["address"]] == [("home", ["1 Quay", "Whitby", "Yorkshire"])], found
         assert "contact" not in found and "generalPractitioner" not in found, found
 
-    with checks.check("the usual name and the home address are first"):
+    def test_the_usual_name_and_home_address_are_first(self, pds, fhir):
+        """the usual name and the home address are first"""
         ended = {"start": "2000-01-01", "end": "2010-01-01"}
         names = [p.name("Irwin", use="temp"), p.name("Parker", use="official", period=ended), p.name(use="official")]
         found = pds.read(fhir.put(p.patient(name=names, address=[p.address(use="billing"), p.address()]))).ok().json
         assert [name["family"] for name in found["name"]] == ["Okafor", "Irwin"], found
         assert [address["use"] for address in found["address"]] == ["home", "billing"], found
 
-    with checks.check("a confidential removal reason is shown as ORR, and an update keeps the stored one"):
+    def test_a_confidential_removal_reason_is_hidden(self, pds, fhir):
+        """a confidential removal reason is shown as ORR, and an update keeps the stored one"""
         for code, shown in (("AFN", "ORR"), ("SDN", "ORR"), ("SCT", "SCT")):
             coding = {"system": "https://fhir.nhs.uk/CodeSystem/PDS-RemovalReasonExitCode", "code": code, "display": code}
             removal = {"url": "https://fhir.nhs.uk/StructureDefinition/Extension-PDS-RemovalFromRegistration",
@@ -58,7 +62,8 @@ def check(checks, pds, fhir):
                 assert reason["code"] == shown and (code in response.text) == (code == shown), response
             assert removal in fhir.get(f"Patient/{number}")["extension"]
 
-    with checks.check("an invalid, unknown, deleted or missing NHS number is an error"):
+    def test_an_unusable_nhs_number_is_an_error(self, pds, fhir):
+        """an invalid, unknown, deleted or missing NHS number is an error"""
         deleted = fhir.put(p.patient())
         assert fhir.request("DELETE", f"Patient/{deleted}").status in (200, 204)
         other = fhir.put(p.patient(id="not-a-number"))
@@ -72,7 +77,8 @@ def check(checks, pds, fhir):
         pds.update("", [p.replace("/gender", "male")], {"If-Match": 'W/"1"'}).error(400, "UNSUPPORTED_SERVICE")
         pds.send("get-patient", "GET", "Coverage?subscriber:identifier=9990000018").error(400, "UNSUPPORTED_SERVICE")
 
-    with checks.check("every operation checks its headers, and mirrors X-Correlation-ID in errors"):
+    def test_every_operation_checks_its_headers(self, pds, fhir):
+        """every operation checks its headers, and mirrors X-Correlation-ID in errors"""
         for call in operations(pds, fhir.put(p.patient())).values():
             call({"X-Request-ID": None, "X-Correlation-ID": "c1"}).error(400, "MISSING_VALUE", "X-Request-ID")
             call({"X-Request-ID": "1234"}).error(400, "INVALID_VALUE", "X-Request-ID")
@@ -81,7 +87,8 @@ def check(checks, pds, fhir):
                                          "NHSD-Session-URID": "555254240100",
                                          "NHSD-End-User-Organisation-ODS": "Y12345"}).ok()
 
-    with checks.check("related people are the patient's own RelatedPerson resources"):
+    def test_related_people_are_the_patients_own(self, pds, fhir):
+        """related people are the patient's own RelatedPerson resources"""
         child, mother = fhir.put(p.patient()), fhir.put(p.patient())
         assert pds.related(child).resources == []
         known, unknown = fhir.put(p.relative(child, mother)), fhir.put(p.relative(child, gender="female"))

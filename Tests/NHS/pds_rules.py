@@ -1,5 +1,7 @@
 """PDS: the business rules of an update, in the order of the description."""
 
+import pytest
+from Harness.checks import check
 from NHS import people as p
 from NHS.people import add, day, remove, replace, test
 
@@ -181,27 +183,34 @@ ACCEPTED = [
 ]
 
 
-def check_rejected(checks, pds, fhir, patient, cases):
-    for rule, (status, code), patches in cases:
-        with checks.check(f"update rejects {rule}, and applies nothing"):
-            if "meta" not in patient:
-                patient["meta"] = fhir.get(f"Patient/{fhir.put(patient)}")["meta"]
-            version = f'W/"{patient["meta"]["versionId"]}"'
-            # The valid first operation shows that a patch applies whole or not at all.
-            response = pds.update(patient["id"], [add("/multipleBirthInteger", 1), *patches], {"If-Match": version})
-            if fhir.get(f"Patient/{patient['id']}") != patient:
-                del patient["meta"]  # The next case writes the patient again.
-                raise AssertionError(f"the patient has changed: {response}")
-            response.error(status or (403 if response.status == 403 else 400), code)
+def check_rejected(pds, fhir, patient, rule, error, patches):
+    status, code = error
+    with check(f"update rejects {rule}, and applies nothing"):
+        patient["meta"] = fhir.get(f"Patient/{fhir.put(patient)}")["meta"]
+        version = f'W/"{patient["meta"]["versionId"]}"'
+        # The valid first operation shows that a patch applies whole or not at all.
+        response = pds.update(patient["id"], [add("/multipleBirthInteger", 1), *patches], {"If-Match": version})
+        assert fhir.get(f"Patient/{patient['id']}") == patient, f"the patient has changed: {response}"
+        response.error(status or (403 if response.status == 403 else 400), code)
 
 
-def check(checks, pds, fhir):
-    check_rejected(checks, pds, fhir, p.full_patient(), REJECTED)
-    for code, cases in REJECTED_AFTER_DEATH.items():
-        check_rejected(checks, pds, fhir, p.patient(deceasedDateTime=DIED, extension=[p.death_notice(code)]), cases)
+def by_rule(rows):
+    return [pytest.param(*row, id=row[0]) for row in rows]
 
-    for rule, patches, path, expected in ACCEPTED:
-        with checks.check(f"update accepts: {rule}"):
+
+class TestRules:
+    @pytest.mark.parametrize("rule, error, patches", by_rule(REJECTED))
+    def test_rejects(self, pds, fhir, rule, error, patches):
+        check_rejected(pds, fhir, p.full_patient(), rule, error, patches)
+
+    @pytest.mark.parametrize("rule, error, patches, notice",
+                             by_rule((*row, code) for code, rows in REJECTED_AFTER_DEATH.items() for row in rows))
+    def test_rejects_after_a_death(self, pds, fhir, rule, error, patches, notice):
+        check_rejected(pds, fhir, p.patient(deceasedDateTime=DIED, extension=[p.death_notice(notice)]), rule, error, patches)
+
+    @pytest.mark.parametrize("rule, patches, path, expected", by_rule(ACCEPTED))
+    def test_accepts(self, pds, fhir, rule, patches, path, expected):
+        with check(f"update accepts: {rule}"):
             number, began = fhir.put(p.full_patient()), day()
             found = whole = pds.update(number, patches).ok().json
             for step in path.split("/"):
@@ -211,18 +220,21 @@ def check(checks, pds, fhir):
             for field in ("name", "address", "telecom", "contact"):
                 assert len({item["id"] for item in whole[field]}) == len(whole[field]), whole[field]
 
-    with checks.check("one suffix of a name, or all of them, can be removed"):
+    def test_suffixes_can_be_removed(self, pds, fhir):
+        """one suffix of a name, or all of them, can be removed"""
         number = fhir.put(p.patient(name=[p.name(id="n1", suffix=["PhD", "MBE"])]))
         for path, left in (("suffix/0", {"suffix": ["MBE"]}), ("suffix", {})):
             found = pds.update(number, [test("/name/0/id", "n1"), remove(f"/name/0/{path}")]).ok().json
             assert found["name"] == [p.name(id="n1") | left], found
 
-    with checks.check("a legacy work address can be removed but not replaced"):
+    def test_a_legacy_work_address_can_only_be_removed(self, pds, fhir):
+        """a legacy work address can be removed but not replaced"""
         number = fhir.put(p.patient(address=[p.address(use="work", id="w")]))
         pds.update(number, [replace("/address/0", p.address("HU1 1AA", "work", id="w"))]).error(400)
         assert "address" not in pds.update(number, drop("/address/0", "id", "w")).ok().json
 
-    with checks.check("a part of an extension, and an informal date of death, can be replaced"):
+    def test_parts_of_extensions_can_be_replaced(self, pds, fhir):
+        """a part of an extension, and an informal date of death, can be replaced"""
         number = fhir.put(p.patient(deceasedDateTime=DIED, extension=[p.language(), p.death_notice()]))
         interpreter = {"url": "interpreterRequired", "valueBoolean": False}
         found = pds.update(number, [replace("/extension/0/extension/1", interpreter),

@@ -1,6 +1,10 @@
 """PDS: search."""
 
+import pytest
+from Harness.checks import check
+from NHS import harness
 from NHS import people as p
+from NHS.clients import FHIR
 
 BORN = "birthdate=eq2010-10-22"
 FUZZY = "_fuzzy-match=true"
@@ -94,20 +98,31 @@ REJECTED = {
 }
 
 
-def check(checks, pds, fhir):
-    ids = {label: fhir.put(person) for label, person in POPULATION.items()}
-    labels = {number: label for label, number in ids.items()}
-    for topic, cases in MATCHES.items():
-        with checks.check(f"search: {topic}"):
+class TestSearch:
+    @pytest.fixture(scope="class")
+    def node(self, module_clusters):
+        """Its own, because the searches would find the patients of other tests."""
+        return harness.start(module_clusters).nodes[0]
+
+    @pytest.fixture(scope="class", autouse=True)
+    def ids(self, node):
+        return {label: FHIR(node).put(person) for label, person in POPULATION.items()}
+
+    @pytest.mark.parametrize("topic", MATCHES)
+    def test_finds_exactly_the_matches(self, pds, ids, topic):
+        with check(f"search: {topic}"):
+            cases, labels = MATCHES[topic], {number: label for label, number in ids.items()}
             found = {query: " ".join(sorted(labels[i] for i in pds.search(query).ids)) for query in cases}
             assert found == cases, [f"{q}: '{found[q]}', not '{cases[q]}'" for q in cases if found[q] != cases[q]]
 
-    with checks.check("search: invalid parameters and combinations are rejected"):
+    def test_invalid_parameters_are_rejected(self, pds):
+        """search: invalid parameters and combinations are rejected"""
         for query, codes in REJECTED.items():
             response = pds.search(query)
             assert response.status == 400 and response.error(400).code in codes, f"{query}: {response}"
 
-    with checks.check("search: a result has only the described subset of the record"):
+    def test_a_result_has_only_the_described_subset(self, pds):
+        """search: a result has only the described subset of the record"""
         found, = pds.search(f"family=Parker&{BORN}&_history=true&address-postalcode=YO21 3AA").resources
         assert [name["use"] for name in found["name"]] == ["usual", "nickname", "temp"], found
         assert [address["use"] for address in found["address"]] == ["home"] and "extension" not in found, found
@@ -115,7 +130,8 @@ def check(checks, pds, fhir):
         dead, = pds.search("family=Smith&birthdate=eq2010-10-20").resources
         assert dead["extension"] == [p.death_notice()] and dead["deceasedDateTime"] == "2020-03-04T10:00:00+00:00"
 
-    with checks.check("search: only an exact match scores 1, and the best match is first"):
+    def test_the_best_match_is_first(self, pds, ids):
+        """search: only an exact match scores 1, and the best match is first"""
         for query, best, second in (("family=Smith&given=Jane&gender=female", "jane", "smythe"),
                                     ("family=Smythe&given=Jane&gender=female", "smythe", "jane"),
                                     ("family=Adam&given=Thomas", "thomas", "adam"),
@@ -126,14 +142,16 @@ def check(checks, pds, fhir):
         assert abs(pds.search(f"family=Koc*&{BORN}").scores[ids["zoe"]] - (5 * 0.8 + 2) / 7) < 0.001
         assert abs(pds.search(f"family=Parker&{BORN}&_history=true").scores[ids["jane"]] - (5 * 0.9 + 2) / 7) < 0.001
 
-    with checks.check("search: in a fuzzy search, the practice and the date of death change only the score"):
+    def test_practice_and_death_change_only_a_fuzzy_score(self, pds, ids):
+        """search: in a fuzzy search, the practice and the date of death change only the score"""
         for label, query, right, wrong in (
                 ("jane", f"{BORN}&general-practitioner=", "Y12345", "Y99999"),
                 ("older", "birthdate=eq2010-10-20&death-date=", "eq2020-03-04", "eq2021-01-01")):
             scores = [pds.search(f"family=Smith&given=Jane&{FUZZY}&{query}{value}").scores for value in (right, wrong)]
             assert 1 == scores[0][ids[label]] > scores[1][ids[label]], scores
 
-    with checks.check("search: more matches than _max-results, by default 50, are TOO_MANY_MATCHES"):
+    def test_too_many_matches_are_an_error(self, pds, fhir):
+        """search: more matches than _max-results, by default 50, are TOO_MANY_MATCHES"""
         assert len(pds.search(f"family=Sm*&{BORN}&_max-results=3").ids) == 3
         pds.search(f"family=Sm*&{BORN}&_max-results=2").error(200, "TOO_MANY_MATCHES")
         crowd = [p.patient("Patel", born="2012-01-01") for _ in range(50)]
@@ -144,7 +162,8 @@ def check(checks, pds, fhir):
         pds.search("family=Patel&birthdate=eq2012-01-01").error(200, "TOO_MANY_MATCHES")
         assert pds.search("family=Patel&birthdate=eq2012-01-01&gender=male&_max-results=1").ids == [last]
 
-    with checks.check("search: values that an update replaced match only with history, and are not returned"):
+    def test_replaced_values_match_only_with_history(self, pds, fhir):
+        """search: values that an update replaced match only with history, and are not returned"""
         born = p.birthday()
         number = fhir.put(p.full_patient("Whitlock", born=born))
         pds.update(number, [p.replace("/name/0", p.name("Garnett", id="n1")),
@@ -162,7 +181,8 @@ def check(checks, pds, fhir):
                 assert not any(old in response.text for old in ("Whitlock", "LS1 6AE", "01632960587", "ada@")), response
         assert "Whitlock" not in pds.read(number).text
 
-    with checks.check("search: a value whose period has ended matches only with history, and is not returned"):
+    def test_ended_values_match_only_with_history(self, pds, fhir):
+        """search: a value whose period has ended matches only with history, and is not returned"""
         born = p.birthday()
         ended, ending = ({"start": "2000-01-01", "end": p.day(offset)} for offset in (-1, 1))
         number = fhir.put(p.patient(born=born, name=[
@@ -177,13 +197,15 @@ def check(checks, pds, fhir):
                 assert response.ids == [number] and response.scores[number] < 1, query
                 assert "Whitlock" not in response.text and "01632960587" not in response.text, response
 
-    with checks.check("search: an official name is current once the usual name has ended"):
+    def test_an_official_name_follows_an_ended_usual_name(self, pds, fhir):
+        """search: an official name is current once the usual name has ended"""
         born = p.birthday()
         names = [p.name("Whitlock", period={"start": "2000-01-01", "end": "2010"}), p.name("Garnett", use="official")]
         number = fhir.put(p.patient(born=born, name=names))
         assert [pds.search(f"family={name['family']}&birthdate=eq{born}").ids for name in names] == [[], [number]]
 
-    with checks.check("search: a former gender matches only with history, and is not returned"):
+    def test_a_former_gender_matches_only_with_history(self, pds, fhir):
+        """search: a former gender matches only with history, and is not returned"""
         born = p.birthday()
         number, query = fhir.put(p.patient(born=born)), f"family=Okafor&given=Ada&birthdate=eq{born}&gender="
         pds.update(number, [p.replace("/gender", "male")]).ok()
@@ -193,7 +215,8 @@ def check(checks, pds, fhir):
             assert response.ids == [number] and response.scores[number] < 1 and "female" not in response.text, response
         assert "female" not in pds.read(number).ok().text
 
-    with checks.check("search: every kind of apostrophe or hyphen matches every other"):
+    def test_apostrophes_and_hyphens_are_interchangeable(self, pds, fhir):
+        """search: every kind of apostrophe or hyphen matches every other"""
         for marks, family, given in (("'`\u00b4\u02bb\u02bc\u2018\u2019\u2032", "O{}Brien", "D{}Arcy"),
                                      ("-\u2010\u2011\u2012\u2013\u2014\u2212", "Lloyd{}Hale", "Jo{}Anne")):
             born = p.birthday()

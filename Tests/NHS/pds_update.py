@@ -7,8 +7,9 @@ from NHS.harness import together
 MALE = [p.replace("/gender", "male")]
 
 
-def check(checks, pds, fhir):
-    with checks.check("an update needs the current version and the right content type, and returns the new record"):
+class TestUpdate:
+    def test_needs_the_current_version(self, pds, fhir):
+        """an update needs the current version and the right content type, and returns the new record"""
         number = fhir.put(p.full_patient())
         before = pds.read(number).ok()
         for version in (None, "2", '"2"', "*", 'W/"two"'):
@@ -21,7 +22,8 @@ def check(checks, pds, fhir):
         pds.update(number, MALE, {"If-Match": before.headers["etag"]}).error(409, "RESOURCE_VERSION_MISMATCH")
         assert fhir.get(f"Patient/{number}")["gender"] == "male" and fhir.versions(f"Patient/{number}") == 2
 
-    with checks.check("of concurrent updates of one version, exactly one succeeds"):
+    def test_one_of_concurrent_updates_succeeds(self, pds, fhir):
+        """of concurrent updates of one version, exactly one succeeds"""
         number = fhir.put(p.patient())
         version = {"If-Match": pds.read(number).ok().headers["etag"]}
         responses = together([lambda order=order: pds.update(number, [p.add("/multipleBirthInteger", order)], version)
@@ -29,7 +31,8 @@ def check(checks, pds, fhir):
         assert sorted(response.status for response in responses) == [200] + [409] * 5, responses
         assert pds.read(number).json in [response.json for response in responses]
 
-    with checks.check("a malformed patch is rejected"):
+    def test_a_malformed_patch_is_rejected(self, pds, fhir):
+        """a malformed patch is rejected"""
         number = fhir.put(p.full_patient())
         for body in ({}, {"patches": []}, {"patches": {}}, {"patches": MALE, "pets": 1}, b'[{"op": "remove"}]', b"{", b"",
                      [{"op": "move", "from": "/gender", "path": "/birthDate"}], [{"op": "add", "value": 1}],
@@ -39,7 +42,8 @@ def check(checks, pds, fhir):
             pds.update(number, body).error(400)
         assert fhir.versions(f"Patient/{number}") == 1
 
-    with checks.check("removals shift later indexes, and a failed test undoes the whole patch"):
+    def test_removals_shift_later_indexes(self, pds, fhir):
+        """removals shift later indexes, and a failed test undoes the whole patch"""
         names = [p.name("Parker", id="2")] + [p.name(family, use="temp", id=str(i))
                                               for i, family in enumerate(("Irwin", "Bruce", "Sharpe"), 3)]
 
@@ -54,13 +58,15 @@ def check(checks, pds, fhir):
         pds.update(number, removing((1, "3"), (2, "4"))).error(400, "INVALID_UPDATE")
         assert pds.read(number).json["name"] == names
 
-    with checks.check("items without a stored id keep the id that a read gave them"):
+    def test_items_keep_the_id_of_a_read(self, pds, fhir):
+        """items without a stored id keep the id that a read gave them"""
         names = [p.name(), p.name("Irwin", use="temp"), p.name("Bruce", use="temp")]
         number = fhir.put(p.patient(name=names))
         usual, irwin, bruce = pds.read(number).ok().json["name"]
         assert pds.update(number, [p.test("/name/1", irwin), p.remove("/name/1")]).ok().json["name"] == [usual, bruce]
 
-    with checks.check("an update keeps what PDS cannot show, and old data that breaks a rule does not block it"):
+    def test_keeps_what_pds_cannot_show(self, pds, fhir):
+        """an update keeps what PDS cannot show, and old data that breaks a rule does not block it"""
         foreign = {"url": "https://example.org/weight", "valueDecimal": 3.5}
         sms = {"system": "sms", "value": "07700900001"}
         kept = {"active": True, "maritalStatus": {"text": "married"}, "gender": "other",
@@ -77,7 +83,8 @@ def check(checks, pds, fhir):
         assert len(stored["extension"]) == 2 and foreign in stored["extension"], stored
         assert sorted(item["value"] for item in stored["telecom"]) == ["01632960587", "07700900001"], stored
 
-    with checks.check("a repeated X-Request-ID repeats the response and not the effect, also after later writes"):
+    def test_a_repeated_request_has_no_second_effect(self, pds, fhir):
+        """a repeated X-Request-ID repeats the response and not the effect, also after later writes"""
         number = fhir.put(p.patient())
         alias, headers = [p.add("/name/-", p.name("Irwin", use="temp"))], pds.replayable(number)
         first, *others = together([lambda: pds.update(number, alias, headers).ok()] * 4)
@@ -88,7 +95,8 @@ def check(checks, pds, fhir):
         assert all((other.json, other.headers["etag"]) == (first.json, first.headers["etag"]) for other in others), others
         assert fhir.versions(f"Patient/{number}") == 4
 
-    with checks.check("an applied X-Request-ID does not claim to have updated a later version"):
+    def test_an_applied_request_id_does_not_claim_a_later_version(self, pds, fhir):
+        """an applied X-Request-ID does not claim to have updated a later version"""
         number = fhir.put(p.patient())
         same_id = {"X-Request-ID": new_id()}
         first = pds.update(number, MALE, same_id).ok()
@@ -97,7 +105,8 @@ def check(checks, pds, fhir):
         pds.update(number, MALE, same_id).error(400, "INVALID_VALUE", "X-Request-ID")
         assert pds.read(number).json["gender"] == "female"
 
-    with checks.check("an X-Request-ID cannot be used for another write, unless its request was rejected"):
+    def test_a_request_id_serves_one_write(self, pds, fhir):
+        """an X-Request-ID cannot be used for another write, unless its request was rejected"""
         number, other = fhir.put(p.patient()), fhir.put(p.patient())
         headers = pds.replayable(number)
         pds.update(number, [p.remove("/gender")], headers).error(400)
@@ -107,5 +116,6 @@ def check(checks, pds, fhir):
         pds.update(other, MALE, same_id).error(400, "INVALID_VALUE", "X-Request-ID")
         assert (fhir.versions(f"Patient/{number}"), fhir.versions(f"Patient/{other}")) == (2, 1)
 
-    with checks.check("X-Sync-Wait gets a warning"):
+    def test_sync_wait_gets_a_warning(self, pds, fhir):
+        """X-Sync-Wait gets a warning"""
         assert "X-Sync-Wait" in pds.update(fhir.put(p.patient()), MALE, {"X-Sync-Wait": "20"}).ok().headers["warning"]

@@ -6,20 +6,20 @@ import subprocess
 import threading
 import time
 
-from Security import harness
-from Security.harness import failure, http
-
-# isort: split
+import pytest
+from Harness.calls import failure, http
+from Harness.checks import check
 from lib import auth, backups, processes
 from lib.backups import endpoints
 from lib.spinectl import Spinectl
 
 CONTENT = "penicillin-allergy"
+ALLERGY = {"resourceType": "Observation", "id": "o", "status": "final", "code": {"text": CONTENT}, "subject": {"reference": "Patient/p"}}
 
 
 class Site:
-    def __init__(self, folder, binaries):
-        self.folder, self.cluster = folder, harness.start(folder / "cluster", binaries, 3)
+    def __init__(self, folder, cluster):
+        self.folder, self.cluster, binaries = folder, cluster, cluster.binaries
         self.users = auth.Users(self.cluster, binaries)
         self.at = endpoints(self.cluster)
         self.users.add_role("clinical", auth.READWRITE, b"", "fhir")
@@ -53,9 +53,14 @@ class Site:
         return http(method, f"{self.cluster.nodes[1].fhir}/{path}", body, self.users.token(user, 1), "application/fhir+json")
 
 
-def recording(checks, site):
+@pytest.fixture
+def site(folder, clusters):
+    return Site(folder, clusters.serving())
+
+
+def test_requests_are_recorded_and_found(site):
     service = site.users.client("service", 1)
-    with checks.check("administrative actions, failed logins and denials are recorded, without secrets"):
+    with check("administrative actions, failed logins and denials are recorded, without secrets"):
         assert failure(service.put, b"b/k", CONTENT.encode())[0] == "PERMISSION_DENIED"
         for name in (b"service", b"mistyped-password"):
             failure(service.call, "Authenticate", {"name": name, "password": b"wrong-password"}, 30)
@@ -68,7 +73,7 @@ def recording(checks, site):
         added = [(e["kind"], e["outcome"]) for e in everything if e["operation"] == "Auth/UserAdd" and '"service"' in e["detail"]]
         assert added == [("request", ""), ("result", "ok"), ("request", ""), ("result", "failed with gRPC status 9")], added
         assert not [word for word in (CONTENT, "-password", site.users.passwords["service"]) if word in json.dumps(everything)]
-    with checks.check("reads and writes are recorded only once the keyspace asks for it"):
+    with check("reads and writes are recorded only once the keyspace asks for it"):
         service.put(b"a/quiet", b"")
         site.root.ok("audit", "set", *site.at, "all")
         revision = service.put(b"a/k", CONTENT.encode())["header"]["revision"]
@@ -78,17 +83,16 @@ def recording(checks, site):
         assert [(e["kind"], e["operation"], e["outcome"]) for e in found] == [
             ("write", "KV/Put", f"revision {revision}"), ("read", "KV/Range", ""), ("read", "Records/History", "")], found
         assert not site.search(0, "--kind", "write", "--record", "a/quiet")
-    with checks.check("the search answers who read a patient's record"):
+    with check("the search answers who read a patient's record"):
         site.root.ok("audit", "set", *site.at, "--keyspace", "fhir", "all")
-        allergy = {"resourceType": "Observation", "id": "o", "status": "final", "code": {"text": CONTENT}, "subject": {"reference": "Patient/p"}}
-        for resource in ({"resourceType": "Patient", "id": "p"}, {"resourceType": "Patient", "id": "q"}, allergy):
+        for resource in ({"resourceType": "Patient", "id": "p"}, {"resourceType": "Patient", "id": "q"}, ALLERGY):
             assert site.fhir("root", "PUT", f"{resource['resourceType']}/{resource['id']}", resource)[0] == 201
         assert site.fhir("root", "GET", "Patient/q")[0] == 200 and site.fhir("service", "GET", "Observation?status=final")[0] == 200
         site.search(1, "--patient", "q", "--kind", "read")
         found = site.search(1, "--patient", "p", "--kind", "read")
         assert [(e["actor"], e["keys"]) for e in found] == [("service", ["Observation/o"])], found
         assert CONTENT not in json.dumps(site.search(1))
-    with checks.check("every write is recorded once while all members append and one of them restarts"):
+    with check("every write is recorded once while all members append and one of them restarts"):
         def write(node):
             client = site.users.client("service", node)
             for number in range(150):
@@ -99,13 +103,15 @@ def recording(checks, site):
         for writer in writers:
             writer.join()
         site.cluster.stop(site.cluster.nodes[2:])
-        site.cluster.start()
-        site.cluster.wait_serving()
+        site.cluster.serve()
         keys = [e["keys"][0] for e in site.search(451, "--kind", "write", "--keyspace", "default")]
         assert len(keys) == len(set(keys)) == 451 and site.auditor.json("audit", "verify", *site.at)["ok"]
 
 
-def copying(checks, site):
+def test_the_log_is_copied_to_the_repository_and_trimmed(site):
+    site.root.ok("audit", "set", *site.at, "all")
+    assert failure(site.users.client("service").put, b"b/k", b"")[0] == "PERMISSION_DENIED"
+    site.search(1, "--kind", "denied", "--record", "b/k")
     site.root.ok(*site.enable_backups)
     for _ in range(3):
         site.root.ok("backup", "now", *site.at)
@@ -124,7 +130,7 @@ def copying(checks, site):
         files[1].chmod(0o600)
         files[1].write_bytes(files[1].read_bytes()[:-1] + bytes([files[1].read_bytes()[-1] ^ 1]))
 
-    with checks.check("the sealed copy verifies without the cluster, and shows nothing without an identity"):
+    with check("the sealed copy verifies without the cluster, and shows nothing without an identity"):
         assert verify(lambda files: None)[0] == 0
         assert not any(b"service" in file.read_bytes() for file in (site.repository / "audit").iterdir())
         backups.make_identity(site.folder / "other.txt")
@@ -132,10 +138,10 @@ def copying(checks, site):
         site.offline.ok("snapshot", "verify", site.repository, "--identity", site.identity)
     for problem, damage in (("altered", flip), ("removed", lambda files: files[1].unlink()),
                             ("truncated", lambda files: [file.unlink() for file in files[1:]])):
-        with checks.check(f"a copy that was {problem} is named so"):
+        with check(f"a copy that was {problem} is named so"):
             code, text = verify(damage)
             assert code == 1 and text.startswith(f"{problem}: "), text
-    with checks.check("the cluster trims what it has copied, and the copy still has it"):
+    with check("the cluster trims what it has copied, and the copy still has it"):
         service = site.users.client("service")
         for number in range(100):
             service.put(b"a/%d" % number + b"k" * 1000, b"")
@@ -147,7 +153,13 @@ def copying(checks, site):
         assert len(site.offline.json("audit", "search", "--repository", site.repository, "--identity", site.identity, "--record", "b/k")) == 1
 
 
-def two_people(checks, site):
+def test_destructive_actions_need_a_second_person(site):
+    for keyspace in ("default", "fhir"):
+        site.root.ok("audit", "set", *site.at, "--keyspace", keyspace, "all")
+    site.users.client("service").put(b"a/k", CONTENT.encode())
+    assert site.fhir("root", "PUT", "Observation/o", ALLERGY)[0] == 201
+    site.root.ok(*site.enable_backups)
+    backups.wait_archived(site.root, site.cluster)
     for name in ("second", "root", "stranger"):
         backups.make_signing_key(site.folder / f"{name}.pem")
         subprocess.run(["openssl", "pkey", "-in", site.folder / f"{name}.pem", "-pubout", "-out", site.folder / f"{name}.pub"], check=True)
@@ -166,7 +178,7 @@ def two_people(checks, site):
     def submit(approval):
         return site.root.run("approval", "submit", *site.at, approval)
 
-    with checks.check("each destructive action needs an approval"):
+    with check("each destructive action needs an approval"):
         for words in (["retention", "set", "--keyspace", "fhir", "--revisions", 1, "--erase-history"], ["backup", "disable"],
                       ["audit", "set", "reads"], ["auth", "disable"], ["member", "add", "n4", "--peer-urls", "http://127.0.0.1:1", "--learner"],
                       ["member", "add", "s", "--peer-urls", "http://127.0.0.1:1", "--standby"], ["member", "replace", "n1"],
@@ -180,7 +192,7 @@ def two_people(checks, site):
         assert "approval" in failure(root.delete, b"\1", range_end=b"\xff", timeout=30)[1]
         assert root.get(b"a/k")["count"] == 1
     change = ["audit", "set", *site.at, "writes"]
-    with checks.check("an approval needs an enrolled key of another person, and time"):
+    with check("an approval needs an enrolled key of another person, and time"):
         text = request(*change)
         assert "reads off, writes on" in site.offline.ok("approval", "show", text).stdout
         assert "turn the rule off" in site.offline.ok("approval", "show", request("approval", "disable", *site.at)).stdout
@@ -193,14 +205,14 @@ def two_people(checks, site):
         assert "expired" in submit(expiring).stderr
         approval = sign(text)
         assert "signature" in submit(approval[:-5] + "AB"[approval[-5] == "A"] + approval[-4:]).stderr
-    with checks.check("an approval allows exactly its request, once"):
+    with check("an approval allows exactly its request, once"):
         assert submit(approval).returncode == 0
         request("audit", "set", *site.at, "off")
         site.root.ok(*change)
         site.root.ok("audit", "set", *site.at, "all")
         assert request(*change) == text and "already been used" in submit(approval).stderr
         assert any(entry["outcome"] == "approved by second" for entry in site.search(1, "--kind", "request"))
-    with checks.check("an approved $expunge erases a resource and its history at every member"):
+    with check("an approved $expunge erases a resource and its history at every member"):
         status, outcome = site.fhir("root", "POST", "Observation/o/$expunge")
         assert status == 403 and site.fhir("root", "GET", "Observation/o")[0] == 200, outcome
         assert submit(sign(outcome.split("--signing-key FILE ")[1].split('"')[0])).returncode == 0
@@ -211,15 +223,3 @@ def two_people(checks, site):
                 status, body = http("GET", f"{node.fhir}/{path}", token=token)
                 assert status in (200, 404, 410) and CONTENT not in body, (path, status, body)
         assert [e["outcome"] for e in site.search(1, "--kind", "request", "--record", "Observation/o")] == ["approved by second"]
-
-
-def run(checks, folder, binaries):
-    site = Site(folder, binaries)
-    recording(checks, site)
-    copying(checks, site)
-    two_people(checks, site)
-    site.cluster.kill()
-
-
-if __name__ == "__main__":
-    harness.main("The audit log and the two-person rule", run)

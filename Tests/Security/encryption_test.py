@@ -4,7 +4,6 @@
 With --released DIR, the first release must refuse an encrypted directory.
 """
 
-import argparse
 import base64
 import contextlib
 import hashlib
@@ -12,17 +11,15 @@ import os
 import re
 import signal
 import subprocess
-import sys
 import threading
 from pathlib import Path
 
 import grpc
-
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "Cluster"))
+import pytest
+from Harness.checks import check
+from Harness.cluster import log
 from lib import etcd, processes
-from lib.checks import Checks
 from lib.cluster import LocalCluster, http_get
-from lib.spinectl import Spinectl
 
 SECONDS = 120
 FLAGS = ["--log-bytes-kept", str(8 << 20), "--disk-reserve-bytes", str(1 << 20), "--election-timeout", "3000"]
@@ -31,47 +28,38 @@ KEY_MARK, VALUE_MARK = b"nhs-number", b"diagnosis"
 MARKS = [KEY_MARK, VALUE_MARK, KEY_MARK.hex().encode(), KEY_MARK.hex().upper().encode()]
 BOUND = f"{KEY_MARK.decode()}/5"  # of a shard
 SNAPSHOTS = "etcd_network_snapshot_receive_total_duration_seconds_count"
+# Every key that a test has made.
+secrets = []
 
 
-class KeyedCluster(LocalCluster):
-    """`keys` maps a member's name to its encryption flags."""
+def new_key(cluster, name):
+    secrets.append(os.urandom(32))
+    path = cluster.folder / name
+    path.write_text(secrets[-1].hex() + "\n")
+    return path
 
-    def __init__(self, folder, server, nodes):
-        super().__init__(folder, server, nodes, flags=FLAGS)
-        self.folder.mkdir(parents=True, exist_ok=True)
-        self.keys = {}
-        self.secrets = []
 
-    def command(self, node):
-        return [*super().command(node), *self.keys.get(node.name, [])]
+def restart_with(cluster, node, *flags):
+    cluster.extra[node.name] = flags
+    cluster.restart(node)
 
-    def new_key(self, name):
-        self.secrets.append(os.urandom(32))
-        path = self.folder / name
-        path.write_text(self.secrets[-1].hex() + "\n")
-        return path
 
-    def restart(self, node, *flags):
-        self.stop([node])
-        self.keys[node.name] = flags
-        self.start([node])
-        self.wait_serving([node])
+def refusal(cluster, *flags, server=None, environment=None):
+    """The message of a start that must fail and change nothing."""
+    node = cluster.nodes[0]
+    before = digests(node.data)
+    words = [server or cluster.server, *LocalCluster.command(cluster, node)[1:-len(FLAGS)], *flags]
+    run = subprocess.run(words, capture_output=True, text=True, timeout=SECONDS, check=False,
+                         env=os.environ | (environment or {}))
+    assert run.returncode == 1, run
+    assert digests(node.data) == before, "the directory was changed"
+    check_secrets(run.stdout + run.stderr)
+    return run.stderr
 
-    def refusal(self, *flags, server=None, environment=None):
-        """The message of a start that must fail and change nothing."""
-        node = self.nodes[0]
-        before = digests(node.data)
-        words = [server or self.server, *LocalCluster.command(self, node)[1:-len(FLAGS)], *flags]
-        run = subprocess.run(words, capture_output=True, text=True, timeout=SECONDS, check=False,
-                             env=os.environ | (environment or {}))
-        assert run.returncode == 1, run
-        assert digests(node.data) == before, "the directory was changed"
-        self.check_secrets(run.stdout + run.stderr)
-        return run.stderr
 
-    def check_secrets(self, text):
-        for secret in self.secrets:
-            assert secret.hex()[:32] not in text and base64.b64encode(secret).decode() not in text, text
+def check_secrets(text):
+    for secret in secrets:
+        assert secret.hex()[:32] not in text and base64.b64encode(secret).decode() not in text, text
 
 
 def contents(folder):
@@ -151,95 +139,127 @@ def writing(node, expected, first):
         thread.join(SECONDS)
 
 
-def check_refusals(checks, cluster, key, released):
-    wrong, folder = cluster.new_key("wrong"), cluster.folder
-    secret = key.read_text().strip()
-    (folder / "short").write_text(secret[:32] + "\n")
-    cases = {
-        "no key": ([], "is encrypted with key"),
-        "a wrong key": (["--encryption-key-file", wrong], "wrong encryption key"),
-        "a wrong previous key": (["--encryption-key-file", wrong, "--encryption-previous-key-file", wrong],
-                                 "wrong encryption key"),
-        "only a previous key": (["--encryption-previous-key-file", key], "cannot be turned off"),
-        "a missing file": (["--encryption-key-file", folder / "absent"], "No such file"),
-        "an empty flag": (["--encryption-key-file", ""], "is empty"),
-        "a directory": (["--encryption-key-file", folder], "Is a directory"),
-        "a short key": (["--encryption-key-file", folder / "short"], "encodes 16 bytes"),
-        "the key as a file name": (["--encryption-key-file", secret], "not the key itself"),
-        "a file with a command": (["--encryption-key-file", key, "--encryption-key-command", "true"], "only one of"),
-        "a failing command": (["--encryption-key-command", f"echo {secret}; echo {secret} >&2; exit 3"], "status 3"),
-        "a silent command": (["--encryption-key-command", "true"], "the output is empty"),
-        "endless output": (["--encryption-key-command", "yes"], "more than"),
-    }
-    for name, (flags, words) in cases.items():
-        with checks.check(f"{name} stops the start and changes nothing"):
-            message = cluster.refusal(*flags)
-            assert words in message, message
-    with checks.check("a command that hangs is killed with its children"):
-        command = f"sleep 30 & echo $! > {folder / 'child'}; wait"
-        message = cluster.refusal("--encryption-key-command", command, "--encryption-key-timeout", "2")
-        assert "did not finish within 2 s" in message, message
-        child = int((folder / "child").read_text())
-        processes.wait_until("the child's end", lambda: not any(processes.command_line(child)), 10)
-    with checks.check("a libcrypto without ciphers stops the start"):
-        (folder / "openssl.cnf").write_text(
-            "openssl_conf = init\n[init]\nproviders = providers\n[providers]\nbase = base\n[base]\nactivate = 1\n")
-        message = cluster.refusal("--encryption-key-file", key,
-                                  environment={"OPENSSL_CONF": str(folder / "openssl.cnf")})
-        assert "libcrypto is not usable" in message, message
-    if released:
-        with checks.check("the first release refuses the directory and changes nothing"):
-            message = cluster.refusal(server=released / "spined")
-            assert "has format version 100" in message, message
+def start_encrypted(clusters):
+    """One member with 30 records. Returns the cluster, its key file and the records."""
+    cluster = clusters.new(nodes=1, flags=FLAGS)
+    key = new_key(cluster, "key")
+    restart_with(cluster, cluster.nodes[0], "--encryption-key-file", key)
+    return cluster, key, write(cluster.nodes[0], range(30))
 
 
-def check_directory_refusals(checks, cluster, key):
+@pytest.fixture(scope="module")
+def stopped(module_clusters):
+    """An encrypted member that has stopped, and its key file."""
+    cluster, key, _ = start_encrypted(module_clusters)
+    cluster.stop()
+    return cluster, key
+
+
+# Flags, and a part of the message.
+REFUSALS = {
+    "no key": ([], "is encrypted with key"),
+    "a wrong key": (["--encryption-key-file", "{wrong}"], "wrong encryption key"),
+    "a wrong previous key": (["--encryption-key-file", "{wrong}", "--encryption-previous-key-file", "{wrong}"],
+                             "wrong encryption key"),
+    "only a previous key": (["--encryption-previous-key-file", "{key}"], "cannot be turned off"),
+    "a missing file": (["--encryption-key-file", "{folder}/absent"], "No such file"),
+    "an empty flag": (["--encryption-key-file", ""], "is empty"),
+    "a directory": (["--encryption-key-file", "{folder}"], "Is a directory"),
+    "a short key": (["--encryption-key-file", "{folder}/short"], "encodes 16 bytes"),
+    "the key as a file name": (["--encryption-key-file", "{secret}"], "not the key itself"),
+    "a file with a command": (["--encryption-key-file", "{key}", "--encryption-key-command", "true"], "only one of"),
+    "a failing command": (["--encryption-key-command", "echo {secret}; echo {secret} >&2; exit 3"], "status 3"),
+    "a silent command": (["--encryption-key-command", "true"], "the output is empty"),
+    "endless output": (["--encryption-key-command", "yes"], "more than"),
+}
+
+
+@pytest.mark.parametrize("name", REFUSALS)
+def test_a_start_with_unusable_key_flags_is_refused(stopped, name):
+    (cluster, key), (flags, words) = stopped, REFUSALS[name]
+    values = {"key": key, "secret": key.read_text().strip(), "wrong": new_key(cluster, "wrong"), "folder": cluster.folder}
+    (cluster.folder / "short").write_text(values["secret"][:32] + "\n")
+    with check(f"{name} stops the start and changes nothing"):
+        message = refusal(cluster, *(flag.format(**values) for flag in flags))
+        assert words in message, message
+
+
+def test_a_hanging_key_command_is_killed(stopped, folder):
+    """a command that hangs is killed with its children"""
+    cluster, _ = stopped
+    command = f"sleep 30 & echo $! > {folder / 'child'}; wait"
+    message = refusal(cluster, "--encryption-key-command", command, "--encryption-key-timeout", "2")
+    assert "did not finish within 2 s" in message, message
+    child = int((folder / "child").read_text())
+    processes.wait_until("the child's end", lambda: not any(processes.command_line(child)), 10)
+
+
+def test_a_libcrypto_without_ciphers_stops_the_start(stopped, folder):
+    """a libcrypto without ciphers stops the start"""
+    cluster, key = stopped
+    (folder / "openssl.cnf").write_text(
+        "openssl_conf = init\n[init]\nproviders = providers\n[providers]\nbase = base\n[base]\nactivate = 1\n")
+    message = refusal(cluster, "--encryption-key-file", key,
+                      environment={"OPENSSL_CONF": str(folder / "openssl.cnf")})
+    assert "libcrypto is not usable" in message, message
+
+
+def test_the_first_release_refuses_an_encrypted_directory(stopped, pytestconfig):
+    """the first release refuses the directory and changes nothing"""
+    cluster, _ = stopped
+    released = pytestconfig.option.released or pytest.skip("pass --released DIR, with the programs of 0.1.0")
+    message = refusal(cluster, server=released / "spined")
+    assert "has format version 100" in message, message
+
+
+def test_a_key_inside_the_data_directory_is_refused(stopped):
+    """a key inside the data directory is refused"""
+    cluster, key = stopped
     data = cluster.nodes[0].data
-    with checks.check("a key inside the data directory is refused"):
-        (data / "key").write_bytes(key.read_bytes())
-        assert "inside the data directory" in cluster.refusal("--encryption-key-file", data / "key")
-        (data / "key").unlink()
-    with checks.check("a damaged or missing keyring is not taken for a wrong key, or for clear text"):
-        keyring = (data / "keys").read_bytes()
-        try:
-            (data / "keys").write_bytes(keyring.replace(b"master ", b"master 0"))
-            assert "keys is damaged" in cluster.refusal("--encryption-key-file", key)
-            (data / "keys").unlink()
-            assert "keys is missing" in cluster.refusal("--encryption-key-file", key)
-            assert "keys is missing" in cluster.refusal()
-        finally:
-            (data / "keys").write_bytes(keyring)
+    (data / "key").write_bytes(key.read_bytes())
+    assert "inside the data directory" in refusal(cluster, "--encryption-key-file", data / "key")
+    (data / "key").unlink()
 
 
-def check_one_member(checks, folder, options):
-    cluster = KeyedCluster(folder, options.bin / "spined", 1)
-    node, key = cluster.nodes[0], cluster.new_key("key")
-    cluster.restart(node, "--encryption-key-file", key)
-    expected = write(node, range(30))
-    with checks.check("a new directory is encrypted from its first write, in the log and in the tables"):
+def test_a_damaged_or_missing_keyring_is_named(stopped):
+    """a damaged or missing keyring is not taken for a wrong key, or for clear text"""
+    cluster, key = stopped
+    data = cluster.nodes[0].data
+    keyring = (data / "keys").read_bytes()
+    try:
+        (data / "keys").write_bytes(keyring.replace(b"master ", b"master 0"))
+        assert "keys is damaged" in refusal(cluster, "--encryption-key-file", key)
+        (data / "keys").unlink()
+        assert "keys is missing" in refusal(cluster, "--encryption-key-file", key)
+        assert "keys is missing" in refusal(cluster)
+    finally:
+        (data / "keys").write_bytes(keyring)
+
+
+def test_one_member_is_encrypted_rotated_and_restored(clusters, spinectl):
+    cluster, key, expected = start_encrypted(clusters)
+    node, folder = cluster.nodes[0], cluster.folder
+    with check("a new directory is encrypted from its first write, in the log and in the tables"):
         assert metric(node, "spine_encryption_enabled") == 1 and metric(node, "spine_encryption_rewriting") == 0
         cluster.stop()
         assert list(node.data.glob("state/*.sst")) and not readable(node.data), readable(node.data)
-    check_refusals(checks, cluster, key, options.released)
-    check_directory_refusals(checks, cluster, key)
-
-    with checks.check("a key command opens it, also for direct reads, and the log replays after a crash"):
-        (folder / "raw").write_bytes(cluster.secrets[0])
-        cluster.restart(node, "--encryption-key-command", f"base64 {folder / 'raw'}", "--direct-reads")
+    with check("a key command opens it, also for direct reads, and the log replays after a crash"):
+        (folder / "raw").write_bytes(bytes.fromhex(key.read_text()))
+        restart_with(cluster, node, "--encryption-key-command", f"base64 {folder / 'raw'}", "--direct-reads")
         expected |= write(node, range(30, 60))
         check_records(node, expected)
         cluster.kill()
-        cluster.restart(node, "--encryption-key-file", key)
+        restart_with(cluster, node, "--encryption-key-file", key)
         check_records(node, expected)
-    with checks.check("a failed reload is counted, and the member keeps its key"):
+    with check("a failed reload is counted, and the member keeps its key"):
         before = fingerprint(node)
         old = key.rename(folder / "old")
         os.kill(node.pid, signal.SIGHUP)
         processes.wait_until("the failure", lambda: metric(node, "spine_encryption_reload_failures_total"), SECONDS)
         assert fingerprint(node) == before
-    with checks.check("SIGHUP rotates without a failed write, and no file under the old key remains"):
+    with check("SIGHUP rotates without a failed write, and no file under the old key remains"):
         segments = set(node.data.glob("log/*.log"))
-        cluster.new_key("key")
+        new_key(cluster, "key")
         with writing(node, expected, 1000) as failures:
             os.kill(node.pid, signal.SIGHUP)
             processes.wait_until("the rotation", lambda: fingerprint(node) != before, SECONDS)
@@ -250,81 +270,78 @@ def check_one_member(checks, folder, options):
         held = [str(link.resolve()) for link in Path(f"/proc/{node.pid}/fd").iterdir()]
         assert not [path for path in held if path.endswith(".sst (deleted)")], held
         cluster.kill()
-        assert "wrong encryption key" in cluster.refusal("--encryption-key-file", old)
-        cluster.restart(node, "--encryption-key-file", key, "--encryption-previous-key-file", folder / "absent")
+        assert "wrong encryption key" in refusal(cluster, "--encryption-key-file", old)
+        restart_with(cluster, node, "--encryption-key-file", key, "--encryption-previous-key-file", folder / "absent")
         check_records(node, expected)
-    with checks.check("a start with the previous key rotates, and re-encryption continues after a crash"):
+    with check("a start with the previous key rotates, and re-encryption continues after a crash"):
         expected |= write(node, range(2000, 2005), 1_000_000)
-        newest = cluster.new_key("newest")
+        newest = new_key(cluster, "newest")
         cluster.stop()
-        cluster.keys[node.name] = ["--encryption-key-file", newest, "--encryption-previous-key-file", key,
+        cluster.extra[node.name] = ["--encryption-key-file", newest, "--encryption-previous-key-file", key,
                                    "--encryption-rewrite-bytes-per-second", str(1 << 20)]
         cluster.start()
         processes.wait_until("a copy", (node.data / "state" / "REENCRYPTING").exists, SECONDS)
         cluster.kill()
         assert 2 in key_ids(node.data), "the crash came too late"
-        cluster.restart(node, "--encryption-key-file", newest)
+        restart_with(cluster, node, "--encryption-key-file", newest)
         wait_rewritten(node)
         assert key_ids(node.data) == {3}
         check_records(node, expected)
     expected |= write(node, range(3000, 3010))
     for words in (["keyspace", "create", "people", "--sharded", "--replicas", 1], ["shard", "split", "people", "--at", BOUND]):
-        Spinectl(options.bin).ok(*words, "--endpoints", node.endpoint, "--timeout", SECONDS)
+        spinectl.ok(*words, "--endpoints", node.endpoint, "--timeout", SECONDS)
     cluster.kill()
-    with checks.check("the member's log output holds no key"):
-        cluster.check_secrets((node.folder / "log").read_text())
-    check_tools(checks, cluster, newest, expected, options.bin)
+    with check("the member's log output holds no key"):
+        check_secrets(log(node))
+    check_tools(clusters, spinectl, cluster, newest, expected)
 
 
-def check_tools(checks, source, key, expected, binaries):
-    ctl, point = Spinectl(binaries), source.folder / "point"
+def check_tools(clusters, ctl, source, key, expected):
+    point = source.folder / "point"
     create = ["snapshot", "create", point, "--data-dir", source.nodes[0].data]
-    with checks.check("a stopped member's directory is copied only with its key, and stays unchanged"):
+    with check("a stopped member's directory is copied only with its key, and stays unchanged"):
         before = digests(source.nodes[0].data)
         assert "is encrypted with key" in ctl.fails(*create)
-        assert "wrong encryption key" in ctl.fails(*create, "--encryption-key-file", source.folder / "wrong")
+        assert "wrong encryption key" in ctl.fails(*create, "--encryption-key-file", new_key(source, "wrong"))
         ctl.ok(*create, "--encryption-key-file", key)
         assert digests(source.nodes[0].data) == before
-    with checks.check("an offline restore writes encrypted directories that form a cluster"):
-        cluster = KeyedCluster(source.folder / "restored", source.server, 2)
-        flags = ["--encryption-key-file", cluster.new_key("key")]
+    with check("an offline restore writes encrypted directories that form a cluster"):
+        cluster = clusters.new(nodes=2, flags=FLAGS)
+        flags = ["--encryption-key-file", new_key(cluster, "key")]
         assert "only to --data-dir" in ctl.fails("snapshot", "restore", point, *flags)
         targets = [word for node in cluster.nodes for word in ("--data-dir", node.data)]
         ctl.ok("snapshot", "restore", point, *targets, *flags)
         assert not readable(cluster.folder), readable(cluster.folder)
-        assert "is encrypted with key" in cluster.refusal()
-        cluster.keys = {node.name: flags for node in cluster.nodes}
-        cluster.start()
-        cluster.wait_serving()
+        assert "is encrypted with key" in refusal(cluster)
+        cluster.extra.update({node.name: flags for node in cluster.nodes})
+        cluster.serve()
         for node in cluster.nodes:
             check_records(node, expected)
         shards = ctl.json("shard", "list", "people", "--endpoints", cluster.nodes[0].endpoint)["shards"]
         assert [shard["first_key"] for shard in shards] == ["", BOUND], shards
         cluster.stop()
         assert not readable(cluster.folder), readable(cluster.folder)
-    with checks.check("a restore in clear text is not continued with a key"):
+    with check("a restore in clear text is not continued with a key"):
         clear = ["snapshot", "restore", point, "--data-dir", source.folder / "clear"]
         ctl.ok(*clear)
         assert "in clear text" in ctl.fails(*clear, "--encryption-key-file", key)
 
 
-def check_conversion(checks, folder, server):
-    cluster = KeyedCluster(folder, server, 3)
-    cluster.start()
-    cluster.wait_serving()
+def test_a_running_cluster_is_converted(clusters):
+    cluster = clusters.serving(flags=FLAGS)
     expected = write(cluster.nodes[0], range(50))
-    with checks.check("a cluster is converted one member at a time, under writes, each with its own key"):
+    with check("a cluster is converted one member at a time, under writes, each with its own key"):
         for number, node in enumerate(cluster.nodes):
             assert readable(node.data) and metric(node, "spine_encryption_enabled") == 0
             count = len(expected)
             with writing(cluster.nodes[number - 1], expected, 1000 * (number + 1)):
-                cluster.restart(node, "--encryption-key-file", cluster.new_key(node.name + ".key"))
+                restart_with(cluster, node, "--encryption-key-file", new_key(cluster, node.name + ".key"))
                 wait_rewritten(node)
             assert len(expected) > count, "no write succeeded meanwhile"
             assert not readable(node.data), readable(node.data)
         for node in cluster.nodes:
             check_records(node, expected)
-    with checks.check("a member catches up by a group snapshot, and stores it encrypted"):
+    with check("a member catches up by a group snapshot, and stores it encrypted"):
         behind, other = cluster.nodes[2], cluster.nodes[0]
         cluster.stop([behind])
         cluster.wait_serving([other])
@@ -338,20 +355,3 @@ def check_conversion(checks, folder, server):
         check_records(behind, expected)
         assert not readable(behind.data), readable(behind.data)
     cluster.stop()
-
-
-def main():
-    parser = argparse.ArgumentParser()
-    parser.add_argument("--bin", type=Path, required=True)
-    parser.add_argument("--released", type=Path)
-    options = parser.parse_args()
-    processes.exit_on_signals()
-    checks = Checks("encryption")
-    with processes.scratch() as folder:
-        check_one_member(checks, Path(folder) / "one", options)
-        check_conversion(checks, Path(folder) / "three", options.bin / "spined")
-    checks.finish()
-
-
-if __name__ == "__main__":
-    main()

@@ -10,16 +10,13 @@ import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from Security import harness
-from Security.harness import failure
-
-# isort: split
+import pytest
+from Harness.calls import failure, http
+from Harness.checks import check
 from lib import processes
 from lib.certificates import Authority
 from lib.cluster import HOST, LocalCluster
 
-# python3-etcd3's generated messages are older than the protobuf library.
-os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 ENVIRONMENT = {**os.environ, "ETCDCTL_API": "3", "no_proxy": HOST}
 ROOT, ANN = "--user root:root-secret", "--user ann:ann-secret"
 DENIED = "etcdserver: permission denied"
@@ -123,11 +120,24 @@ def wait_printed(log, text, count=1):
         raise AssertionError(f"{text!r} is not in: {log.read_text()[-1500:]}") from None
 
 
-def compared(checks, folder, cluster):
+@pytest.fixture(scope="module")
+def cluster(module_clusters):
+    """Three members with authentication on, and the user ann."""
+    made = module_clusters.serving()
+    for line in ("user add root:root-secret", "user add ann:ann-secret", "role add app", "user grant-role ann app",
+                 "role grant-permission app readwrite app/ --prefix", "role grant-permission app write w",
+                 "role grant-permission app read health", "put app/k v", "auth enable"):
+        Etcdctl(made.nodes).ok(line)
+    return made
+
+
+@pytest.mark.full
+def test_etcdctl_prints_the_same_as_with_etcd(clusters, folder):
+    cluster = clusters.serving()
     reference = LocalCluster(folder / "etcd", "/usr/bin/etcd", nodes=1, flags=["--bcrypt-cost", "4"])
     reference.start()
     reference.wait_serving()
-    with checks.check(f"{len(COMMANDS)} etcdctl commands, at three members in turn, print what they print with etcd"):
+    with check(f"{len(COMMANDS)} etcdctl commands, at three members in turn, print what they print with etcd"):
         wrong = []
         with ThreadPoolExecutor(1) as worker:
             for index, (status, line, *stdin) in enumerate(COMMANDS):
@@ -136,91 +146,118 @@ def compared(checks, folder, cluster):
                 if found != expected or bool(found[0]) != bool(status):
                     wrong.append(f"{line}\n  etcd: {expected}\n  ours: {found}")
         assert not wrong, "\n".join(wrong)
-    reference.kill()
 
 
-def streams(checks, folder, cluster):
+def test_etcdctl_watches_only_permitted_keys(folder, cluster):
+    """etcdctl watch delivers permitted keys, and is refused others"""
     ctl = Etcdctl(cluster.nodes)
-    with checks.check("etcdctl watch delivers permitted keys, and is refused others"):
-        watch = ctl.start(f"{ANN} watch app/ --prefix --rev 1", folder / "watch")
-        ctl.ok(f"{ANN} put app/watched yes")
-        wait_printed(folder / "watch", "PUT\napp/watched\nyes\n")
-        processes.end(watch)
-        assert DENIED in ctl.fails(f"{ANN} watch w")
-    with checks.check("etcdctl lease keep-alive renews a user's lease"):
-        lease = ctl.ok(f"{ANN} lease grant 5").split()[1]
-        renewing = ctl.start(f"{ANN} lease keep-alive {lease}", folder / "lease")
-        wait_printed(folder / "lease", "keepalived with TTL(5)", 2)
-        ctl.ok(f"{ANN} put app/leased v --lease {lease}")
-        assert "app/leased" in ctl.ok(f"{ANN} lease timetolive {lease} --keys")
-        processes.end(renewing)
-        assert "user name is empty" in ctl.fails(f"lease revoke {lease}")
-    with checks.check("etcdctl elect campaigns and observes within the permitted keys"):
-        running = [ctl.start(f"{ANN} elect {words}", folder / name)
-                   for name, words in (("campaign", "app/election first"), ("observe", "-l app/election"))]
-        wait_printed(folder / "campaign", "\nfirst\n")
-        wait_printed(folder / "observe", "\nfirst\n")
-        for process in running:
-            processes.end(process)
-        assert DENIED in ctl.fails(f"{ANN} elect other first")
+    watch = ctl.start(f"{ANN} watch app/ --prefix --rev 1", folder / "watch")
+    ctl.ok(f"{ANN} put app/watched yes")
+    wait_printed(folder / "watch", "PUT\napp/watched\nyes\n")
+    processes.end(watch)
+    assert DENIED in ctl.fails(f"{ANN} watch w")
 
 
-def administration(checks, folder, cluster):
-    ctl, one = Etcdctl(cluster.nodes), Etcdctl(cluster.nodes[1:2])
-    with checks.check("etcdctl member list needs a user"):
-        assert ctl.ok(f"{ANN} member list").count(", started, ") == 3
-        assert "user name is empty" in ctl.fails("member list")
-    with checks.check("etcdctl endpoint status needs a user"):
-        assert len(json.loads(ctl.ok(f"{ANN} endpoint status -w json"))) == 3
-        assert "user name is empty" in one.fails("endpoint status")
-    with checks.check("etcdctl endpoint health works with a user"):
-        assert ctl.ok(f"{ANN} endpoint health").count("is healthy") == 3
-    with checks.check("etcdctl snapshot save works for root only"):
-        assert DENIED in one.fails(f"{ANN} snapshot save {folder}/denied.db")
-        assert not (folder / "denied.db").exists()
-        one.ok(f"{ROOT} snapshot save {folder}/saved.db")
-        assert json.loads(one.ok(f"snapshot status {folder}/saved.db -w json"))["totalKey"] > 0
+@pytest.mark.full
+def test_etcdctl_keeps_a_lease_alive(folder, cluster):
+    """etcdctl lease keep-alive renews a user's lease"""
+    ctl = Etcdctl(cluster.nodes)
+    lease = ctl.ok(f"{ANN} lease grant 5").split()[1]
+    renewing = ctl.start(f"{ANN} lease keep-alive {lease}", folder / "lease")
+    wait_printed(folder / "lease", "keepalived with TTL(5)", 2)
+    ctl.ok(f"{ANN} put app/leased v --lease {lease}")
+    assert "app/leased" in ctl.ok(f"{ANN} lease timetolive {lease} --keys")
+    processes.end(renewing)
+    assert "user name is empty" in ctl.fails(f"lease revoke {lease}")
 
 
-def gateway(checks, cluster):
+def test_etcdctl_elects_within_the_permitted_keys(folder, cluster):
+    """etcdctl elect campaigns and observes within the permitted keys"""
+    ctl = Etcdctl(cluster.nodes)
+    running = [ctl.start(f"{ANN} elect {words}", folder / name)
+               for name, words in (("campaign", "app/election first"), ("observe", "-l app/election"))]
+    wait_printed(folder / "campaign", "\nfirst\n")
+    wait_printed(folder / "observe", "\nfirst\n")
+    for process in running:
+        processes.end(process)
+    assert DENIED in ctl.fails(f"{ANN} elect other first")
+
+
+def test_member_list_needs_a_user(cluster):
+    """etcdctl member list needs a user"""
+    ctl = Etcdctl(cluster.nodes)
+    assert ctl.ok(f"{ANN} member list").count(", started, ") == 3
+    assert "user name is empty" in ctl.fails("member list")
+
+
+def test_endpoint_status_needs_a_user(cluster):
+    """etcdctl endpoint status needs a user"""
+    ctl = Etcdctl(cluster.nodes)
+    one = Etcdctl(cluster.nodes[1:2])
+    assert len(json.loads(ctl.ok(f"{ANN} endpoint status -w json"))) == 3
+    assert "user name is empty" in one.fails("endpoint status")
+
+
+def test_endpoint_health_works_with_a_user(cluster):
+    """etcdctl endpoint health works with a user"""
+    ctl = Etcdctl(cluster.nodes)
+    assert ctl.ok(f"{ANN} endpoint health").count("is healthy") == 3
+
+
+def test_only_root_saves_a_snapshot(folder, cluster):
+    """etcdctl snapshot save works for root only"""
+    one = Etcdctl(cluster.nodes[1:2])
+    assert DENIED in one.fails(f"{ANN} snapshot save {folder}/denied.db")
+    assert not (folder / "denied.db").exists()
+    one.ok(f"{ROOT} snapshot save {folder}/saved.db")
+    assert json.loads(one.ok(f"snapshot status {folder}/saved.db -w json"))["totalKey"] > 0
+
+
+def post(member, path, body, token=None):
+    words = ["curl", "-s", "--noproxy", "*", "-w", "\n%{http_code}", f"{member.client}/v3/{path}", "-d", json.dumps(body)]
+    words += ["-H", f"Authorization: {token}"] if token else []
+    text, status = subprocess.run(words, capture_output=True, text=True, timeout=60, check=True).stdout.rsplit("\n", 1)
+    return int(status), json.loads(text)
+
+
+def key(name):
+    return {"key": base64.b64encode(name).decode()}
+
+
+def test_curl_logs_in_at_the_gateway(cluster):
+    """curl logs in at the JSON gateway, and another member accepts the token"""
     node = cluster.nodes[2]
-
-    def post(member, path, body, token=None):
-        words = ["curl", "-s", "--noproxy", "*", "-w", "\n%{http_code}", f"{member.client}/v3/{path}", "-d", json.dumps(body)]
-        words += ["-H", f"Authorization: {token}"] if token else []
-        text, status = subprocess.run(words, capture_output=True, text=True, timeout=60, check=True).stdout.rsplit("\n", 1)
-        return int(status), json.loads(text)
-
-    def key(name):
-        return {"key": base64.b64encode(name).decode()}
-
-    with checks.check("curl logs in at the JSON gateway, and another member accepts the token"):
-        assert post(node, "auth/authenticate", {"name": "ann", "password": "wrong"})[0] == 400
-        token = post(node, "auth/authenticate", {"name": "ann", "password": "ann-secret"})[1]["token"]
-        other = cluster.nodes[0]
-        assert post(other, "kv/range", key(b"app/k"), token)[1]["kvs"][0]["value"] == "dg=="
-        assert post(other, "auth/user/get", {"name": "ann"}, token)[1]["roles"] == ["app"]
-        statuses = [post(other, "kv/range", key(b"w"), one)[0] for one in (token, "wrong.1", None)]
-        assert statuses == [403, 401, 400], statuses
-    with checks.check("a password that the client has hashed is refused"):
-        token = post(node, "auth/authenticate", {"name": "root", "password": "root-secret"})[1]["token"]
-        status, body = post(node, "auth/user/add", {"name": "hashed", "hashedPassword": "aGFzaA=="}, token)
-        assert status == 400 and "hashedPassword is not accepted" in body["message"], body
+    assert post(node, "auth/authenticate", {"name": "ann", "password": "wrong"})[0] == 400
+    token = post(node, "auth/authenticate", {"name": "ann", "password": "ann-secret"})[1]["token"]
+    other = cluster.nodes[0]
+    assert post(other, "kv/range", key(b"app/k"), token)[1]["kvs"][0]["value"] == "dg=="
+    assert post(other, "auth/user/get", {"name": "ann"}, token)[1]["roles"] == ["app"]
+    statuses = [post(other, "kv/range", key(b"w"), one)[0] for one in (token, "wrong.1", None)]
+    assert statuses == [403, 401, 400], statuses
 
 
-def expiry(checks, folder, binaries):
-    cluster = harness.start(folder / "expiry", binaries, flags=["--auth-token-ttl", str(TOKEN_SECONDS)])
+def test_a_hashed_password_is_refused(cluster):
+    """a password that the client has hashed is refused"""
+    node = cluster.nodes[2]
+    token = post(node, "auth/authenticate", {"name": "root", "password": "root-secret"})[1]["token"]
+    status, body = post(node, "auth/user/add", {"name": "hashed", "hashedPassword": "aGFzaA=="}, token)
+    assert status == 400 and "hashedPassword is not accepted" in body["message"], body
+
+
+@pytest.mark.full
+def test_a_watch_outlives_its_token(clusters, folder):
+    cluster = clusters.serving(nodes=1, flags=["--auth-token-ttl", str(TOKEN_SECONDS)])
     ctl, log = Etcdctl(cluster.nodes), folder / "outliving"
-    with checks.check("an etcdctl watch outlives its token, also across a restart"):
+    with check("an etcdctl watch outlives its token, also across a restart"):
         ctl.ok("user add root:root-secret")
         ctl.ok("auth enable")
         watch = ctl.start(f"{ROOT} watch k --rev 1", log)
         ctl.ok(f"{ROOT} put k before")
         wait_printed(log, "before")
         url = f"{cluster.nodes[0].client}/v3"
-        token = json.loads(harness.http("POST", f"{url}/auth/authenticate", {"name": "root", "password": "root-secret"})[1])["token"]
+        token = json.loads(http("POST", f"{url}/auth/authenticate", {"name": "root", "password": "root-secret"})[1])["token"]
         time.sleep(TOKEN_SECONDS + 2)  # any use of a token would renew it
-        assert harness.http("POST", f"{url}/kv/range", {"key": "aw=="}, token)[0] == 401
+        assert http("POST", f"{url}/kv/range", {"key": "aw=="}, token)[0] == 401
         ctl.ok(f"{ROOT} put k expired")
         wait_printed(log, "expired")
         # etcdctl gives up if it reconnects while the member has no leader.
@@ -233,18 +270,17 @@ def expiry(checks, folder, binaries):
         wait_printed(log, "restarted")
         processes.end(watch)
         assert re.findall(r"PUT\nk\n(\w+)", log.read_text()) == ["before", "expired", "restarted"]
-    cluster.kill()
 
 
-def certificates(checks, folder, binaries):
-    cluster = harness.start(folder / "tls", binaries, secure=True)
+def test_etcdctl_is_the_user_of_its_certificate(clusters):
+    cluster = clusters.serving(nodes=1, secure=True)
     authority = Authority(cluster.certificates)
 
     def signed(name):
         certificate, key = authority.issue(name)
         return Etcdctl(cluster.nodes, "--cacert", authority.certificate, "--cert", certificate, "--key", key)
 
-    with checks.check("etcdctl is the user in its certificate's common name, unless it logs in"):
+    with check("etcdctl is the user in its certificate's common name, unless it logs in"):
         root, ann = signed("root"), signed("ann")
         for line in ("user add root:root-secret", "auth enable", "user add ann --no-password", "role add r",
                      "role grant-permission r read k", "user grant-role ann r", "put k v"):
@@ -252,20 +288,19 @@ def certificates(checks, folder, binaries):
         assert ann.ok("get k") == "k\nv\n"
         assert DENIED in ann.fails("put k w") and DENIED in signed("stranger").fails("get k")
         ann.ok(f"{ROOT} put k w")
-        for line in ("user add app:app-secret", "role grant-permission r readwrite app/ --prefix", "user grant-role app r"):
-            root.ok(line)
-    python_etcd3(checks, cluster)
-    cluster.kill()
 
 
-def python_etcd3(checks, cluster):
+@pytest.mark.full
+def test_python_etcd3_logs_in(clusters, monkeypatch):
     """grpcio sends this library's token over TLS only."""
-    try:
-        import etcd3
-    except ImportError:
-        checks.skip("python3-etcd3 with a user", "the package is not installed")
-        return
-    with checks.check("python3-etcd3 with a user"):
+    # python3-etcd3's generated messages are older than the protobuf library.
+    monkeypatch.setenv("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
+    etcd3 = pytest.importorskip("etcd3", reason="install python3-etcd3")
+    cluster = clusters.serving(nodes=1, secure=True)
+    for line in ("user add root:root-secret", "user add app:app-secret", "role add r", "user grant-role app r",
+                 "role grant-permission r read k", "role grant-permission r readwrite app/ --prefix", "auth enable"):
+        cluster.etcdctl(*line.split())
+    with check("python3-etcd3 with a user"):
         tls = cluster.certificates
         options = {"host": HOST, "port": cluster.nodes[0].client_port, "timeout": 30, "user": "app",
                    "ca_cert": tls / "ca.pem", "cert_cert": tls / "client.pem", "cert_key": tls / "client-key.pem",
@@ -280,18 +315,3 @@ def python_etcd3(checks, cluster):
         assert lease.refresh()[0].TTL == 60
         assert failure(client.put, "k", "v") == ("PERMISSION_DENIED", DENIED)
         # The client stays open: after close(), its watch thread would print a traceback.
-
-
-def run(checks, folder, binaries):
-    cluster = harness.start(folder / "cluster", binaries, 3)
-    compared(checks, folder, cluster)
-    streams(checks, folder, cluster)
-    administration(checks, folder, cluster)
-    gateway(checks, cluster)
-    cluster.kill()
-    expiry(checks, folder, binaries)
-    certificates(checks, folder, binaries)
-
-
-if __name__ == "__main__":
-    harness.main("etcd's clients with authentication", run)

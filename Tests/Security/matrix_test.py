@@ -4,13 +4,14 @@ The methods come from the proto files and the gateway's source, so one that is m
 """
 
 import base64
+import functools
 import re
 
 import grpc
-from Security import harness
-from Security.harness import ROOT, http
-
-# isort: split
+import pytest
+from Harness import ROOT
+from Harness.calls import http
+from Harness.checks import check
 from lib import auth, etcd, records
 
 USERS = {"nobody", "reader", "writer", "stranger", "operator", "backup", "recovery", "auditor", "expunge", "root"}
@@ -44,8 +45,8 @@ GROUPS = [
 ]
 ALLOWED = {method: callers | {"root"} for callers, methods in GROUPS for method in methods.split()}
 UNIMPLEMENTED = {"Maintenance/Downgrade"}
-# A success would end the test, so root calls it last.
-LAST = "Auth/AuthDisable"
+# A success would open the shared cluster, so root calls it in a test of its own.
+DISABLE = "Auth/AuthDisable"
 DENIAL = re.compile("permission denied|user name is empty|invalid auth token")
 
 KEY, NAME = b"a/key", b"a/election"
@@ -73,6 +74,7 @@ REQUESTS = {
 }
 
 
+@functools.cache
 def grpc_paths():
     paths = {}
     for proto in (ROOT / "Sources/Platform/WireProtocol/Protos").rglob("*.proto"):
@@ -124,57 +126,82 @@ def compare(method, outcomes):
     assert not wrong, f"{method}: {({caller: outcomes[caller] for caller in wrong})}"
 
 
-def run(checks, folder, binaries):
-    cluster = harness.start(folder, binaries, flags=["--auth-token-ttl", "3600"])
-    node, users = cluster.nodes[0], auth.Users(cluster, binaries)
-    users.add_role("read-all", auth.READ, b"")
-    users.add_role("write-a", auth.READWRITE, b"a/")
-    users.add_role("all-fhir", auth.READWRITE, b"", "fhir")
-    roles = {"nobody": [], "reader": ["read-all"], "writer": ["write-a"], "stranger": ["all-fhir"]}
-    for name in sorted(USERS - {"root"}):
-        users.add(name, *roles.get(name, [name]))
-    tokens = {name: users.token(name) for name in USERS}
-    tokens |= {"anonymous": None, "forged": tokens["root"][:-1] + "01"[tokens["root"][-1] == "0"]}
-    clients = {name: auth.connect(node.endpoint, token) for name, token in sorted(tokens.items())}
-    clients["root"].call("LeaseGrant", {"TTL": 3600, "ID": 7})
-    clients["root"].raw("/v3electionpb.Election/Campaign", etcd.encode("CampaignRequest", REQUESTS["Election/Campaign"]), 60).result()
+class Callers:
+    """A token and a connection for everyone, at one new node."""
 
-    paths = grpc_paths()
-    checks.expect("every method of the protocol has a row", paths.keys() - UNIMPLEMENTED == ALLOWED.keys(), paths.keys() ^ ALLOWED.keys())
-    for method in sorted(ALLOWED):
-        with checks.check(f"gRPC {method}"):
-            compare(method, {name: over_grpc(client, method, paths[method]) for name, client in clients.items()
-                             if (method, name) != (LAST, "root")})
-    for route, method in sorted(gateway_routes().items()):
-        with checks.check(f"gateway {route}"):
-            compare(method, {name: http("POST", f"{node.client}/v3{route}", as_json(REQUESTS.get(method, {})), token)[1]
-                             for name, token in tokens.items() if (method, name) != (LAST, "root")})
-
-    with checks.check("raising an alarm needs the operator, although listing them does not"):
-        for name in USERS:
-            status = http("POST", f"{node.client}/v3/maintenance/alarm", {"action": "DEACTIVATE", "alarm": "NOSPACE"}, tokens[name])[0]
-            assert status == (200 if name in ("operator", "root") else 403), (name, status)
-    with checks.check("the status routes are public"):
-        source = "".join(path.read_text() for path in (ROOT / "Sources/Server/EtcdAPI").glob("HTTPStatusService*.swift"))
-        assert set(re.findall(r'case "(/[\w/-]+)"', source)) == {"/health", "/version", "/metrics", "/measure/idle-group"}
-        for route in ("/health", "/version", "/metrics", "/livez", "/readyz"):
-            assert http("GET", node.client + route)[0] == 200, route
-
-    patient = {"resourceType": "Patient", "id": "p"}
-    for verb, path, body, allowed in (("GET", "metadata", None, EVERYONE), ("PUT", "Patient/p", patient, {"stranger", "root"}),
-                                      ("GET", "Patient/p", None, {"stranger", "root"}), ("GET", "Patient", None, {"stranger", "root"}),
-                                      ("POST", "Patient/p/$expunge", None, {"expunge", "root"})):
-        with checks.check(f"FHIR {verb} {path}"):
-            for name, token in tokens.items():
-                status, text = http(verb, f"{node.fhir}/{path}", body, token, "application/fhir+json")
-                assert (status not in (401, 403) if name in allowed else status == (403 if name in USERS else 401)), (name, status, text)
-                assert status < 500, (name, status, text)
-
-    with checks.check("root disables authentication, and everybody is admitted again"):
-        clients["root"].call("AuthDisable", {}, 60)
-        assert clients["anonymous"].put(KEY, b"v")["header"]["revision"] and clients["forged"].get(KEY)["count"] == 1
-    cluster.kill()
+    def __init__(self, clusters):
+        cluster = clusters.serving(nodes=1, flags=["--auth-token-ttl", "3600"])
+        node, users = cluster.nodes[0], auth.Users(cluster, cluster.binaries)
+        users.add_role("read-all", auth.READ, b"")
+        users.add_role("write-a", auth.READWRITE, b"a/")
+        users.add_role("all-fhir", auth.READWRITE, b"", "fhir")
+        roles = {"nobody": [], "reader": ["read-all"], "writer": ["write-a"], "stranger": ["all-fhir"]}
+        for name in sorted(USERS - {"root"}):
+            users.add(name, *roles.get(name, [name]))
+        tokens = {name: users.token(name) for name in USERS}
+        tokens |= {"anonymous": None, "forged": tokens["root"][:-1] + "01"[tokens["root"][-1] == "0"]}
+        clients = {name: auth.connect(node.endpoint, token) for name, token in sorted(tokens.items())}
+        clients["root"].call("LeaseGrant", {"TTL": 3600, "ID": 7})
+        clients["root"].raw("/v3electionpb.Election/Campaign", etcd.encode("CampaignRequest", REQUESTS["Election/Campaign"]), 60).result()
+        self.node, self.tokens, self.clients = node, tokens, clients
 
 
-if __name__ == "__main__":
-    harness.main("Roles against entry points", run)
+@pytest.fixture(scope="module")
+def callers(module_clusters):
+    return Callers(module_clusters)
+
+
+def test_every_method_has_a_row():
+    """every method of the protocol has a row"""
+    assert grpc_paths().keys() - UNIMPLEMENTED == ALLOWED.keys()
+
+
+@pytest.mark.parametrize("method", sorted(ALLOWED))
+def test_grpc_admits_exactly_the_allowed_roles(callers, method):
+    with check(f"gRPC {method}"):
+        compare(method, {name: over_grpc(client, method, grpc_paths()[method]) for name, client in callers.clients.items()
+                         if (method, name) != (DISABLE, "root")})
+
+
+@pytest.mark.parametrize("route, method", sorted(gateway_routes().items()))
+def test_the_gateway_admits_exactly_the_allowed_roles(callers, route, method):
+    with check(f"gateway {route}"):
+        compare(method, {name: http("POST", f"{callers.node.client}/v3{route}", as_json(REQUESTS.get(method, {})), token)[1]
+                         for name, token in callers.tokens.items() if (method, name) != (DISABLE, "root")})
+
+
+def test_raising_an_alarm_needs_the_operator(callers):
+    """raising an alarm needs the operator, although listing them does not"""
+    for name in USERS:
+        status = http("POST", f"{callers.node.client}/v3/maintenance/alarm", {"action": "DEACTIVATE", "alarm": "NOSPACE"}, callers.tokens[name])[0]
+        assert status == (200 if name in ("operator", "root") else 403), (name, status)
+
+
+def test_the_status_routes_are_public(callers):
+    """the status routes are public"""
+    source = "".join(path.read_text() for path in (ROOT / "Sources/Server/EtcdAPI").glob("HTTPStatusService*.swift"))
+    assert set(re.findall(r'case "(/[\w/-]+)"', source)) == {"/health", "/version", "/metrics", "/measure/idle-group"}
+    for route in ("/health", "/version", "/metrics", "/livez", "/readyz"):
+        assert http("GET", callers.node.client + route)[0] == 200, route
+
+
+@pytest.mark.parametrize("verb, path, body, allowed", [
+    ("GET", "metadata", None, EVERYONE),
+    ("PUT", "Patient/p", {"resourceType": "Patient", "id": "p"}, {"stranger", "root"}),
+    ("GET", "Patient/p", None, {"stranger", "root"}),
+    ("GET", "Patient", None, {"stranger", "root"}),
+    ("POST", "Patient/p/$expunge", None, {"expunge", "root"}),
+])
+def test_fhir_admits_exactly_the_allowed_roles(callers, verb, path, body, allowed):
+    with check(f"FHIR {verb} {path}"):
+        for name, token in callers.tokens.items():
+            status, text = http(verb, f"{callers.node.fhir}/{path}", body, token, "application/fhir+json")
+            assert (status not in (401, 403) if name in allowed else status == (403 if name in USERS else 401)), (name, status, text)
+            assert status < 500, (name, status, text)
+
+
+def test_disabling_authentication_admits_everybody(clusters):
+    """root disables authentication, and everybody is admitted again"""
+    clients = Callers(clusters).clients
+    clients["root"].call("AuthDisable", {}, 60)
+    assert clients["anonymous"].put(KEY, b"v")["header"]["revision"] and clients["forged"].get(KEY)["count"] == 1

@@ -7,9 +7,10 @@ import json
 import secrets
 import uuid
 
+import pytest
+from Harness.checks import check
 from lib import auth, fhir, processes
 from lib.backups import endpoints
-from Security import harness
 from Security.fhir_access_test import Web
 
 SECONDS = 60
@@ -18,21 +19,23 @@ BASES = ("fhir", "fhir-gp")
 
 
 class Site:
-    def __init__(self, folder, binaries):
+    def __init__(self, clusters):
         self.hook = Web()
-        key = folder / "key"
+        key = clusters.folder / "key"
         key.write_bytes(secrets.token_bytes(32))
         key.chmod(0o600)
-        self.cluster = harness.start(folder / "cluster", binaries, 3, flags=[
+        self.cluster = clusters.serving(flags=[
             "--fhir-subscription-hosts", self.hook.address, "--fhir-handling", "strict", "--encryption-key-file", key])
         self.nodes = list(self.cluster.nodes)
-        self.users = auth.Users(self.cluster, binaries)
+        self.users = auth.Users(self.cluster, clusters.binaries)
         self.root, self.at = self.users.ctl("root"), endpoints(self.cluster)
         processes.wait_until("the base", lambda: self.root.run(
             "keyspace", "create", *self.at, "fhir-gp", "--replicas", 1).returncode == 0, SECONDS, pause=0.5)
         for base in BASES:
             self.root.ok("audit", "set", *self.at, "--keyspace", base, "all")
         self.token = self.users.token("root")
+        for base in BASES:
+            self.put("Patient/ada", base=base, identifier=[{"system": NHS, "value": NUMBER}])
 
     def url(self, node, base):
         return self.nodes[node].fhir.removesuffix("fhir") + base
@@ -61,56 +64,68 @@ def flag(subject):
     return {"status": "active", "code": {"text": "Falls"}, "subject": {"reference": subject}}
 
 
-def references(checks, site):
-    for base in BASES:
-        with checks.check(f"/{base}: a reference by any node's URL, written at any node, is found at every node"):
-            site.put("Patient/ada", base=base, identifier=[{"system": NHS, "value": NUMBER}])
-            for writer in range(3):
-                for named in range(3):
-                    # The nodes learn each other's URLs a moment after the cluster level has risen.
-                    processes.wait_until("a relative reference", lambda writer=writer, named=named, base=base: site.put(
-                        f"Flag/f{writer}{named}", writer, base, **flag(f"{site.url(named, base)}/Patient/ada"),
-                    )["subject"] == {"reference": "Patient/ada"}, SECONDS, pause=0.2)
-            for reader in range(3):
-                for value in ("ada", f"{site.url((reader + 1) % 3, base)}/Patient/ada"):
-                    found = site.call("GET", f"Flag?patient={value}&_summary=count", node=reader, base=base)
-                    assert json.loads(found.body)["total"] == 9, (reader, value, found)
+@pytest.fixture(scope="module")
+def site(module_clusters):
+    return Site(module_clusters)
 
 
-def auditing(checks, site):
-    for base in BASES:
-        with checks.check(f"/{base}: a letter, a count, an allergy by NHS number and a 401 are audited under the patient"):
-            site.put("Binary/letter", base=base, contentType="text/plain", data="SGk=")
-            site.put("DocumentReference/d", base=base, status="current", subject={"reference": "Patient/ada"},
-                     content=[{"attachment": {"url": f"{site.url(1, base)}/Binary/letter"}}])
-            site.put("AllergyIntolerance/a", base=base, patient={"identifier": {"system": NHS, "value": NUMBER}},
-                     clinicalStatus={"coding": [{"code": "active", "system":
-                                                 "http://terminology.hl7.org/CodeSystem/allergyintolerance-clinical"}]})
-            requests = [("Binary/letter", 200), ("Condition?patient=ada&code=1&_summary=count", 200),
-                        ("AllergyIntolerance/a", 200), ("Patient/ada", 401)]
-            for number, (path, status) in enumerate(requests):
-                answer = site.call("GET", path, node=number % 3, base=base, token="" if status == 401 else None,
-                                   headers={"X-Request-Id": f"{base}-{number}"})
-                assert answer.status == status, answer
-            for number in range(len(requests)):
-                assert site.audited("ada", f"{base}-{number}")["keyspace"] == base
-    with checks.check("PDS and NRL entries have the client's address, the request ID and the patient, also without a result"):
-        for base, path in [("personal-demographics/FHIR/R4", f"Patient/{NUMBER}"),
-                           ("record-locator/consumer/FHIR/R4", f"DocumentReference?subject:identifier={NHS}%7C{NUMBER}")]:
-            request_id = str(uuid.uuid4())
-            site.call("GET", path, base=base, headers={"X-Request-ID": request_id, "NHSD-End-User-Organisation-ODS": "X26"})
-            entry = site.audited(NUMBER, request_id)
-            assert entry["address"].startswith("127.0.0.1") and entry["operation"][5:8] in ("pds", "nrl"), entry
+@pytest.mark.parametrize("base", BASES)
+def test_a_reference_by_any_nodes_url_is_found_at_every_node(site, base):
+    with check(f"/{base}: a reference by any node's URL, written at any node, is found at every node"):
+        for writer in range(3):
+            for named in range(3):
+                # The nodes learn each other's URLs a moment after the cluster level has risen.
+                processes.wait_until("a relative reference", lambda writer=writer, named=named, base=base: site.put(
+                    f"Flag/f{writer}{named}", writer, base, **flag(f"{site.url(named, base)}/Patient/ada"),
+                )["subject"] == {"reference": "Patient/ada"}, SECONDS, pause=0.2)
+        for reader in range(3):
+            for value in ("ada", f"{site.url((reader + 1) % 3, base)}/Patient/ada"):
+                found = site.call("GET", f"Flag?patient={value}&_summary=count", node=reader, base=base)
+                assert json.loads(found.body)["total"] == 9, (reader, value, found)
 
 
-def subscriptions(checks, site):
+@pytest.mark.parametrize("base", BASES)
+def test_requests_are_audited_under_the_patient(site, base):
+    with check(f"/{base}: a letter, a count, an allergy by NHS number and a 401 are audited under the patient"):
+        # The letter's URL names another node.
+        processes.wait_until("the other node's URL", lambda: site.put(
+            "Basic/b", base=base, code={"text": "Probe"}, subject={"reference": f"{site.url(1, base)}/Patient/other"},
+        )["subject"] == {"reference": "Patient/other"}, SECONDS, pause=0.2)
+        site.put("Binary/letter", base=base, contentType="text/plain", data="SGk=")
+        site.put("DocumentReference/d", base=base, status="current", subject={"reference": "Patient/ada"},
+                 content=[{"attachment": {"url": f"{site.url(1, base)}/Binary/letter"}}])
+        site.put("AllergyIntolerance/a", base=base, patient={"identifier": {"system": NHS, "value": NUMBER}},
+                 clinicalStatus={"coding": [{"code": "active", "system":
+                                             "http://terminology.hl7.org/CodeSystem/allergyintolerance-clinical"}]})
+        requests = [("Binary/letter", 200), ("Condition?patient=ada&code=1&_summary=count", 200),
+                    ("AllergyIntolerance/a", 200), ("Patient/ada", 401)]
+        for number, (path, status) in enumerate(requests):
+            answer = site.call("GET", path, node=number % 3, base=base, token="" if status == 401 else None,
+                               headers={"X-Request-Id": f"{base}-{number}"})
+            assert answer.status == status, answer
+        for number in range(len(requests)):
+            assert site.audited("ada", f"{base}-{number}")["keyspace"] == base
+
+
+def test_pds_and_nrl_requests_are_audited(site):
+    """PDS and NRL entries have the client's address, the request ID and the patient, also without a result"""
+    for base, path in [("personal-demographics/FHIR/R4", f"Patient/{NUMBER}"),
+                       ("record-locator/consumer/FHIR/R4", f"DocumentReference?subject:identifier={NHS}%7C{NUMBER}")]:
+        request_id = str(uuid.uuid4())
+        site.call("GET", path, base=base, headers={"X-Request-ID": request_id, "NHSD-End-User-Organisation-ODS": "X26"})
+        entry = site.audited(NUMBER, request_id)
+        assert entry["address"].startswith("127.0.0.1") and entry["operation"][5:8] in ("pds", "nrl"), entry
+
+
+def test_a_subscription_is_audited_and_ends_with_its_owner(clusters):
+    site = Site(clusters)
     site.users.add_role("clinical", auth.READWRITE, b"", "fhir")
     site.users.add("ward", "clinical")
 
     def subscription():
         return json.loads(site.call("GET", "Subscription/s").body)
 
-    with checks.check("a notification is audited, and its credentials cannot be read"):
+    with check("a notification is audited, and its credentials cannot be read"):
         site.put("Subscription/s", token=site.users.token("ward"), status="requested", reason="test", criteria="Flag",
                  channel={"type": "rest-hook", "endpoint": f"http://{site.hook.address}/in",
                           "payload": fhir.MEDIA_TYPE, "header": ["Authorization: Bearer 1234"]})
@@ -118,7 +133,7 @@ def subscriptions(checks, site):
         entry = site.audited("ada", "FHIR/notification")
         assert (entry["actor"], entry["address"]) == ("ward", site.hook.address), entry
         assert subscription()["channel"]["header"] == ["Authorization: ********"]
-    with checks.check("a deleted user's Subscription gets nothing, also from a new leader"):
+    with check("a deleted user's Subscription gets nothing, also from a new leader"):
         site.root.ok("user", "delete", *site.at, "ward")
         statuses = [auth.connect(node.endpoint, site.token, "fhir").status(SECONDS) for node in site.nodes]
         leader = next(node for node, status in zip(site.nodes, statuses, strict=True)
@@ -130,15 +145,3 @@ def subscriptions(checks, site):
             SECONDS, pause=0.3)
         processes.wait_until("the error", lambda: "ward may no longer read" in subscription().get("error", ""), SECONDS)
         assert set(site.hook.paths) == {"/in/Flag/before"}, site.hook.paths
-
-
-def run(checks, folder, binaries):
-    site = Site(folder, binaries)
-    references(checks, site)
-    auditing(checks, site)
-    subscriptions(checks, site)
-    site.cluster.kill(site.nodes)
-
-
-if __name__ == "__main__":
-    harness.main("Patient's record", run)

@@ -6,11 +6,10 @@ import shutil
 import subprocess
 import threading
 
-from Security import harness
-from Security.harness import failure, http
-
-# isort: split
 import grpc
+import pytest
+from Harness.calls import failure, http
+from Harness.checks import check
 from lib import auth, backups, etcd, processes
 from lib.backups import endpoints, now, wait_archived
 from lib.secured import SecuredCluster
@@ -23,23 +22,29 @@ etcd.MESSAGES["ReinstateRequest"] = {1: ("row", "bytes"), 2: ("expected", "int")
 
 
 class Site:
-    def __init__(self, folder, binaries):
-        self.folder, self.binaries, self.count = folder, binaries, 0
-        self.anonymous = Spinectl(binaries)
-        self.source = self.cluster(3)
-        self.source.enable_access_control(USERS, limits=False, two_person=False)
+    """A source cluster that has not started, and the keys and the repository of its backups."""
+
+    def __init__(self, clusters, nodes=3):
+        self.clusters, self.folder, self.count = clusters, clusters.folder, 0
+        folder, self.anonymous = clusters.folder, Spinectl(clusters.binaries)
+        self.source = self.cluster(nodes, start=False)
         self.at, self.root, self.team = endpoints(self.source), self.source.ctl("root"), self.source.ctl("team")
         self.recipient = ["--recipient", backups.make_identity(folder / "identity.txt")]
         self.identity = ["--identity", folder / "identity.txt"]
         self.repository = folder / "repository"
         self.archive = ["--repository", self.repository, *self.identity]
 
+    def start_source(self):
+        self.source.start()
+        self.source.wait_serving()
+        self.source.enable_access_control(USERS, limits=False, two_person=False)
+
     def path(self, name):
         self.count += 1
         return self.folder / f"{name}-{self.count}"
 
     def cluster(self, nodes=1, start=True):
-        cluster = SecuredCluster(self.path("cluster"), self.binaries, tls=False, nodes=nodes)
+        cluster = self.clusters.new(SecuredCluster, tls=False, nodes=nodes)
         cluster.prepare()
         if start:
             cluster.start()
@@ -87,49 +92,72 @@ def fhir(cluster, method, path, body=None):
     return http(method, f"{cluster.nodes[0].fhir}/{path}", body, cluster.login("root"), "application/fhir+json")
 
 
-def archive(checks, site):
+def archive(clusters):
+    """A site with backups, whose source was damaged between the times `site.clean` and `site.end`."""
+    site = Site(clusters)
+    site.start_source()
     source, service = site.source, client(site.source, "service")
     for number in range(30):
         service.put(b"a/%d" % number, b"good")
     for name in ("misfiled", "kept"):
         resource = {"resourceType": "Observation", "id": name, "status": "final", "code": {"text": f"{name}-diagnosis"}}
         assert fhir(source, "PUT", f"Observation/{name}", resource)[0] == 201
-    with checks.check("the role recovery enables backups and takes a point"):
+    with check("the role recovery enables backups and takes a point"):
         site.team.ok("backup", "enable", *site.at, "--repository", site.repository, *site.recipient, "--archive-interval", "1s")
         wait_archived(site.team, source)
         site.team.ok("backup", "now", *site.at)
         wait_archived(site.team, source)
         site.team.ok("backup", "list", *site.at)
-    clean = now()
+    site.clean = now()
     source.make_password("backdoor")
     site.root.ok("user", "add", "backdoor", "--password-file", source.password_file("backdoor"), *site.at)
     thief = client(source, "thief")
     thief.delete(b"a/1", range_end=b"a/3")
     service.put(b"a/3", b"newer")
-    end = now()
+    site.end = now()
     assert fhir(source, "POST", "Observation/misfiled/$expunge")[0] == 200
     wait_archived(site.team, source)
+    return site
 
-    with checks.check("only changed users are repeated in a segment, and none is in clear text"):
-        texts = [file.read_text() for file in sorted((site.repository / "manifests").glob("*.json"))]
-        segments = [m["policy"] for m in (json.loads(text)["content"] for text in texts) if m["kind"] == "segment"]
-        included = [policy["revision"] for policy in segments if policy["isIncluded"]]
-        assert len(set(included)) == 2 and len(included) < len(segments) - 1, segments
-        assert not any("backdoor" in text for text in texts)
-    with checks.check("timeline and diff name the actor, and select by it"):
-        outliers = site.team.json("backup", "timeline", *site.at, *site.identity)["outliers"]
-        assert outliers and all(outlier["actors"] == ["thief"] for outlier in outliers), outliers
-        assert not site.team.json("backup", "timeline", *site.archive, "--actor", "service")["outliers"]
-        for actor, counts in (("thief", (22, 0)), ("service", (0, 1))):
-            diff = site.team.json("backup", "diff", *site.archive, clean, end, "--actor", actor, "--records")
-            assert (diff["removed"], diff["changed"]) == counts and all(r["actors"] == [actor] for r in diff["records"]), diff
-    with checks.check("a revert needs permissions on the keys, and undoes only the actor's changes"):
-        revert = ["backup", "revert", *site.at, *site.archive, "--from", clean, "--to", end, "--actor", "thief"]
+
+@pytest.fixture(scope="module")
+def site(module_clusters):
+    """Tests leave its source and its repository as they are."""
+    return archive(module_clusters)
+
+
+@pytest.mark.full
+def test_a_segment_repeats_only_changed_users(site):
+    """only changed users are repeated in a segment, and none is in clear text"""
+    texts = [file.read_text() for file in sorted((site.repository / "manifests").glob("*.json"))]
+    segments = [m["policy"] for m in (json.loads(text)["content"] for text in texts) if m["kind"] == "segment"]
+    included = [policy["revision"] for policy in segments if policy["isIncluded"]]
+    assert len(set(included)) == 2 and len(included) < len(segments) - 1, segments
+    assert not any("backdoor" in text for text in texts)
+
+
+@pytest.mark.full
+def test_timeline_and_diff_name_the_actor(site):
+    """timeline and diff name the actor, and select by it"""
+    outliers = site.team.json("backup", "timeline", *site.at, *site.identity)["outliers"]
+    assert outliers and all(outlier["actors"] == ["thief"] for outlier in outliers), outliers
+    assert not site.team.json("backup", "timeline", *site.archive, "--actor", "service")["outliers"]
+    for actor, counts in (("thief", (22, 0)), ("service", (0, 1))):
+        diff = site.team.json("backup", "diff", *site.archive, site.clean, site.end, "--actor", actor, "--records")
+        assert (diff["removed"], diff["changed"]) == counts and all(r["actors"] == [actor] for r in diff["records"]), diff
+
+
+@pytest.mark.full
+def test_a_revert_undoes_damage_with_the_callers_permissions(clusters):
+    site = archive(clusters)
+    source, service = site.source, client(site.source, "service")
+    with check("a revert needs permissions on the keys, and undoes only the actor's changes"):
+        revert = ["backup", "revert", *site.at, *site.archive, "--from", site.clean, "--to", site.end, "--actor", "thief"]
         assert "permission denied" in site.team.fails(*revert)
         assert source.ctl("reverter").json(*revert)["restored"] == 22
         assert [service.get(key)["kvs"][0]["value"] for key in (b"a/1", b"a/3")] == [b"good", b"newer"]
         assert "reverter" in site.root.ok("history", "a/1", *site.at).stdout
-    with checks.check("a revert reinstates a FHIR resource"):
+    with check("a revert reinstates a FHIR resource"):
         start = now()
         assert http("DELETE", f"{source.nodes[0].fhir}/Observation/kept", token=source.login("thief"))[0] in (200, 204)
         stop = now()
@@ -137,8 +165,14 @@ def archive(checks, site):
         assert source.ctl("reverter").json("backup", "revert", *site.at, *site.archive, "--from", start, "--to", stop)["restored"] == 1
         assert fhir(source, "GET", "Observation/kept")[0] == 200
         wait_archived(site.team, source)
-    revert_resources(checks, site)
-    return clean, end
+    revert_resources(site)
+    with check("a restore to after a $expunge has no version of the resource"):
+        cluster = site.offline(site.repository, *site.identity, "--latest")
+        assert fhir(cluster, "GET", "Observation/kept")[0] == 200
+        assert fhir(cluster, "GET", "Observation/misfiled")[0] in (404, 410)
+        assert MISFILED not in fhir(cluster, "GET", "Observation/misfiled/_history")[1]
+        assert MISFILED not in cluster.ctl("root").ok("history", "--keyspace", "fhir", "Observation/misfiled", *endpoints(cluster)).stdout
+        cluster.kill()
 
 
 def deletion_row(key):
@@ -147,7 +181,7 @@ def deletion_row(key):
     return bytes([len(fields)]) + fields
 
 
-def revert_resources(checks, site):
+def revert_resources(site):
     """The user `viewer` has the role recovery, and for a while read permission."""
     source, viewer, reverter = site.source, site.source.ctl("viewer"), site.source.ctl("reverter")
 
@@ -168,18 +202,18 @@ def revert_resources(checks, site):
     site.root.ok("role", "grant-permission", "reader", "read", "", "--prefix", "--keyspace", "fhir", *site.at)
     site.root.ok("user", "grant-role", "viewer", "reader", *site.at)
     wait_archived(site.team, source)
-    with checks.check("read permission reverts no FHIR resource, and the dry run says so"):
+    with check("read permission reverts no FHIR resource, and the dry run says so"):
         for words in ([], ["--dry-run"]):
             said = viewer.fails(*revert, "--prefix", "Observation/moved", *words)
             assert 'permission denied: user viewer needs write permission on "Observation/moved"' in said, said
         assert read("moved") == observation("moved", "bo")
-    with checks.check("the server denies it too, for a client that does not ask first"):
+    with check("the server denies it too, for a client that does not ask first"):
         current = auth.connect(source.nodes[0].endpoint, source.login("root"), "fhir").record(b"Observation/moved")
         request = etcd.encode("ReinstateRequest", {"row": deletion_row(current["key"]), "expected": current["mod_revision"]})
         call = auth.connect(source.nodes[0].endpoint, source.login("viewer"), "fhir").raw("/spine.v1.Backup/Reinstate", request, 30)
         assert failure(call.result)[0] == "PERMISSION_DENIED"
         assert read("moved") == observation("moved", "bo")
-    with checks.check("a revert restores the exact content, and audits each resource under its old and new patients"):
+    with check("a revert restores the exact content, and audits each resource under its old and new patients"):
         result = reverter.json(*revert)
         assert (result["deleted"], result["kept"]) == (1, 0), result
         assert (read("moved"), read("planted")) == (observation("moved", "ada"), 410)
@@ -194,21 +228,26 @@ def revert_resources(checks, site):
     wait_archived(site.team, source)
 
 
-def offline(checks, site, clean, end):
-    with checks.check("an offline restore without a usable password creates nothing"):
-        target = site.path("data")
-        restore = ["snapshot", "restore", site.repository, *site.identity, "--latest", "--data-dir", target]
-        assert "give --admin-password-file" in site.anonymous.fails(*restore)
-        for text, cause in (("\n", "exactly one line"), ("x" * 2000, "1 to 1024 bytes")):
-            (site.folder / "bad").write_text(text)
-            assert cause in site.anonymous.fails(*restore, "--admin-password-file", site.folder / "bad")
-        assert not target.exists()
-    with checks.check("three directories start secured, with the users as of the target"):
-        cluster = site.offline(site.repository, *site.identity, "--to-time", clean, nodes=3)
+@pytest.mark.full
+def test_an_offline_restore_needs_a_usable_password(site):
+    """an offline restore without a usable password creates nothing"""
+    target = site.path("data")
+    restore = ["snapshot", "restore", site.repository, *site.identity, "--latest", "--data-dir", target]
+    assert "give --admin-password-file" in site.anonymous.fails(*restore)
+    for text, cause in (("\n", "exactly one line"), ("x" * 2000, "1 to 1024 bytes")):
+        (site.folder / "bad").write_text(text)
+        assert cause in site.anonymous.fails(*restore, "--admin-password-file", site.folder / "bad")
+    assert not target.exists()
+
+
+@pytest.mark.full
+def test_an_offline_restore_is_secured_with_the_users_of_its_time(site):
+    with check("three directories start secured, with the users as of the target"):
+        cluster = site.offline(site.repository, *site.identity, "--to-time", site.clean, nodes=3)
         site.assert_secured(cluster)
         assert cluster.ctl("root").json("audit", "status", *endpoints(cluster))["writes"] == ["default", "fhir"]
         assert not any((node.data / "restored-policy").exists() for node in cluster.nodes)
-    with checks.check("a new password gives a user the old roles, also after a crash of every member"):
+    with check("a new password gives a user the old roles, also after a crash of every member"):
         cluster.make_password("service")
         cluster.ctl("root").ok("user", "passwd", "service", "--password-file", cluster.password_file("service"), *endpoints(cluster))
         cluster.kill()
@@ -216,77 +255,91 @@ def offline(checks, site, clean, end):
         cluster.wait_serving()
         assert client(cluster, "service").get(b"a/1")["count"] == 1 and users(cluster)["thief"] == "locked"
         cluster.kill()
-    with checks.check("one run fills several directories, and a repeated run replaces the password"):
-        cluster = site.cluster(2, start=False)
-        restore = ["snapshot", "restore", site.repository, *site.identity, "--to-time", end, "--encryption-key-file", cluster.encryption_key]
-        first, second = (["--data-dir", node.data] for node in cluster.nodes)
-        site.anonymous.ok(*restore, *first, *new_root(site.source))
-        site.anonymous.ok(*restore, *first, *second, *new_root(cluster))
-        cluster.start()
-        cluster.wait_serving()
-        site.assert_secured(cluster, [*USERS, "backdoor"])
-        assert MISFILED in fhir(cluster, "GET", "Observation/misfiled")[1]
-        cluster.kill()
-    with checks.check("a restore to after a $expunge has no version of the resource"):
-        cluster = site.offline(site.repository, *site.identity, "--latest")
-        assert fhir(cluster, "GET", "Observation/kept")[0] == 200
-        assert fhir(cluster, "GET", "Observation/misfiled")[0] in (404, 410)
-        assert MISFILED not in fhir(cluster, "GET", "Observation/misfiled/_history")[1]
-        assert MISFILED not in cluster.ctl("root").ok("history", "--keyspace", "fhir", "Observation/misfiled", *endpoints(cluster)).stdout
-        cluster.kill()
-    with checks.check("a drill reports the users, the roles and the author of the damage"):
-        folder = site.path("report")
-        report = site.team.json("drill", "run", *site.archive, "--point", 1, "--to-time", clean, "--report-dir", folder)
-        statuses = {check["name"]: check["status"] for check in report["checks"]}
-        assert statuses["Users"] == statuses["FHIR searches"] == "pass", report["checks"]
-        assert {user["name"]: user["roles"] for user in report["users"]} == {name: sorted(roles) for name, roles in USERS.items()}
-        assert (report["roles"], report["outlierActors"]) == (["records"], ["thief"]) and "thief" in (folder / "report.html").read_text()
 
 
-def online(checks, site, clean):
-    restore = ["snapshot", "restore", site.repository, *site.identity, "--to-time", clean]
-    with checks.check("a refused online restore leaves authentication off"):
-        cluster = site.cluster()
-        assert "give --admin-password-file" in site.anonymous.fails(*restore, *endpoints(cluster))
-        site.anonymous.ok("put", "k", "v", *endpoints(cluster))
-        assert "not empty" in site.anonymous.fails(*restore, *endpoints(cluster), *new_root(cluster))
-        assert is_open(site, cluster)
-        cluster.kill()
-    with checks.check("no member shows a record to an anonymous reader during an online restore"):
-        cluster, seen, done = site.cluster(3), [], threading.Event()
-
-        def read():
-            readers = [auth.connect(node.endpoint, None) for node in cluster.nodes]
-            while not done.wait(0.005):
-                for reader in readers:
-                    try:
-                        seen.append(reader.get(b"a/0", serializable=1)["count"])
-                    except grpc.RpcError as error:
-                        seen.append(error.details())
-        thread = threading.Thread(target=read)
-        thread.start()
-        try:
-            site.anonymous.ok(*restore, *endpoints(cluster), *new_root(cluster))
-        finally:
-            done.set()
-            thread.join()
-        assert 0 in seen and "etcdserver: user name is empty" in seen and 1 not in seen, set(seen)
-        site.assert_secured(cluster)
-        cluster.kill()
-    with checks.check("the role recovery restores into a secured cluster, whose users stay"):
-        cluster = site.cluster()
-        cluster.enable_access_control({"team": ["recovery"]}, two_person=False)
-        team = cluster.ctl("team")
-        assert "already on" in team.fails(*restore, *endpoints(cluster), *new_root(site.source))
-        assert "needs a user" in site.anonymous.fails(*restore, *endpoints(cluster))
-        team.ok("snapshot", "abort", *endpoints(cluster))
-        team.ok(*restore, *endpoints(cluster))
-        team.ok("snapshot", "release", *endpoints(cluster))
-        assert users(cluster) == dict.fromkeys(USERS, "locked") | {"root": "password", "team": "password"}
-        cluster.kill()
+@pytest.mark.full
+def test_one_offline_restore_fills_several_directories(site):
+    """one run fills several directories, and a repeated run replaces the password"""
+    cluster = site.cluster(2, start=False)
+    restore = ["snapshot", "restore", site.repository, *site.identity, "--to-time", site.end, "--encryption-key-file", cluster.encryption_key]
+    first, second = (["--data-dir", node.data] for node in cluster.nodes)
+    site.anonymous.ok(*restore, *first, *new_root(site.source))
+    site.anonymous.ok(*restore, *first, *second, *new_root(cluster))
+    cluster.start()
+    cluster.wait_serving()
+    site.assert_secured(cluster, [*USERS, "backdoor"])
+    assert MISFILED in fhir(cluster, "GET", "Observation/misfiled")[1]
+    cluster.kill()
 
 
-def points(checks, site):
+@pytest.mark.full
+def test_a_drill_reports_users_roles_and_the_author(site):
+    """a drill reports the users, the roles and the author of the damage"""
+    folder = site.path("report")
+    report = site.team.json("drill", "run", *site.archive, "--point", 1, "--to-time", site.clean, "--report-dir", folder)
+    statuses = {check["name"]: check["status"] for check in report["checks"]}
+    assert statuses["Users"] == statuses["FHIR searches"] == "pass", report["checks"]
+    assert {user["name"]: user["roles"] for user in report["users"]} == {name: sorted(roles) for name, roles in USERS.items()}
+    assert (report["roles"], report["outlierActors"]) == (["records"], ["thief"]) and "thief" in (folder / "report.html").read_text()
+
+
+@pytest.mark.full
+def test_a_refused_online_restore_leaves_authentication_off(site):
+    """a refused online restore leaves authentication off"""
+    restore = ["snapshot", "restore", site.repository, *site.identity, "--to-time", site.clean]
+    cluster = site.cluster()
+    assert "give --admin-password-file" in site.anonymous.fails(*restore, *endpoints(cluster))
+    site.anonymous.ok("put", "k", "v", *endpoints(cluster))
+    assert "not empty" in site.anonymous.fails(*restore, *endpoints(cluster), *new_root(cluster))
+    assert is_open(site, cluster)
+    cluster.kill()
+
+
+@pytest.mark.full
+def test_an_online_restore_shows_nothing_to_anonymous_readers(site):
+    """no member shows a record to an anonymous reader during an online restore"""
+    restore = ["snapshot", "restore", site.repository, *site.identity, "--to-time", site.clean]
+    cluster, seen, done = site.cluster(3), [], threading.Event()
+
+    def read():
+        readers = [auth.connect(node.endpoint, None) for node in cluster.nodes]
+        while not done.wait(0.005):
+            for reader in readers:
+                try:
+                    seen.append(reader.get(b"a/0", serializable=1)["count"])
+                except grpc.RpcError as error:
+                    seen.append(error.details())
+    thread = threading.Thread(target=read)
+    thread.start()
+    try:
+        site.anonymous.ok(*restore, *endpoints(cluster), *new_root(cluster))
+    finally:
+        done.set()
+        thread.join()
+    assert 0 in seen and "etcdserver: user name is empty" in seen and 1 not in seen, set(seen)
+    site.assert_secured(cluster)
+    cluster.kill()
+
+
+@pytest.mark.full
+def test_the_role_recovery_restores_into_a_secured_cluster(site):
+    """the role recovery restores into a secured cluster, whose users stay"""
+    restore = ["snapshot", "restore", site.repository, *site.identity, "--to-time", site.clean]
+    cluster = site.cluster()
+    cluster.enable_access_control({"team": ["recovery"]}, two_person=False)
+    team = cluster.ctl("team")
+    assert "already on" in team.fails(*restore, *endpoints(cluster), *new_root(site.source))
+    assert "needs a user" in site.anonymous.fails(*restore, *endpoints(cluster))
+    team.ok("snapshot", "abort", *endpoints(cluster))
+    team.ok(*restore, *endpoints(cluster))
+    team.ok("snapshot", "release", *endpoints(cluster))
+    assert users(cluster) == dict.fromkeys(USERS, "locked") | {"root": "password", "team": "password"}
+    cluster.kill()
+
+
+@pytest.mark.full
+def test_every_kind_of_point_has_the_users(clusters):
+    site = archive(clusters)
     names = [*USERS, "backdoor"]
     service = client(site.source, "service")
     for number in range(8):
@@ -296,10 +349,10 @@ def points(checks, site):
     point = site.path("point")
     site.team.ok("snapshot", "create", point, *site.at)
     site.root.ok("auth", "limit", "--default", "--remove", *site.at)
-    with checks.check("an interrupted online restore continues with the same command"):
+    with check("an interrupted online restore continues with the same command"):
         cluster = site.cluster()
         restore = ["snapshot", "restore", point, *endpoints(cluster), *new_root(cluster)]
-        process = subprocess.Popen([site.binaries / "spinectl", *restore], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
+        process = subprocess.Popen(site.anonymous.command(*restore), stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
         assert "authentication is on" in process.stderr.readline()
         processes.end(process)
         assert not is_open(site, cluster) and "restore" in failure(client(cluster, "root").get, b"a/0")[1]
@@ -308,7 +361,7 @@ def points(checks, site):
             "auth", "limit", "--default", "--remove", *endpoints(cluster)).returncode == 0, 30)
         site.assert_secured(cluster, names)
         cluster.kill()
-    with checks.check("a clear-text point is refused if its users are missing or altered"):
+    with check("a clear-text point is refused if its users are missing or altered"):
         assert not site.anonymous.json("snapshot", "verify", point).get("warnings")
         for damage, cause in ((os.unlink, "hidden files"), (lambda file: file.write_bytes(file.read_bytes().replace(b"thief", b"chief")), "hash")):
             copy = site.path("copy")
@@ -324,24 +377,36 @@ def points(checks, site):
         site.assert_secured(cluster, names)
         cluster.kill()
 
-    with checks.check("a sealed point and a --stale point have the users"):
+    with check("a sealed point and a --stale point have the users"):
         restores(*site.at, *site.recipient)
         restores(*site.at, "--stale")
         site.team.ok("backup", "disable", *site.at)
     site.source.kill(site.source.nodes[1:])
-    with checks.check("without a quorum to confirm the caller's role, --stale points to --data-dir"):
+    with check("without a quorum to confirm the caller's role, --stale points to --data-dir"):
         survivor = site.source.nodes[0]
         # Until then, the login waits for the quorum too.
         processes.wait_until("the loss of the leader", lambda: b'has_leader{keyspace="system"} 0' in site.source.get(f"{survivor.client}/metrics", 5), 60)
         text = site.team.fails("snapshot", "create", site.path("backup"), "--endpoints", survivor.endpoint, "--stale")
         assert "use --data-dir" in text, text
     site.source.kill()
-    with checks.check("a point of a stopped node has the users"):
+    with check("a point of a stopped node has the users"):
         restores("--data-dir", site.source.nodes[0].data, "--encryption-key-file", site.source.encryption_key, *site.recipient, ctl=site.anonymous)
 
 
-def without_users(checks, site):
-    with checks.check("a password secures the restore of a backup without users, and of an etcd snapshot"):
+def test_the_restore_of_a_point_is_secured_and_locks_the_users(clusters):
+    site = Site(clusters, nodes=1)
+    site.start_source()
+    client(site.source, "service").put(b"a/0", b"good")
+    point = site.path("point")
+    site.team.ok("snapshot", "create", point, *site.at, *site.recipient)
+    site.assert_secured(site.offline(point, *site.identity))
+
+
+@pytest.mark.full
+def test_a_password_secures_the_restore_of_a_backup_without_users(clusters):
+    site = Site(clusters)
+    site.source.make_password("service")
+    with check("a password secures the restore of a backup without users, and of an etcd snapshot"):
         source, point, database = site.cluster(), site.path("point"), site.path("etcd")
         site.anonymous.ok("put", "a/0", "good", *endpoints(source))
         site.anonymous.ok("snapshot", "create", point, *endpoints(source))
@@ -353,16 +418,3 @@ def without_users(checks, site):
         for cluster in (imported, site.offline(point), site.offline(database)):
             site.assert_secured(cluster, [])
             cluster.kill()
-
-
-def run(checks, folder, binaries):
-    site = Site(folder, binaries)
-    clean, end = archive(checks, site)
-    offline(checks, site, clean, end)
-    online(checks, site, clean)
-    points(checks, site)
-    without_users(checks, site)
-
-
-if __name__ == "__main__":
-    harness.main("Backups and restores of a secured cluster", run)
