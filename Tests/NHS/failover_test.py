@@ -146,6 +146,7 @@ def test_a_write_without_a_quorum_can_be_repeated(cluster):
     assert any(503 in interrupt_writes(cluster) for _ in range(4)), "no write was in flight"
 
 
+@pytest.mark.full
 def test_other_nodes_repeat_the_responses_of_a_killed_leader(cluster):
     """after the leader is killed, other nodes repeat its responses and not their effects"""
     node = cluster.leader("fhir")

@@ -272,6 +272,7 @@ def test_a_watch_outlives_its_token(clusters, folder):
         assert re.findall(r"PUT\nk\n(\w+)", log.read_text()) == ["before", "expired", "restarted"]
 
 
+@pytest.mark.full
 def test_etcdctl_is_the_user_of_its_certificate(clusters):
     cluster = clusters.serving(nodes=1, secure=True)
     authority = Authority(cluster.certificates)
@@ -291,6 +292,7 @@ def test_etcdctl_is_the_user_of_its_certificate(clusters):
 
 
 @pytest.mark.full
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnhandledThreadExceptionWarning")
 def test_python_etcd3_logs_in(clusters, monkeypatch):
     """grpcio sends this library's token over TLS only."""
     # python3-etcd3's generated messages are older than the protobuf library.
@@ -314,4 +316,7 @@ def test_python_etcd3_logs_in(clusters, monkeypatch):
         cancel()
         assert lease.refresh()[0].TTL == 60
         assert failure(client.put, "k", "v") == ("PERMISSION_DENIED", DENIED)
-        # The client stays open: after close(), its watch thread would print a traceback.
+    # The library's watch thread reconnects without a pause until the channel is closed, and then ends with an exception.
+    thread = client.watcher._callback_thread
+    client.close()
+    assert not processes.join_all([thread], 30)
