@@ -426,7 +426,8 @@ let package = Package(
             "AccessTests",
             [
                 "AccessControl", "AccessModel", "AuditTrail", "BearerTokens", "Cryptography",
-                "JSON", "Primitives", "RecordModel", "RPC", log,
+                "JSON", "Primitives", "RecordModel", "RecordStore", "RPC", "SpineTesting",
+                "StoreAPI", nioCore, nioPosix, log,
             ]),
         test(
             "TransportSecurityTests",

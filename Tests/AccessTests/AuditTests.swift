@@ -78,6 +78,11 @@ import Testing
         #expect(try problems(try chain(1, key: try .generate()).map(\.encoded)) == [.untrusted])
     }
 
+    @Test func aRepeatedBlockMustEqualItsFirstCopy() throws {
+        let (blocks, rewritten) = (try chain(3), try chain(3, from: 10))
+        #expect(try problems((blocks + [rewritten[1]]).map(\.encoded)) == [.altered])
+    }
+
     @Test func aFloorNeedsARecordedTrim() throws {
         var blocks = try chain(3)
         func problems() throws -> [AuditVerifier.Problem.Kind] {
@@ -112,6 +117,16 @@ import Testing
         entry.encode(into: &writer)
         var reader = ByteReader(writer.bytes)
         #expect(filter.matches(try AuditEntry(decoding: &reader)) && writer.count < 2_200)
+    }
+
+    @Test func aSearchPeriodIncludesItsStartButNotItsEnd() {
+        var (entry, filter) = (Self.entry(1), AuditFilter())
+        (filter.since, filter.until) = (UTCTime(microseconds: 10), UTCTime(microseconds: 20))
+        let found = [9, 10, 19, 20, 21].map { UTCTime(microseconds: $0) }.map { time in
+            entry.time = time
+            return filter.matches(entry)
+        }
+        #expect(found == [false, true, true, false, false])
     }
 
     @Test func aFloodOfDenialsIsCountedInBoundedSpace() throws {

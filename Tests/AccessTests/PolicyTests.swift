@@ -87,6 +87,26 @@ extension Policy {
                 == .permissionDenied)
     }
 
+    @Test func returningPreviousValuesNeedsReadPermission() throws {
+        var policy = try Policy.example()
+        let key = bytes("inbox")
+        try policy.apply(
+            .grantPermission(
+                role: "dispense",
+                Permission(keyspace: .default, kind: .write, key: key, rangeEnd: [])))
+        let privileges = Privileges(roles: ["dispense"], in: policy)
+        for wantsPrevious in [false, true] {
+            let operations: [Operation] = [
+                .put(PutRequest(key: key, value: [], wantsPrevious: wantsPrevious)),
+                .deleteRange(DeleteRangeRequest(range: .key(key), wantsPrevious: wantsPrevious)),
+            ]
+            for operation in operations {
+                let denial = privileges.denial(of: KeyAccess(operation), in: .default)
+                #expect(denial == (wantsPrevious ? .permissionDenied : nil), "\(operation)")
+            }
+        }
+    }
+
     @Test func aTermConditionNeedsTheWholeKeyspace() throws {
         func write(_ condition: RecordCondition) -> Command.Body {
             .write(

@@ -192,6 +192,19 @@ import Testing
         }
     }
 
+    @Test func aConditionalWriteChecksTheVersionOfItsMatch() async throws {
+        try await withFHIR { fhir in
+            try await fhir.store("Patient/p\nPatient/p")
+            try await fhir.expect(
+                """
+                412 PUT Patient?_id=p If-Match:W/"2" {'resourceType':'Patient'}
+                412 DELETE Patient?_id=p If-Match:W/"2"
+                200 PUT Patient?_id=p If-Match:W/"3" {'resourceType':'Patient'}
+                204 DELETE Patient?_id=p If-Match:W/"4"
+                """)
+        }
+    }
+
     @Test func aConditionalDeleteChecksItsVersion() async throws {
         try await withFHIR { fhir in
             try await fhir.store("Patient/p\nPatient/p")

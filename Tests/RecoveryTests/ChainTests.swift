@@ -126,6 +126,33 @@ import Testing
             try await load(try await archive.source(.latest, trust: trust)).records() == expected)
     }
 
+    @Test func aManifestThatIsReplacedAfterTheChainWasCheckedIsRefused() async throws {
+        let archive = try await archive()
+        let chain = try await archive.chain()
+        let entry = try #require(chain.entries.last)
+        var other = try await chain.manifest(of: entry)
+        other.keepUntil = other.keepUntil.adding(seconds: 1)
+        // The replacement has the same version ID, as a file in a directory would.
+        archive.bucket.destroy(entry.key)
+        archive.bucket.overlay(
+            entry.key, try await SignedDocument(signing: other, with: archive.key.signing).bytes)
+        await #expect { _ = try await chain.manifest(of: entry) } throws: {
+            ($0 as? BackupProblem)?.kind == .swapped
+        }
+    }
+
+    @Test func aSignatureOfOtherContentIsRefused() async throws {
+        let key = try SigningKey.generate()
+        let signed = try await SignedDocument(signing: ["rows": 1], with: key.signing)
+        let forged = try await SignedDocument(signing: ["rows": 2]) { _ in
+            try await key.signing(signed.content)
+        }
+        #expect(try SignedDocument(verifying: signed.bytes, named: "m").signer == key.signer)
+        #expect { _ = try SignedDocument(verifying: forged.bytes, named: "m") } throws: {
+            ($0 as? BackupProblem)?.kind == .altered
+        }
+    }
+
     @Test func rowsThatDoNotHaveTheStatedDigestAreRefused() async throws {
         let archive = try await archive()
         try archive.shard.change([put("a", [1])])

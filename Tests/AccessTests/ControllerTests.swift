@@ -1,0 +1,107 @@
+import AccessModel
+import Logging
+import NIOCore
+import NIOPosix
+import Primitives
+import RecordModel
+import RecordStore
+import StoreAPI
+import Synchronization
+import Testing
+
+@testable import AccessControl
+@testable import SpineTesting
+
+/// Access control on a store in memory, under `Policy.example`. The controller is not started, so its audit entries
+/// stay in the queue.
+@Suite(.timeLimit(.minutes(1))) struct ControllerTests {
+    /// Both ends of a watch stream.
+    private final class WatchRecorder: WatchSession, WatchSubscriber {
+        let cancelled = Mutex<[Int64]>([])
+        let denied = Mutex<[Int64?: AccessDenial]>([:])
+        let isWritable = true
+
+        func send(_ request: WatchStreamRequest) {
+            if case .cancel(let id) = request { cancelled.withLock { $0.append(id) } }
+        }
+
+        func deny(_ watch: Int64?, _ denial: AccessDenial, revision: Revision, term: Term) {
+            denied.withLock { $0[watch] = denial }
+        }
+
+        func becameWritable() {}
+        func close() {}
+        func deliver(_ effect: WatchEffect, term: Term) {}
+        func requestHandled() {}
+        func ended(_ error: NodeError) { Issue.record("the stream ended: \(error)") }
+    }
+
+    private let controller: AccessController
+
+    init() async throws {
+        let node = MemoryNode(eventLoop: MultiThreadedEventLoopGroup.singleton.next())
+        controller = try AccessController(
+            store: MemoryStore(node: node, faultsFor: nil), tokenIdleSeconds: 60,
+            logger: Logger(label: "test"))
+        try await controller.update { $0 = try .example() }
+    }
+
+    private func admitRoot(to entry: EntryPoint) throws -> Admission {
+        try controller.admit(
+            .certificate("root"), to: entry, under: controller.cache.snapshot, isStream: false,
+            bytes: 0, .system
+        ).get()
+    }
+
+    private func fillAuditQueue() {
+        var entry = AuditEntry(.read, actor: "root", operation: "KV/Range", keyspace: .fhir)
+        entry.detail = String(repeating: "x", count: 8_000)
+        for _ in 0...AuditQueue.bytesMax / 8_000 { controller.audit.append(entry) }
+    }
+
+    @Test func aFullAuditQueueRefusesOnlyAuditedReads() throws {
+        let origin = HTTPRequestOrigin(
+            peer: nil, requestID: nil, ticket: try admitRoot(to: EntryPoint(.keys)))
+        func read(_ keyspace: KeyspaceID) throws {
+            _ = try SecuredStore(controller).authorized(
+                reading: [.key(bytes("Patient/p"))], RequestContext(origin, keyspace: keyspace))
+        }
+        try read(.fhir)
+        fillAuditQueue()
+        #expect(throws: NodeError.denied(.auditUnavailable)) { try read(.fhir) }
+        try read(.default)
+    }
+
+    @Test func aFullAuditQueueRefusesAdministrationExceptRepairs() async throws {
+        func prepare(_ entry: EntryPoint) async throws -> AuditEntry? {
+            try await controller.prepare(
+                try admitRoot(to: entry), entry, summary: "", content: [], .system
+            ).get()
+        }
+        var entry = EntryPoint(.duty(.operate))
+        entry.auditing = .queued
+        #expect(try await prepare(entry)?.actor == "root")
+        fillAuditQueue()
+        await #expect(throws: AccessDenial.auditUnavailable) { try await prepare(entry) }
+        #expect(try await prepare(entry.withoutQuorum)?.actor == "root")
+    }
+
+    @Test func aWatcherThatIsRevokedDuringItsCreationIsCancelled() {
+        let (recorder, stream) = (WatchRecorder(), WatchStreamID(1))
+        let watch = SecuredWatch(
+            recorder, keyspace: .default, cache: controller.cache,
+            authorize: { _ in .success(nil) }, policyChanged: {})
+        watch.attach(recorder)
+        defer { watch.close() }
+        for key in ["p/kept", "q/revoked"] {
+            watch.send(.create(WatchRequest(range: .key(bytes(key)))))
+        }
+        watch.review(Privileges(roles: ["dispense"], in: controller.policy))
+        for id: Int64 in [0, 1] {
+            watch.deliver(.created(stream, watch: id, revision: .initial), term: Term(1))
+        }
+        #expect(recorder.cancelled.withLock { $0 } == [1])
+        watch.deliver(.cancelled(stream, watch: 1, revision: .initial), term: Term(1))
+        #expect(recorder.denied.withLock { $0 } == [1: .permissionDenied])
+    }
+}
