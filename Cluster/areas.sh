@@ -18,7 +18,7 @@ config-file               -       apart  Tests/Clients/config_file_test.py
 contexts                  -       apart  Tests/Clients/contexts_test.py
 dns                       -       apart  Tests/Clients/dns_test.py
 doctor                    -       apart  Tests/Clients/doctor_test.py
-etcd-snapshot             -       apart  Tests/Clients/etcd_snapshot_test.py
+etcd-snapshot             -       online Tests/Clients/etcd_snapshot_test.py
 etcdctl                   -       apart  Tests/Clients/etcdctl_test.py
 example                   build   online Tests/Clients/example_test.py
 fhir-keys                 -       apart  Tests/Clients/fhir_keys_test.py
@@ -30,15 +30,19 @@ listeners                 -       apart  Tests/Clients/listeners_test.py
 members                   -       apart  Tests/Clients/member_test.py
 messages                  -       apart  Tests/Clients/messages_test.py
 options                   -       apart  Tests/Clients/options_test.py
+pipeline                  -       apart  Tests/Clients/pipeline_test.py
 prescriptions             build   online Tests/Clients/prescriptions_test.py
 python-etcd3              -       apart  Tests/Clients/python_etcd3_test.py
 queries                   -       apart  Tests/Clients/queries_test.py
 records                   -       apart  Tests/Clients/records_test.py
 restore                   -       apart  Tests/Clients/restore_test.py
+retention                 -       apart  Tests/Clients/retention_test.py
 scripts                   -       apart  Tests/Clients/scripts_test.py
 service                   -       apart  Tests/Clients/service_test.py
 shutdown                  -       apart  Tests/Clients/shutdown_test.py
 spinectl                  -       apart  Tests/Clients/spinectl_test.py
+tls-certificates          -       apart  Tests/Clients/tls_certificate_test.py
+tls-policy                -       apart  Tests/Clients/tls_policy_test.py
 tls                       -       apart  Tests/Clients/tls_test.py
 up                        -       apart  Tests/Clients/up_test.py
 watches                   -       apart  Tests/Clients/watch_test.py
@@ -51,7 +55,7 @@ charts                    -       apart  Tests/Deployment/charts_test.py
 kubernetes                root    apart  Tests/Deployment/rehearsal_test.py
 terraform                 -       online Tests/Deployment/terraform_test.py
 helm-upgrades             root    apart  Tests/Deployment/upgrades_test.py
-differential              -       apart  Tests/Differential/differential_test.py
+differential              -       online Tests/Differential/differential_test.py
 docs                      -       apart  Tests/Docs/docs_test.py
 tutorial                  -       apart  Tests/Docs/tutorial_test.py
 clocks                    -       apart  Tests/Durability/clock_test.py

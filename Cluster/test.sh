@@ -93,8 +93,12 @@ tools() {
     ! wanted package || install_packages "${PACKAGE_TEST_PACKAGES[@]}"
     ! wanted charts kubernetes helm-upgrades terraform || install_packages python3-yaml shellcheck
     ! wanted load-balancer || install_haproxy
-    ! wanted charts kubernetes helm-upgrades || install_conda kubernetes "${KUBERNETES_TOOLS[@]}"
-    ! wanted terraform || { install_packages awscli e2fsprogs && install_conda terraform "${TERRAFORM_TOOLS[@]}"; }
+    if [ "${#whole[@]}" -eq 0 ]; then
+        install_conda helm "${KUBERNETES_TOOLS[0]}"
+    else
+        ! wanted charts kubernetes helm-upgrades || install_conda kubernetes "${KUBERNETES_TOOLS[@]}"
+        ! wanted terraform || { install_packages awscli e2fsprogs && install_conda terraform "${TERRAFORM_TOOLS[@]}"; }
+    fi
     ! wanted s3 s3-faults drill kubernetes || install_minio
     ! wanted console || install_packages "${CONSOLE_PACKAGES[@]}"
     ! wanted alert-rules monitoring alert-runbook || install_prometheus
