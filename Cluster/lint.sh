@@ -25,7 +25,7 @@ files() {
 install_tools || exit 1
 mapfile -t shell < <(files -name '*.sh' -o -name run)
 mapfile -t python < <(files -name '*.py')
-mapfile -t typed < <(files -name '*.py' ! -path 'Tests/*')
+mapfile -t typed < <(files -name '*.py' ! -path 'Tests/*' ! -name conftest.py)
 
 code=0
 find Package.swift Sources Tests Benchmarks docs -name .build -prune -o -name '*.swift' ! -name '*.pb.swift' ! -path '*/Generated/*' -print0 |
