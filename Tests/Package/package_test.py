@@ -50,7 +50,7 @@ def tree(package, module_folder):
 
 @pytest.fixture(scope="module")
 def bare(package, module_folder):
-    """A root with the package's file in /root/dist. Tests change only copies of it."""
+    """A root with the package's file where the installation page expects it. Tests change only copies of it."""
     if subprocess.run(["unshare", "--net", "--mount", "true"], capture_output=True, check=False).returncode != 0:
         pytest.skip("needs permission to create namespaces: run it as root")
     module_folder.chmod(0o755)  # apt downloads as the user _apt
