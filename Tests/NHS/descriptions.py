@@ -7,6 +7,7 @@ affect validation (`nullable`, `discriminator`).
 import functools
 import json
 import re
+import threading
 from datetime import datetime
 
 from Harness import ROOT
@@ -71,9 +72,18 @@ def _resolve(value, path):
     return _resolved[id(value)]
 
 
-@functools.cache
+_loading = threading.Lock()
+
+
 def _operations():
     """The responses of each implemented operation, by (API, operationId)."""
+    # Another thread would see the schemas that `_resolve` has not yet filled.
+    with _loading:
+        return _load_operations()
+
+
+@functools.cache
+def _load_operations():
     result = {}
     for api, file in FILES.items():
         path = (PUBLISHED / file).resolve()
