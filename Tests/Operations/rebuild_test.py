@@ -124,7 +124,6 @@ def test_repeated_rebuilds_through_outages_and_crashes(encrypted):
         cluster.flags.append("--no-self-rebuild")
         cluster.start([second])
         assert second.process.wait(60) == 1 and f"spinectl member replace {old}" in log(second), log(second)
-        eventually("the quarantine in the list", lambda: "quarantined" in listed(cluster)[second.name]["groups"].values())
         row = listed(cluster)[second.name]
         assert row["id"] == old and "quarantined" in row["groups"].values(), row
     with check("a member that an operator has replaced does not delete its data"):
