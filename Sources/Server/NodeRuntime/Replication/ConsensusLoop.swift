@@ -52,6 +52,8 @@ final class ConsensusLoop: TurnTaking {
     private var transfers: [GroupID: LeaderTransfer] = [:]
     /// Groups of which this node's disk has forgotten something: it takes no part in them.
     private var quarantined: Set<GroupID> = []
+    /// Set once every group is quarantined: when the node exits, in monotonic nanoseconds, and why.
+    private var pendingExit: (time: UInt64, reason: String)?
     /// Entries that are not applied here yet, of groups that clients know.
     private var unapplied: [GroupID: UInt64] = [:]
     /// When the first tick falls that is not counted yet.
@@ -84,7 +86,9 @@ final class ConsensusLoop: TurnTaking {
         self.multi.started()
     }
 
-    var nextTick: UInt64 { tickAt + UInt64(quietTicks) * environment.tick }
+    var nextTick: UInt64 {
+        min(tickAt + UInt64(quietTicks) * environment.tick, pendingExit?.time ?? .max)
+    }
 
     func take(_ events: [NodeEvent]) {
         if quietTicks > 0 { tick(atMost: quietTicks, until: monotonicNanoseconds()) }
@@ -99,6 +103,10 @@ final class ConsensusLoop: TurnTaking {
         endTurn()
         // Behind the effects: what could not be sent waits for the next tick.
         quietTicks = multi.quietTicks()
+        if let exit = pendingExit, now >= exit.time {
+            pendingExit = nil
+            environment.fatal(exit.reason)
+        }
     }
 
     private func tick(atMost ticksMax: Int, until now: UInt64) {
@@ -418,7 +426,9 @@ extension ConsensusLoop {
             + "it must not take part as if it remembered, and \(rest); "
             + Replacement.steps(for: multi.node)
         if isLast {
-            environment.fatal(what)
+            // Peers learn of the quarantine from notices, which are sent asynchronously every election timeout.
+            let delay = 2 * UInt64(multi.settings.electionTimeoutTicks) * environment.tick
+            pendingExit = (monotonicNanoseconds() + delay, what)
         } else {
             environment.logger.critical("\(what)")
         }
