@@ -196,8 +196,10 @@ def test_a_word_selects_an_area_or_a_test(word, files):
     assert [row[3] for row in select(word)] == files
 
 
-def test_the_progress_line_estimates_the_time_left(folder):
-    (folder / "A.build").mkdir()
+@pytest.mark.parametrize("place", ["release", "x86_64-unknown-linux-gnu/release"])
+def test_the_progress_line_estimates_the_time_left(folder, place):
+    products, folder = folder / "release", folder / place
+    (folder / "A.build").mkdir(parents=True)
     sources = [folder / f"with space {number}.swift" for number in range(5)]
     for source in sources:
         source.write_text("x" * 1000)
@@ -205,7 +207,7 @@ def test_the_progress_line_estimates_the_time_left(folder):
     (folder / "A.build/sources").write_text("\n".join(f"'{source}'" for source in sources))
 
     def estimate():
-        command = [sys.executable, CLUSTER / "time_left.py", folder, str(time.time() - 610)]
+        command = [sys.executable, CLUSTER / "time_left.py", products, str(time.time() - 610)]
         return subprocess.run(command, capture_output=True, text=True, check=True).stdout
 
     assert estimate() == ""
