@@ -8,6 +8,7 @@ import RPC
 import RecordModel
 import SpineClient
 import StoreAPI
+import Synchronization
 import Testing
 
 @testable import AdminAPI
@@ -155,14 +156,17 @@ final class TestCluster {
         throw ConfigurationError("no leader within 30 seconds")
     }
 
+    /// Tests run in parallel, and a port looks free while its node is stopped or has not started yet.
+    private static let nextPort = Atomic(Int.random(in: 0..<18_000))
+
     /// Ports that were free a moment ago, below the range that the system draws from for outgoing
     /// connections: from that range a connection attempt to a node that is down may take the node's
     /// own port, and connect to itself.
     static func freePorts(_ count: Int) throws -> [Int] {
         var ports: [Int] = []
         for _ in 0..<1000 where ports.count < count {
-            let port = Int.random(in: 12_000..<30_000)
-            if !ports.contains(port), isFree(port) { ports.append(port) }
+            let port = 12_000 + nextPort.wrappingAdd(1, ordering: .relaxed).newValue % 18_000
+            if isFree(port) { ports.append(port) }
         }
         guard ports.count == count else { throw ConfigurationError("no free ports") }
         return ports
