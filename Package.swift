@@ -294,7 +294,7 @@ let package = Package(
             name: "BackupRepository",
             dependencies: [
                 "Cryptography", "JSON", "ObjectStorage", "Primitives", "RecordModel",
-                "SnapshotArchive", "Threading",
+                "SnapshotArchive", "Threading", "Transfers",
             ],
             swiftSettings: strict),
         .target(
@@ -480,7 +480,7 @@ let package = Package(
             [
                 "BackupRepository", "BoltFile", "Cryptography", "ObjectStorage", "Primitives",
                 "RecordModel", "RecordStore", "RecoveryTools", "SnapshotArchive", "StorageEngine",
-                "AccessModel",
+                "AccessModel", "Transfers",
             ]),
         test("WireProtocolTests", ["WireProtocol", "RecordModel", "Primitives", protobuf]),
         test(

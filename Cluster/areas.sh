@@ -108,6 +108,8 @@ maintenance               -       apart  Tests/Operations/maintenance_test.py
 self-rebuild              -       apart  Tests/Operations/rebuild_test.py
 package                   root    online Tests/Package/package_test.py
 archive                   -       apart  Tests/Recovery/archive_test.py
+backup-coordination       -       apart  Tests/Recovery/coordination_test.py
+differential-points       -       apart  Tests/Recovery/increments_test.py
 damage                    -       apart  Tests/Recovery/damage_test.py
 backup-health             -       apart  Tests/Recovery/health_test.py
 restore-kills             -       apart  Tests/Recovery/interrupted_test.py

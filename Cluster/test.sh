@@ -16,6 +16,7 @@ LANES="${SPINE_TEST_LANES:-$(($(nproc) + 1))}"
 # In seconds. A build that runs beside tests gets only the processor time that they leave.
 BUILD_LIMIT=2400
 BESIDE_LIMIT=4500
+[ $# -eq 0 ] || BESIDE_LIMIT=14400
 
 . Cluster/install.sh
 . Cluster/build.sh
@@ -99,7 +100,7 @@ tools() {
         ! wanted charts kubernetes helm-upgrades || install_conda kubernetes "${KUBERNETES_TOOLS[@]}"
         ! wanted terraform || { install_packages awscli e2fsprogs && install_conda terraform "${TERRAFORM_TOOLS[@]}"; }
     fi
-    ! wanted s3 s3-faults drill kubernetes || install_minio
+    ! wanted s3 s3-faults differential-points drill kubernetes soak || install_minio
     ! wanted console || install_packages "${CONSOLE_PACKAGES[@]}"
     ! wanted alert-rules monitoring alert-runbook || install_prometheus
     ! wanted lint || single "lint" 600 bash Cluster/lint.sh

@@ -100,21 +100,28 @@ import Testing
             let (store, context) = (try await storeAtLevelTwo(cluster), context(nil))
             _ = try await store.submit(put(1), context).get()
             let recipient = try AgeIdentity(secret: Bytes(repeating: 7, count: 32)).recipient
-            let source = ArchiveSource(
-                store: store, archive: ArchiveClient(store: store), context: context,
-                repository: try RepositoryLocation.directory(cluster.path).open(),
-                policy: SealingPolicy(recipients: [recipient], keepSeconds: 60, lockMode: nil))
-            let cut = try await source.cut(isHeld: true)
+            try await DirectoryStore(path: cluster.path).prepare()
+            let settings = BackupSettings(
+                repository: cluster.path, recipients: ["\(recipient)"], fullEverySeconds: 60,
+                archiveIntervalSeconds: 1, keepSeconds: 60, restoreMark: 0, requested: store.now)
+            let request = GroupUpload.Request(
+                settings: settings, incarnation: 0, isPoint: true, archived: [])
+            let (uploader, hold) = (GroupUploader(store: store), await PointHold(store, context))
+            let cut = try await store.value(.linearizable, context) { $0 }.get()
             _ = try await store.submit(.expunge(key: key), context).get()
             for running in cluster.running.values {
                 _ = try await NodeStore(running.node).value(.linearizable, context) { $0 }.get()
             }
 
-            #expect(try await source.point(cut).keyspaces.first?.agreeing == 2)
-            #expect(try await source.segment(cut, after: ArchivePositions()) == nil)
-            let again = try await source.cut(isHeld: false)
-            let segment = try await source.segment(again, after: ArchivePositions())
-            #expect(segment?.0.keyspaces.first?.rowCount == 1)
+            func stated(_ result: GroupUpload.Result?) -> ChainManifest.Keyspace? {
+                if case .uploaded(let part, _) = result { part.keyspace } else { nil }
+            }
+            #expect(
+                stated(try await uploader.point(of: cut, hold, request, context))?.agreeing == 2)
+            var changes = request
+            (changes.isPoint, changes.after) = (false, .initial)
+            #expect(try await uploader.changes(of: cut, changes, context) == nil)
+            #expect(stated(try await uploader.upload(changes, context))?.rowCount == 1)
             for running in cluster.running.values {
                 #expect(NodeStore(running.node).isTrusted(.default))
             }

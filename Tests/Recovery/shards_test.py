@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 from Harness.calls import PATIENCE
 from Harness.checks import check
-from lib import processes, records
+from lib import records
 from lib.backups import endpoints, wait_archived
 from Recovery.support import content, moment
 
@@ -42,15 +42,18 @@ def make_source(site):
     return source, repository
 
 
+def revert(site, source, start):
+    end = moment()
+    wait_archived(site.ctl, source, PATIENCE)
+    words = ["backup", "revert", "--from", start, "--to", end, *site.identity, "--keyspace", NAME, *endpoints(source)]
+    site.ctl.ok(*words, "--plan", site.ctl.json(*words, "--dry-run")["plan"])
+
+
 def revert_all_shards(site, source):
     with check("a revert undoes writes in all shards"):
         expected, start = state(site, source), moment()
         write(source, b"damage")
-        end = moment()
-        wait_archived(site.ctl, source, PATIENCE)
-        revert = ["backup", "revert", "--from", start, "--to", end, *site.identity, "--keyspace", NAME,
-                  *endpoints(source)]
-        site.ctl.ok(*revert, "--plan", site.ctl.json(*revert, "--dry-run")["plan"])
+        revert(site, source, start)
         assert [record["value"] for record in state(site, source)["records"]] == [record["value"] for record in expected["records"]]
 
 
@@ -73,17 +76,12 @@ def test_two_shards_are_reverted_and_restored(site):
 def test_backups_follow_splits_and_merges(site):
     source, repository = make_source(site)
 
-    def await_point(count):
-        processes.wait_until("a new point", lambda: len(site.ctl.json("backup", "list", "--repository", repository)["points"]) >= count, PATIENCE, 0.5)
-        wait_archived(site.ctl, source, PATIENCE)
-
     write(source, b"second")
     before_split, two = moment(), state(site, source)
     wait_archived(site.ctl, source, PATIENCE)
 
-    with check("a split starts a new point, and times on both sides of it restore their own shards"):
+    with check("times on both sides of a split restore their own shards"):
         source.ok("shard", "split", NAME, "--at", "t/")
-        await_point(2)
         write(source, b"third")
         wait_archived(site.ctl, source, PATIENCE)
         for words, expected in ((["--to-time", before_split], two), (["--latest"], state(site, source))):
@@ -92,7 +90,6 @@ def test_backups_follow_splits_and_merges(site):
     with check("merged shards, whose revisions overlap, restore online, and split and merge there"):
         write(source, b"fourth", KEYS[:3])
         source.ok("shard", "merge", NAME, "--shard", state(site, source)["shards"][0][0])
-        await_point(3)
         write(source, b"fifth", KEYS[::2])
         wait_archived(site.ctl, source, PATIENCE)
         expected, target = state(site, source), site.cluster(3)
@@ -107,6 +104,16 @@ def test_backups_follow_splits_and_merges(site):
         target.kill()
         with site.restored(point) as restored:
             assert state(site, restored) == expected
+    with check("a revert and the timeline cross a split, and none of this took a new point"):
+        expected, start = state(site, source)["records"], moment()
+        write(source, b"damage", KEYS[:6])
+        source.ok("shard", "split", NAME, "--at", "g/")
+        write(source, b"damage", KEYS[3:])
+        revert(site, source, start)
+        assert {record["key"]: record["value"] for record in state(site, source)["records"]} == {record["key"]: record["value"] for record in expected}
+        assert site.ctl.json("backup", "timeline", "--repository", repository, *site.identity)["gaps"] == []
+        listed = site.ctl.json("backup", "list", "--repository", repository)
+        assert (len(listed["points"]), len(listed["restorable"])) == (1, 1), listed
     revert_all_shards(site, source)
     with check("the repository verifies, and a drill passes"):
         wait_archived(site.ctl, source, PATIENCE)

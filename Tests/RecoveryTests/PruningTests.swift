@@ -39,6 +39,52 @@ import Testing
         try await archive.chain().problems.filter { $0.problem.kind == .gap }.map(\.sequence)
     }
 
+    @Test func aDifferentialPointKeepsItsFullPointButNoSegments() async throws {
+        let archive = try await archive(points: 2)
+        archive.keepSeconds = 1 << 32
+        try await archive.differential(on: 4)
+        archive.keepSeconds = 1
+        try await archive.extend(points: 1)
+        try await archive.updateCatalogue(interval: 1)
+        try await archive.extend(points: 1)
+        try await prune(archive)
+        #expect(try await verified(archive) == [4, 7, 11, 12, 13])
+        #expect(try await load(try await archive.source(.manifest(7))).records().count == 6)
+        #expect(!archive.bucket.keys.contains { $0.hasPrefix(Catalogue.prefix) })
+
+        try await archive.updateCatalogue(interval: 1)
+        let listing = try await CatalogueListing(
+            of: archive.bucket, trust: Trust(), now: .now, workspace: quiet)
+        #expect(
+            listing?.restorable == (try await archive.chain().restorable) && listing?.segments == 2)
+
+        archive.bucket.destroy(ChainManifest.key(4))
+        var verifier = ChainVerifier(try await archive.chain(), identities: [], workspace: quiet)
+        _ = try await verifier.verifyAll()
+        #expect(verifier.problems.map(\.reason) == ["its full point, manifest 4, is missing"])
+    }
+
+    @Test func whatFollowsTheLastFullPointStays() async throws {
+        let archive = try await archive(points: 2)
+        try await archive.differential(on: 4)
+        try await archive.segment()
+        try await prune(archive)
+        #expect(try await verified(archive) == [4, 5, 6, 7, 8])
+    }
+
+    @Test func theCatalogueDoesNotBridgePrunedPoints() async throws {
+        let archive = try Archive()
+        try await archive.point()
+        archive.keepSeconds = 1
+        try await archive.extend(points: 3)
+        try await prune(archive)
+        try await archive.updateCatalogue(interval: 1)
+        let periods = try await archive.chain().restorable
+        let listing = try await CatalogueListing(
+            of: archive.bucket, trust: Trust(), now: .now, workspace: quiet)
+        #expect(periods.count == 2 && listing?.restorable == periods)
+    }
+
     @Test func aLongKeptPointStaysAlone() async throws {
         let archive = try await archive(longKept: [4])
         let pruned = try await prune(archive)

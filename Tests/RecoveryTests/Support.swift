@@ -24,6 +24,7 @@ final class MemoryBucket: ObjectStore {
     /// Keys that cannot be deleted.
     let legalHolds = Mutex<Set<String>>([])
     let showsLegalHolds = Atomic(true)
+    let reads = Atomic(0)
     let description = "memory"
     let hasVersions = true
 
@@ -67,6 +68,7 @@ final class MemoryBucket: ObjectStore {
     }
 
     func read(_ key: String, version: String?, limit: Int) -> ObjectContent {
+        reads.add(1, ordering: .relaxed)
         let found = objects.withLock { $0[key]?.last { $0.version.id == version ?? $0.version.id } }
         guard let found, !found.version.isDeleteMarker else { return .missing }
         return found.bytes.count > limit ? .tooLarge : .bytes(found.bytes)
@@ -100,10 +102,10 @@ final class MemoryBucket: ObjectStore {
 /// One real shard, whose entries are a second apart.
 final class Shard {
     let store: RecordStore
-    private(set) var now = epoch
+    var now = epoch
 
-    init(_ engine: any StorageEngine = MemoryEngine()) throws {
-        store = try RecordStore(engine: engine, group: KeyspaceID.default.group, keyspace: .default)
+    init(_ engine: any StorageEngine = MemoryEngine(), keyspace: KeyspaceID = .default) throws {
+        store = try RecordStore(engine: engine, group: keyspace.group, keyspace: keyspace)
         now = max(now, UTCTime(microseconds: store.newestTimestamp.microseconds))
     }
 
@@ -200,6 +202,29 @@ final class Archive {
         return try await writer.append(draft, lock: nil, signing: key.signing).manifest
     }
 
+    func differential(on sequence: UInt64) async throws {
+        let base = try await StoredManifest.read(sequence, version: nil, from: bucket)
+        let (reader, after) = (
+            try shard.store.makeReader(), Revision(base.manifest.keyspaces[0].revision)
+        )
+        var (builder, export) = (builder(.point), try reader.exportChanges(after: after))
+        builder.base = base.link
+        builder.begin(
+            "default", reader.restorePoint, after: after, newest: shard.now,
+            metadata: try reader.metadata())
+        while !export.chunks.isEmpty { try await builder.append(export.chunks.removeFirst()) }
+        try await builder.end(rowCount: export.count, digest: export.digest, agreeing: 1, voters: 1)
+        try await append(
+            try builder.finish(cluster: ClusterID(1), covered: shard.now, now: shard.now))
+    }
+
+    func updateCatalogue(interval: UInt64) async throws {
+        try await Catalogue.update(
+            in: bucket, through: writer.head?.manifest.sequence ?? 0, key: key,
+            policy: SealingPolicy(recipients: [], keepSeconds: 0, lockMode: nil), now: .now,
+            interval: interval)
+    }
+
     func point() async throws { try await append(try await cutPoint()) }
 
     @discardableResult
@@ -252,11 +277,12 @@ final class Archive {
 }
 
 /// Loads a source as an offline restore does, and activates it.
-func load(_ source: any RestoreSource, batchBytes: Int = 300) async throws -> Shard {
-    let (engine, keyspace) = (MemoryEngine(), source.keyspaces[0])
+func load(_ source: any RestoreSource, index: Int = 0, batchBytes: Int = 300) async throws -> Shard
+{
+    let (engine, keyspace) = (MemoryEngine(), source.keyspaces[index])
     let loader = ShardLoader(
-        engine: engine, keyspace: .default, checkpoint: nil, batchBytes: batchBytes)
-    let stream = try source.rows(of: .default, skippingThrough: nil)
+        engine: engine, keyspace: keyspace.id, checkpoint: nil, batchBytes: batchBytes)
+    let stream = try source.rows(of: keyspace.id, skippingThrough: nil)
     while let rows = try await stream.next() { try loader.add(rows) }
     try loader.flush()
     var derived: [(key: Bytes, value: Bytes)] = []
@@ -271,7 +297,7 @@ func load(_ source: any RestoreSource, batchBytes: Int = 300) async throws -> Sh
     }
     derived.sort { $1.key.lexicographicallyPrecedes($0.key) }
     try loader.install { derived.popLast() }
-    let shard = try Shard(engine)
+    let shard = try Shard(engine, keyspace: keyspace.id)
     try shard.run(.restore(.activate(restoreID: "r", clockMicroseconds: shard.now.microseconds)))
     return shard
 }

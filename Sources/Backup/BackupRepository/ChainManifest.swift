@@ -39,9 +39,15 @@ package struct ChainManifest: Codable, Hashable, Sendable {
         var resumed: Int64
     }
 
+    /// A replaced shard, and the revision through which earlier manifests have its changes.
+    package struct Ancestor: Codable, Hashable, Sendable {
+        package var identity: String
+        package var revision: Int64
+    }
+
     package struct Keyspace: Codable, Hashable, Sendable {
         package var name: String
-        /// A segment has the changes above this revision. 0 for a point.
+        /// The part has the changes above this revision. 0 if it has all rows, in key order.
         package var afterRevision: Int64
         package var revision: Int64
         package var compactRevision: Int64
@@ -60,7 +66,16 @@ package struct ChainManifest: Codable, Hashable, Sendable {
         package var packs: [Pack] = []
         /// nil for a built-in keyspace.
         package var created: KeyspaceCreation?
+        /// A shard's `ShardMap.identity`. Release 0.2.0 does not write it.
+        package var shardOf: String?
+        /// Only in the first segment with a shard: the shards that had its keys. Empty if its keyspace is new.
+        package var ancestors: [Ancestor]?
+        /// Replaces the manifest's, for a group whose archive is behind.
+        package var covered: UTCTime?
+        /// True if the group could not be read. Only its name, revision and `covered` then mean anything.
+        package var isStalled: Bool?
 
+        var needsVersion3: Bool { ancestors != nil || covered != nil || isStalled != nil }
         package var identity: String { KeyspaceCreation.identity(of: name, created) }
         package var isAgreed: Bool { agreeing > voters / 2 }
 
@@ -88,10 +103,13 @@ package struct ChainManifest: Codable, Hashable, Sendable {
     package var outlasting: [Link]?
     /// Of a point: the first manifest that may hold later changes. nil if the archive cannot continue it.
     package var archiveFrom: UInt64?
+    /// Of a differential point: the full point that it builds on.
+    package var base: Link?
     /// In hexadecimal.
     package var clusterId: String
     package var created: UTCTime
-    /// Every write acknowledged before this time is here, or in an earlier manifest.
+    /// Every write acknowledged before this time is here, or in an earlier manifest, except in the groups that state
+    /// their own time.
     package var covered: UTCTime
     package var keepUntil: UTCTime
     package var recipients: [String]
@@ -111,6 +129,9 @@ package struct ChainManifest: Codable, Hashable, Sendable {
     }
 
     package var packs: [Pack] { keyspaces.flatMap(\.packs) }
+
+    /// Every write that was acknowledged before this time is archived, in all groups.
+    package var complete: UTCTime { keyspaces.compactMap(\.covered).reduce(covered, min) }
 
     private var links: [Link] { (outlasting ?? []) + (previous.map { [$0] } ?? []) }
 
@@ -132,7 +153,7 @@ package struct ChainManifest: Codable, Hashable, Sendable {
 extension ChainManifest {
     package init(decoding content: Bytes, named object: String) throws(BackupProblem) {
         self = try SignedDocument.decode(
-            content, format: Manifest.format, version: 2, named: object)
+            content, format: Manifest.format, versions: 2...3, named: object)
         if let fault {
             throw BackupProblem(.malformed, object: object, "is not a valid manifest: \(fault)")
         }
@@ -150,11 +171,20 @@ extension ChainManifest {
         guard kind == .segment || policy?.isIncluded != false else {
             return "it is a point that does not include its users and roles"
         }
+        guard base == nil || kind == .point && formatVersion >= 3 && base?.sequence ?? 0 < sequence
+        else { return "its base is invalid" }
         for keyspace in keyspaces {
+            guard kind == .segment || base != nil || keyspace.afterRevision == 0 else {
+                return "it is a full point with only some changes of keyspace \(keyspace.name)"
+            }
             guard keyspace.afterRevision >= 0, keyspace.revision < 1 << 62,
                 keyspace.revision >= max(1, keyspace.afterRevision), keyspace.compactRevision >= 0,
                 0...keyspace.compactRevision ~= keyspace.historyFloor ?? 0, keyspace.point != nil
             else { return "the revisions of keyspace \(keyspace.name) are invalid" }
+            guard !keyspace.needsVersion3 || kind == .segment && formatVersion >= 3 else {
+                return
+                    "keyspace \(keyspace.name) has fields that only a segment of version 3 can have"
+            }
             guard keyspace.packs.allSatisfy(\.isValid),
                 keyspace.packs.reduce(0, { $0 + UInt64($1.rowCount) }) == keyspace.rowCount
             else { return "the packs of keyspace \(keyspace.name) are invalid" }

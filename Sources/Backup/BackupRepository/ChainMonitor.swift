@@ -154,7 +154,8 @@ package struct ChainMonitor: Sendable {
         (0..<min(count, packs.count)).map { packs[(index + $0) % packs.count] }
     }
 
-    private static func checkPresence(of packs: [Pack], in store: any ObjectStore) async throws {
+    /// - Throws: `BackupProblem` if one is missing or has another size.
+    package static func checkPresence(of packs: [Pack], in store: any ObjectStore) async throws {
         try await withThrowingTaskGroup(of: Void.self) { group in
             for (index, pack) in packs.enumerated() {
                 if index >= requestsInFlightMax { try await group.next() }

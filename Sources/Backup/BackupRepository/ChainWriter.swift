@@ -115,26 +115,41 @@ package struct ChainWriter: Sendable {
         listed.last.flatMap { $0.sequence > head?.manifest.sequence ?? 0 ? $0.sequence : nil }
     }
 
+    /// nil if there is none among the last manifests, or one of those is missing.
     package func lastSegment(of cluster: ClusterID) async throws -> ChainManifest? {
-        for entry in listed.reversed().prefix(100) {
-            guard let found = try await valid(entry)?.manifest else { continue }
+        var current = head?.manifest
+        for _ in 0..<Self.readBackMax {
+            guard let found = current else { break }
             if found.kind == .segment, found.clusterId == "\(cluster)" { return found }
+            current = try await predecessor(of: found)
         }
         return nil
     }
 
+    /// Another coordinator has extended the archive.
+    package struct Superseded: Error {}
+
+    /// - Parameters:
+    ///   - known: throw `Superseded` if the chain has a segment above this sequence number.
+    ///   - begun: the end of the chain when a point was cut.
     package mutating func append(
-        _ draft: ChainManifest, lock: ObjectLock?, signing: SignedDocument.Signing
+        _ draft: ChainManifest, continuing known: UInt64? = nil,
+        begunAt begun: ChainManifest.Link? = nil, lock: ObjectLock?,
+        signing: SignedDocument.Signing
     ) async throws -> StoredManifest {
         try await rereadHead()
         for _ in 0..<Self.attemptsMax {
+            for entry in listed.reversed().prefix(while: { $0.sequence > known ?? .max })
+            where try await valid(entry)?.manifest.kind == .segment {
+                throw Superseded()
+            }
             var manifest = draft
             manifest.follow(head)
             manifest.sequence = (head?.manifest.sequence ?? 0) + 1
             // Names that are taken by invalid objects.
             for entry in listed where entry.sequence == manifest.sequence { manifest.sequence += 1 }
             if manifest.kind == .point, manifest.origin.isCurrent {
-                manifest.archiveFrom = try await archiveStart(of: manifest)
+                manifest.archiveFrom = try await archiveStart(of: manifest, begunAt: begun)
             }
             let document = try await SignedDocument(signing: manifest, with: signing)
             let (key, file) = (ChainManifest.key(manifest.sequence), document.bytes)
@@ -173,8 +188,16 @@ package struct ChainWriter: Sendable {
     }
 
     /// The archive goes on while a point is uploaded, so segments after the point's cut may precede it in the chain.
-    private func archiveStart(of point: ChainManifest) async throws -> UInt64 {
+    private func archiveStart(of point: ChainManifest, begunAt begun: ChainManifest.Link?)
+        async throws -> UInt64
+    {
         var (start, current) = (point.sequence, head?.manifest)
+        // A point that waits for a stalled group can be any number of segments long.
+        if let begun, begun.sequence + UInt64(Self.readBackMax) < point.sequence {
+            start = begun.sequence + 1
+            current = try await StoredManifest.find(
+                begun.sequence, sha256: begun.sha256, in: store)?.manifest
+        }
         let revisions = Dictionary(
             point.keyspaces.map { ($0.identity, $0.revision) }, uniquingKeysWith: max)
         let earliest = point.covered.adding(seconds: -Self.clockMarginSeconds)
@@ -184,10 +207,12 @@ package struct ChainWriter: Sendable {
             else { break }
             if manifest.kind == .segment {
                 let isLater = manifest.keyspaces.contains {
-                    // A shard that the point lacks has been replaced, or needs a later point.
-                    let isShard = $0.name.utf8.contains(UInt8(ascii: "."))
-                    return $0.revision > revisions[$0.identity]
-                        ?? (isShard ? .max : Revision.initial.rawValue)
+                    if let revision = revisions[$0.identity] { return $0.revision > revision }
+                    guard $0.name.utf8.contains(UInt8(ascii: ".")) else {
+                        return $0.revision > Revision.initial.rawValue
+                    }
+                    // Otherwise the shard had been replaced before the point was cut.
+                    return $0.ancestors != nil || manifest.covered > point.covered
                 }
                 let hasLaterPolicy = manifest.policy?.revision ?? 0 > point.policy?.revision ?? 0
                 if isLater || hasLaterPolicy { start = manifest.sequence }

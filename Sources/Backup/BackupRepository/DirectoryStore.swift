@@ -100,7 +100,7 @@ package struct DirectoryStore: ObjectStore {
         let first = after.map { Self.split($0).name } ?? ""
         guard let directory = try await files({ try open(folder) }) else { return }
         let names = try await files {
-            try directory.names().filter {
+            try directory.names {
                 $0.hasPrefix(start) && $0 > first && !$0.hasPrefix(".partial-")
             }
         }
@@ -116,6 +116,18 @@ package struct DirectoryStore: ObjectStore {
             }
             for version in page { try await body([version]) }
         }
+    }
+
+    package func versions(of key: String) async throws -> [ObjectVersion] {
+        let (folder, name) = Self.split(key)
+        guard let found = try await files({ try open(folder)?.attributes(of: name) }) else {
+            return []
+        }
+        return [
+            ObjectVersion(
+                key: key, id: nil, stored: found.modified, bytes: found.bytes, isDeleteMarker: false
+            )
+        ]
     }
 
     package func read(_ key: String, version: String?, limit: Int) async throws -> ObjectContent {

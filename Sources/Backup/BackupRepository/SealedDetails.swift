@@ -43,13 +43,7 @@ package struct SealedDetails: Sendable {
         var writer = ByteWriter()
         writer.write(Self.version)
         writer.writeRaw(salt)
-        for keyspace in keyspaces {
-            writer.writeRaw(keyspace.digest.bytes)
-            writer.write(keyspace.hasAllLeases)
-            writer.writeLengthPrefixed(keyspace.metadata.encoded)
-            writer.writeVarint(UInt64(keyspace.lastKeys.count))
-            for key in keyspace.lastKeys { writer.writeLengthPrefixed(key) }
-        }
+        for keyspace in keyspaces { keyspace.encode(into: &writer) }
         if let policy { writer.writeLengthPrefixed(policy) }
         return Data(try Age.encrypt(writer.bytes, to: recipients)).base64EncodedString()
     }
@@ -86,22 +80,30 @@ package struct SealedDetails: Sendable {
         guard version == Self.version else { throw .unsupportedVersion(UInt64(version)) }
         salt = Bytes(try reader.readRaw(count: 32, "salt"))
         keyspaces = []
-        for _ in 0..<count {
-            let digest = LogicalDigest(
-                high: try reader.readBigEndian(UInt64.self, "digest"),
-                low: try reader.readBigEndian(UInt64.self, "digest"))
-            let hasAllLeases = try reader.readBool("hasAllLeases")
-            let metadata = try KeyspaceMetadata(decoding: try reader.readLengthPrefixed("metadata"))
-            var lastKeys: [Bytes] = []
-            for _ in 0..<(try reader.readCount("lastKeys")) {
-                lastKeys.append(Bytes(try reader.readLengthPrefixed("lastKey")))
-            }
-            keyspaces.append(
-                Keyspace(
-                    digest: digest, metadata: metadata, hasAllLeases: hasAllLeases,
-                    lastKeys: lastKeys))
-        }
+        for _ in 0..<count { keyspaces.append(try Keyspace(decoding: &reader)) }
         if hasPolicy { policy = Bytes(try reader.readLengthPrefixed("policy")) }
         try reader.expectEnd()
+    }
+}
+
+extension SealedDetails.Keyspace {
+    func encode(into writer: inout ByteWriter) {
+        writer.writeRaw(digest.bytes)
+        writer.write(hasAllLeases)
+        writer.writeLengthPrefixed(metadata.encoded)
+        writer.writeVarint(UInt64(lastKeys.count))
+        for key in lastKeys { writer.writeLengthPrefixed(key) }
+    }
+
+    init(decoding reader: inout ByteReader) throws(DecodingFailure) {
+        digest = LogicalDigest(
+            high: try reader.readBigEndian(UInt64.self, "digest"),
+            low: try reader.readBigEndian(UInt64.self, "digest"))
+        hasAllLeases = try reader.readBool("hasAllLeases")
+        metadata = try KeyspaceMetadata(decoding: try reader.readLengthPrefixed("metadata"))
+        lastKeys = []
+        for _ in 0..<(try reader.readCount("lastKeys")) {
+            lastKeys.append(Bytes(try reader.readLengthPrefixed("lastKey")))
+        }
     }
 }

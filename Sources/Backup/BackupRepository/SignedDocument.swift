@@ -59,21 +59,21 @@ package struct SignedDocument: Sendable {
     }
 
     package static func decode<Value: Decodable>(
-        _ content: Bytes, format: String, version: Int, named object: String
+        _ content: Bytes, format: String, versions: ClosedRange<Int>, named object: String
     ) throws(BackupProblem) -> Value {
         let data = Data(content)
         if let value = try? JSONDecoder().decode(Value.self, from: data),
             let header = try? JSONDecoder().decode(Header.self, from: data),
-            header.format == format, header.formatVersion == version
+            header.format == format, versions.contains(header.formatVersion)
         {
             return value
         }
         if let header = try? JSONDecoder().decode(Header.self, from: data), header.format == format,
-            header.formatVersion > version
+            header.formatVersion > versions.upperBound
         {
             throw BackupProblem(
                 .malformed, object: object,
-                "has format version \(header.formatVersion); this program reads \(version): use a newer one"
+                "has format version \(header.formatVersion); this program reads \(versions.upperBound): use a newer one"
             )
         }
         throw BackupProblem(.malformed, object: object, "is not a valid \(format)")

@@ -40,21 +40,30 @@ package struct StoredManifest: Sendable {
         }
     }
 
-    /// Every manifest's object, in order.
+    /// The objects of the manifests in a range, in order.
     ///
     /// - Parameter other: receives every listed key's versions.
     package static func list(
-        from first: UInt64 = 1, in store: any ObjectStore,
+        from first: UInt64 = 1, through last: UInt64 = .max, limit: Int = .max,
+        in store: any ObjectStore,
         other: (_ versions: [ObjectVersion], _ isManifest: Bool) -> Void = { _, _ in }
     ) async throws -> [ListedManifest] {
         var listed: [ListedManifest] = []
-        let after = first > 1 ? ChainManifest.key(first - 1) : nil
-        try await store.list(prefix: ChainManifest.prefix, after: after) { versions in
+        func take(_ versions: [ObjectVersion]) -> Bool {
             let sequence = ChainManifest.sequence(ofKey: versions[0].key)
+            guard sequence ?? 0 <= last else { return false }
             other(versions, sequence != nil)
-            guard let sequence, let entry = ListedManifest(sequence, among: versions.originalFirst)
-            else { return }
-            listed.append(entry)
+            if let sequence, let entry = ListedManifest(sequence, among: versions.originalFirst) {
+                listed.append(entry)
+            }
+            return listed.count < limit
+        }
+        if first == last {
+            let versions = try await store.versions(of: ChainManifest.key(first))
+            if !versions.isEmpty { _ = take(versions) }
+        } else {
+            let after = first > 1 ? ChainManifest.key(first - 1) : nil
+            try await store.list(prefix: ChainManifest.prefix, after: after, while: take)
         }
         return listed
     }

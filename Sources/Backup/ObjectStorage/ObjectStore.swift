@@ -84,6 +84,9 @@ package protocol ObjectStore: Sendable, CustomStringConvertible {
         prefix: String, after: String?, _ body: ([ObjectVersion]) async throws -> Void
     ) async throws
 
+    /// Oldest first.
+    func versions(of key: String) async throws -> [ObjectVersion]
+
     /// - Parameter version: nil reads the current one.
     func read(_ key: String, version: String?, limit: Int) async throws -> ObjectContent
 
@@ -102,10 +105,22 @@ package protocol ObjectStore: Sendable, CustomStringConvertible {
     func retrying(_ policy: RetryPolicy) -> any ObjectStore
 }
 
+private struct ListingEnded: Error {}
+
 extension ObjectStore {
     package func retrying(_ policy: RetryPolicy) -> any ObjectStore { self }
 
-    /// Oldest first.
+    /// Like `list`, but ends once `body` returns false.
+    package func list(
+        prefix: String, after: String?, while body: ([ObjectVersion]) async throws -> Bool
+    ) async throws {
+        do {
+            try await list(prefix: prefix, after: after) {
+                if try await !body($0) { throw ListingEnded() }
+            }
+        } catch is ListingEnded {}
+    }
+
     package func versions(of key: String) async throws -> [ObjectVersion] {
         var versions: [ObjectVersion] = []
         try await list(prefix: key, after: nil) { versions += $0.filter { $0.key == key } }

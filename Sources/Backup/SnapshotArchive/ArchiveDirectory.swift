@@ -65,7 +65,9 @@ package final class ArchiveDirectory: Sendable {
     // MARK: Listing
 
     /// What is in the directory, sorted, without `.` and `..`.
-    package func names() throws(ArchiveError) -> [String] {
+    package func names(where isWanted: (String) -> Bool = { _ in true }) throws(ArchiveError)
+        -> [String]
+    {
         let again = openat(descriptor, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC)
         guard again >= 0 else { throw .file(operation: "list", path: path, errno: errno) }
         guard let stream = fdopendir(again) else {
@@ -84,7 +86,7 @@ package final class ArchiveDirectory: Sendable {
             // The name is read in place: the entry is shorter than its declared 256 bytes.
             let start = UnsafeRawPointer(entry) + MemoryLayout<dirent>.offset(of: \dirent.d_name)!
             let name = String(cString: start.assumingMemoryBound(to: CChar.self))
-            if name == "." || name == ".." { continue }
+            if name == "." || name == ".." || !isWanted(name) { continue }
             names.append(name)
             if names.count > ArchiveLimits.directoryEntriesMax {
                 throw .tooLarge(

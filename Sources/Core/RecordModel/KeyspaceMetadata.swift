@@ -106,5 +106,8 @@ extension RetentionHold {
     /// Starts the names of the holds that backups take. Backups leave them out.
     package static let backupPrefix = "spine/backup-"
 
+    /// The hold that keeps changes until they are archived.
+    package static let archiveName = Bytes((backupPrefix + "archive").utf8)
+
     package var isForBackup: Bool { name.starts(with: Self.backupPrefix.utf8) }
 }

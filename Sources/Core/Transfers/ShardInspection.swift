@@ -68,7 +68,7 @@ package struct ShardInspection: Sendable {
         return .refuse(refused == map ? nil : refused, reason: reason)
     }
 
-    /// Splits by size run one at a time, each only once the backups have a recovery point after the previous one.
+    /// Splits by size run one at a time, and not while the backups wait for a new recovery point.
     ///
     /// - Parameter maps: of all sharded keyspaces.
     package static func isQuiet(_ maps: [ShardMap], isBackupChainBroken: Bool) -> Bool {

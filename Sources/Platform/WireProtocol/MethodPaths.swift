@@ -130,6 +130,8 @@ package enum MethodPath {
         package static let hold = "/spine.v1.Archive/Hold"
         package static let point = "/spine.v1.Archive/Point"
         package static let changes = "/spine.v1.Archive/Changes"
+        package static let upload = "/spine.v1.Archive/Upload"
+        package static let wake = "/spine.v1.Archive/Wake"
     }
 
     package enum Keyspaces {

@@ -7,14 +7,16 @@ import RecordStore
 import Routing
 import StoreAPI
 import SwiftProtobuf
+import Synchronization
 import Threading
+import Transfers
 import WireProtocol
 import struct Foundation.Data
 
 /// `spine.v1.Archive`: this member's replicas, for the member that makes a backup.
 extension RecoveryService {
     /// They check no credentials, so only members may reach them.
-    package var archiveMethods: [String: RPCMethod] {
+    package func archiveMethods(of scheduler: BackupScheduler) -> [String: RPCMethod] {
         [
             MethodPath.Archive.position: unary(Spine_V1_ArchivePositionRequest.self) {
                 _, call throws(EtcdError) in
@@ -42,6 +44,11 @@ extension RecoveryService {
             },
             MethodPath.Archive.point: streaming(exportPoint),
             MethodPath.Archive.changes: streaming(exportChanges),
+            MethodPath.Archive.upload: streaming { upload($0, $1, $2, with: scheduler.uploader) },
+            MethodPath.Archive.wake: unary(Spine_V1_ArchivePositionRequest.self) { _, call in
+                scheduler.wokenAt.withLock { $0 = .now }
+                call.succeed(Spine_V1_ArchiveHoldResponse())
+            },
         ]
     }
 
@@ -66,27 +73,23 @@ extension RecoveryService {
         }
     }
 
-    /// The placement is read after the records, so they are not those of a later keyspace with the same name.
-    private func reader(of incarnation: UInt64, linearizable: Bool, _ context: RequestContext)
-        async throws(NodeError)
-        -> (RecordReader, KeyspaceCreation)
-    {
-        func check() async throws(NodeError) -> KeyspaceCreation {
-            let report = try await store.keyspaces(
-                linearizable: linearizable, context.with(.system)
-            ).get()
-            guard
-                let placement = report.placements.first(where: {
-                    $0.group == context.keyspace.group
-                }),
-                placement.incarnation == incarnation, store.location(of: context.keyspace) == .here
-            else { throw .untrusted }
-            return KeyspaceCreation(replicas: placement.replicasWanted, incarnation: incarnation)
+    private func upload(
+        _ message: Spine_V1_TransferMessage, _ context: RequestContext, _ writer: RPCStreamWriter,
+        with uploader: GroupUploader
+    ) {
+        begin(writer) {
+            .success {
+                do {
+                    let request = try GroupUpload.Request(decoding: Bytes(message.encoded))
+                    let result = try waitFor { try await uploader.upload(request, context) }
+                    if send(Spine_V1_TransferMessage(try result.encoded), to: writer) {
+                        writer.finish()
+                    }
+                } catch {
+                    writer.finish(RPCStatus(.unavailable, Archiver.describe(error)))
+                }
+            }
         }
-        _ = try await check()
-        let reader = try await store.value(ReadMode(linearizable: linearizable), context, { $0 })
-            .get()
-        return (reader, try await check())
     }
 
     private func exportPoint(
@@ -100,7 +103,7 @@ extension RecoveryService {
             }
             do throws(NodeError) {
                 let covered = request.options.stale ? nil : store.now
-                let (reader, created) = try await reader(
+                let (reader, created) = try await store.reader(
                     of: request.incarnation, linearizable: !request.options.stale, context)
                 return .success {
                     if stream(
@@ -124,7 +127,7 @@ extension RecoveryService {
     ) {
         begin(writer) {
             do throws(NodeError) {
-                let (reader, _) = try await reader(
+                let (reader, _) = try await store.reader(
                     of: request.incarnation, linearizable: true, context)
                 return .success {
                     do {
@@ -146,20 +149,20 @@ extension RecoveryService {
     )
         throws
     {
-        guard reader.historyFloor <= after, after <= reader.revision else {
-            return writer.finish(
-                RPCStatus(.outOfRange, "history was compacted before it was archived"))
+        guard let export = SegmentExport(reader, after: after) else {
+            return writer.finish(RPCStatus(.outOfRange, SegmentPlanner<Never>.compacted))
         }
-        let changes = try ArchiveSource.Changes(of: reader, after: after, store, context)
+        var (changes, chunks) = (ConfirmedChanges(export, store, context), [Bytes]())
+        while try changes.advance() { chunks += changes.chunks }
+        let (metadata, hasAllLeases) = try changes.export.metadata()
         var summary = Spine_V1_ArchiveChangesChunk.Summary()
         (summary.hasAllLeases_p, summary.nextTimestampUs) = (
-            changes.hasAllLeases, changes.export.nextTimestamp?.microseconds ?? 0
+            hasAllLeases, changes.export.nextTimestamp?.microseconds ?? 0
         )
         var start = start(of: reader)
         start.revision = UInt64(changes.export.through.rawValue)
-        start.skippedRevisions =
-            reader.skippedRevisions.crossed(by: after...changes.export.through).wire
-        start.metadata = Data(changes.metadata.encoded)
+        start.skippedRevisions = changes.export.point.skippedRevisions.wire
+        start.metadata = Data(metadata.encoded)
         var end = Spine_V1_SnapshotChunk.KeyspaceEnd()
         (end.rowCount, end.digest) = (changes.export.count, Data(changes.export.digest.bytes))
         (end.agreeing, end.voters) = (
@@ -171,7 +174,7 @@ extension RecoveryService {
         }
         guard self.send(Spine_V1_ArchiveChangesChunk.with { $0.summary = summary }, to: writer),
             send(.keyspaceStart(start)),
-            changes.export.chunks.allSatisfy({ rows in
+            chunks.allSatisfy({ rows in
                 send(.rows(.with { $0.encodedRows = Data(rows) }))
             }),
             send(.keyspaceEnd(end))
@@ -184,7 +187,7 @@ extension RecoveryService {
     /// - Parameter hasBegun: set once a replica has responded.
     /// - Returns: false if the client has gone.
     func relay(
-        _ keyspace: ArchiveClient.Keyspace, _ options: Spine_V1_CreateSnapshotRequest,
+        _ keyspace: ArchiveGroup, _ options: Spine_V1_CreateSnapshotRequest,
         to writer: RPCStreamWriter, hasBegun: inout Bool
     )
         throws -> Bool
@@ -195,6 +198,31 @@ extension RecoveryService {
             guard send(try keyspace.completing(chunk), to: writer) else { return false }
         }
         return true
+    }
+}
+
+extension Store {
+    /// The placement is read after the records, so they are not those of a later keyspace with the same name.
+    func reader(of incarnation: UInt64, linearizable: Bool, _ context: RequestContext)
+        async throws(NodeError)
+        -> (RecordReader, KeyspaceCreation)
+    {
+        func check() async throws(NodeError) -> KeyspaceCreation {
+            let report = try await keyspaces(
+                linearizable: linearizable, context.with(.system)
+            ).get()
+            guard
+                let placement = report.placements.first(where: {
+                    $0.group == context.keyspace.group
+                }),
+                placement.incarnation == incarnation, location(of: context.keyspace) == .here
+            else { throw .untrusted }
+            return KeyspaceCreation(replicas: placement.replicasWanted, incarnation: incarnation)
+        }
+        _ = try await check()
+        let reader = try await value(ReadMode(linearizable: linearizable), context, { $0 })
+            .get()
+        return (reader, try await check())
     }
 }
 

@@ -6,6 +6,7 @@ import RecordStore
 import Routing
 import StoreAPI
 import SwiftProtobuf
+import Transfers
 import WireProtocol
 
 /// The restore RPCs of `spine.v1.Recovery` (docs/formats/recovery-point.md, "Restore").
@@ -103,9 +104,9 @@ extension RecoveryService {
     {
         var keyspaces = Self.keyspaces.map { keyspace in
             guard case .elsewhere(let holders) = store.location(of: keyspace) else {
-                return ArchiveClient.Keyspace(id: keyspace, holders: [])
+                return ArchiveGroup(id: keyspace, created: nil, holders: [])
             }
-            return ArchiveClient.Keyspace(id: keyspace, holders: holders)
+            return ArchiveGroup(id: keyspace, created: nil, holders: holders)
         }
         if !begun.isPlaced {
             guard let created = try? await archive.created() else { throw .noLeader }
@@ -122,7 +123,7 @@ extension RecoveryService {
         }
     }
 
-    private func position(of keyspace: ArchiveClient.Keyspace, _ call: ServiceCall)
+    private func position(of keyspace: ArchiveGroup, _ call: ServiceCall)
         async throws(EtcdError)
         -> Spine_V1_ArchivePosition
     {

@@ -11,6 +11,7 @@ import StoreAPI
 import SwiftProtobuf
 import Synchronization
 import Threading
+import Transfers
 import TransportSecurity
 import WireProtocol
 
@@ -96,7 +97,7 @@ package struct RecoveryService: StoreService {
         context.readsWhileClosed = true
         begin(writer) { [context] in
             do throws(NodeError) {
-                let cut = try await ArchiveSource.Cut(
+                let cut = try await SnapshotCut(
                     store, context, archive: archive, linearizable: !request.stale,
                     isHeld: request.confirm)
                 return .success {
@@ -138,7 +139,7 @@ package struct RecoveryService: StoreService {
     }
 
     private func stream(
-        _ cut: ArchiveSource.Cut, _ request: Spine_V1_CreateSnapshotRequest,
+        _ cut: SnapshotCut, _ request: Spine_V1_CreateSnapshotRequest,
         _ context: RequestContext,
         to writer: RPCStreamWriter
     ) {

@@ -94,7 +94,7 @@ struct ClientListeners {
             methods: KeyspaceRouter(store: direct, connections: nil).routing(
                 own.merging(trusted) { $1 }
             ).merging(
-                exports.archiveMethods
+                exports.archiveMethods(of: scheduler)
             ) { $1 }.merging(FHIRListeners.forwarded.methods) { $1 }
                 .merging(balancing.methods) { $1 },
             gates: store.gates, group: eventLoops, logger: logger)

@@ -86,7 +86,6 @@ final class ArchiveWalk {
         plan.keepsErased = true
         let source = try await ChainSource(
             plan, in: chain, identities: identities, workspace: workspace)
-        let point = try await chain.manifest(of: span.point)
         let manifests = plan.manifests
         let gapStart = previous?.end ?? grid.from.adding(microseconds: -1)
         let isSameCluster = span.point.cluster == previous?.point.cluster ?? span.point.cluster
@@ -98,7 +97,7 @@ final class ArchiveWalk {
             let isComplete =
                 isSameCluster
                 && Self.continues(
-                    earlier?.keyspace, keyspace, in: source, point, hasGap: gapStart < span.start)
+                    earlier?.keyspace, keyspace, in: source, hasGap: gapStart < span.start)
             if !isComplete { unexamined.insert(keyspace.id.name) }
             var beforeGap: (rows: RowCursor, time: UTCTime)?
             if let earlier, !isComplete, span.point.origin.isCurrent,
@@ -110,11 +109,12 @@ final class ArchiveWalk {
             try await counter.count(
                 keyspace.cursor { try source.rows(at: $0) }, after: earlier?.keyspace,
                 comparingWith: beforeGap, workspace)
-            let part = source.parts[keyspace.shards[0].index].identity
-            let last = manifests.lastIndex { $0.part(part) != nil } ?? 0
+            let family = source.parts[keyspace.shards[0].index].family
+            let last = manifests.lastIndex { !$0.parts(of: family).isEmpty } ?? 0
             followed[identity] = Followed(
                 counter: counter, keyspace: keyspace, source: source,
-                lastSeen: manifests[last].covered,
+                lastSeen: manifests[last].parts(of: family).map(\.covered).min()
+                    ?? manifests[last].covered,
                 goneBy: manifests.dropFirst(last + 1).first?.created)
             present.insert(identity)
         }
@@ -139,23 +139,19 @@ final class ArchiveWalk {
     /// Whether a point has every change of a keyspace since an earlier span's end, or since the keyspace's creation.
     private static func continues(
         _ earlier: WholeKeyspace?, _ keyspace: WholeKeyspace, in source: ChainSource,
-        _ point: ChainManifest, hasGap: Bool
+        hasGap: Bool
     ) -> Bool {
         let reached =
             earlier?.shards ?? [
                 WholeKeyspace.Shard(index: 0, keys: .everything, revision: .initial)
             ]
         return keyspace.shards.allSatisfy { shard in
-            let identity = source.parts[shard.index].identity
-            guard let stated = point.keyspaces.first(where: { $0.identity == identity }) else {
-                return true
-            }
-            let floor = stated.floor(in: keyspace.id)
-            let origins = keyspace.map?.shard(of: shard.keys.lower)
+            let group = source.groups[shard.index]
             return reached.allSatisfy { old in
-                guard let keys = old.keys.intersection(shard.keys) else { return true }
-                return old.revision <= shard.revision
-                    && (!hasGap || max(floor, origins?.floor(of: keys) ?? .none) <= old.revision)
+                guard let keys = old.keys.intersection(shard.keys),
+                    let floor = group.floorInPoint(of: keys)
+                else { return true }
+                return old.revision <= shard.revision && (!hasGap || floor <= old.revision)
             }
         }
     }

@@ -12,6 +12,10 @@ struct RetentionScan {
         var retention: Retention
         var floor: Revision
         var revision: Int64
+        /// It had this state at this time, or later.
+        var covered: UTCTime
+        /// The manifest has no state of it.
+        var isStalled: Bool
     }
 
     private let grid: Timeline.Grid
@@ -59,32 +63,36 @@ struct RetentionScan {
             return State(
                 identity: stated.identity, keyspace: id,
                 retention: sealed.metadata.retention ?? .initial(of: id),
-                floor: stated.floor(in: id), revision: stated.revision)
+                floor: stated.floor(in: id), revision: stated.revision,
+                covered: stated.covered ?? manifest.covered, isStalled: stated.isStalled == true)
         }
     }
 
     private mutating func compare(_ states: [State], of entry: Chain.Entry) {
-        defer { last = (entry.covered, Dictionary(states.map { ($0.identity, $0) }) { $1 }) }
-        guard let last, grid.mayInclude(after: last.covered, by: entry.created) else { return }
+        let known = states.compactMap { $0.isStalled ? last?.states[$0.identity] : $0 }
+        defer { last = (entry.covered, Dictionary(known.map { ($0.identity, $0) }) { $1 }) }
+        guard let last else { return }
         var shortened: Set<KeyspaceID> = []
-        for state in states where selection.includes(state.keyspace) {
+        for state in states where selection.includes(state.keyspace) && !state.isStalled {
             let whole = state.keyspace.whole
             let same = last.states[state.identity]
-            if let same, state.floor > max(same.floor, .initial), compacted[whole.name] == nil {
-                compacted[whole.name] = last.covered
-            }
             // A new shard has the retention of the shards that it replaces.
             let earlier =
                 same.map { [$0] }
                 ?? last.states.values.filter {
                     state.keyspace.isShard && $0.keyspace.isShard && $0.keyspace.whole == whole
                 }
+            let since = earlier.map(\.covered).min() ?? last.covered
+            guard grid.mayInclude(after: since, by: entry.created) else { continue }
+            if let same, state.floor > max(same.floor, .initial), compacted[whole.name] == nil {
+                compacted[whole.name] = since
+            }
             let erases = earlier.contains {
                 $0.revision > Revision.initial.rawValue
                     && !state.retention.keepsAll(of: $0.retention)
             }
             guard erases, shortened.insert(whole).inserted else { continue }
-            outliers.append(Outlier(.retention, of: whole, after: last.covered, count: 0, grid))
+            outliers.append(Outlier(.retention, of: whole, after: since, count: 0, grid))
         }
     }
 }

@@ -72,19 +72,20 @@ package struct RevertedKeyspaces {
         during period: ClosedRange<UTCTime>, _ plan: RestorePlan, _ source: ChainSource,
         _ selection: RecordScope
     ) -> [(name: String, lastSeen: UTCTime)] {
-        let kept = Set(source.parts.map(\.identity))
+        let kept = Set(source.parts.map(\.family))
         var found: [String: UTCTime] = [:]
         for part in plan.keyspacesEver
-        where !kept.contains(part.identity)
+        where !kept.contains(part.family)
             && part.keyspaceName == selection.keyspace?.name ?? part.keyspaceName
         {
-            let holders = plan.manifests.filter { $0.part(part.identity) != nil }
+            let holders = plan.manifests.filter { !$0.parts(of: part.family).isEmpty }
             guard let lastSeen = holders.last?.covered, period.lowerBound <= lastSeen else {
                 continue
             }
             let isWritten = holders.contains { entry in
                 period.lowerBound <= entry.lastWrite
-                    && entry.part(part.identity)?.firstWrite.map { $0 <= period.upperBound } == true
+                    && entry.parts(of: part.family).compactMap(\.firstWrite)
+                        .contains { $0 <= period.upperBound }
             }
             if isWritten || lastSeen < period.upperBound { found[part.keyspaceName] = lastSeen }
         }

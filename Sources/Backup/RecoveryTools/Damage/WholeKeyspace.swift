@@ -29,8 +29,9 @@ struct WholeKeyspace {
         return try plain
             + source.shardMaps().map { map in
                 let shards = map.shards.compactMap { part in
-                    keyspaces.firstIndex { $0.id == map.keyspace.shard(part.number) }
-                        .map { shard($0, part.keys) }
+                    keyspaces.firstIndex {
+                        $0.id == map.keyspace.shard(part.number) && $0.family == map.identity
+                    }.map { shard($0, part.keys) }
                 }
                 return WholeKeyspace(id: map.keyspace, shards: shards, map: map)
             }
@@ -52,38 +53,11 @@ struct WholeKeyspace {
     }
 }
 
-extension ShardMap {
-    var identity: String {
-        KeyspaceCreation.identity(
-            of: keyspace.name, KeyspaceCreation(replicas: replicas, incarnation: incarnation))
-    }
-}
-
 extension RowCursor {
     /// The rows of all shards. Empty if the source lacks the keyspace.
     static func whole(_ keyspace: KeyspaceID, of source: any RestoreSource) throws -> RowCursor {
         try WholeKeyspace.all(in: source).first { $0.id == keyspace }?.cursor {
             try source.rows(of: source.keyspaces[$0].id, skippingThrough: nil)
         } ?? RowCursor(nil)
-    }
-}
-
-/// Reads one shard after the other.
-private final class JoinedRows: RowStream {
-    private var waiting: ArraySlice<Int>
-    private var current: (any RowStream)?
-    private let open: (Int) throws -> any RowStream
-
-    init(_ indices: [Int], _ open: @escaping (Int) throws -> any RowStream) {
-        waiting = indices[...]
-        self.open = open
-    }
-
-    func next() async throws -> Bytes? {
-        while true {
-            if let piece = try await current?.next() { return piece }
-            current = try waiting.popFirst().map(open)
-            if current == nil { return nil }
-        }
     }
 }

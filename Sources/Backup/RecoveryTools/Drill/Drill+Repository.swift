@@ -15,7 +15,7 @@ extension Drill {
             "Chain", !verifier.problems.isEmpty ? .fail : warnings.isEmpty ? .pass : .warn,
             principle: 3,
             findings.isEmpty
-                ? "The chain of \(points.counting("point")) and \((chain.entries.count - points).counting("segment")) is whole, and every pack has its hash."
+                ? "The chain of \(points.counting("point")) and \((chain.entries.count - points).counting("segment"))\(chain.ranges?.last.map { " from manifest \($0.lowerBound) on" } ?? "") is whole, and every pack has its hash."
                 : findings.prefix(5).joined(separator: "; "))
         let proved = "Every manifest that was used is signed by a key known offline"
         record(
@@ -87,12 +87,15 @@ extension Drill {
                 + (isFound ? "rejected by its hash and by decryption." : "accepted."))
     }
 
-    /// Of the whole archive. Untrusted manifests are included, since they may show the attack.
+    /// From a day before the restored time, or from the start of an archive without a catalogue. Untrusted manifests
+    /// are included, since they may show the attack.
     func readTimeline(_ restored: RestorePlan, _ trusted: Chain) async throws {
         var chain = trusted
-        if trusted.untrusted > 0 {
-            let all = try await Chain(
-                reading: store, trust: Trust(signers: settings.trust.signers), workspace: workspace)
+        if trusted.untrusted > 0 || trusted.ranges != nil {
+            let period = Chain.Period(from: restored.time.adding(seconds: -86_400), to: nil)
+            let all = try await Chain.read(
+                store, for: period, trust: Trust(signers: settings.trust.signers),
+                workspace: workspace)
             if (try? all.requireNoFork()) != nil { chain = all }
         }
         let timeline = try await Timeline(

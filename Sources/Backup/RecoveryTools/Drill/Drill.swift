@@ -62,11 +62,17 @@ package final class Drill {
         }
     }
 
+    /// From the point that is restored to the end of the archive. `snapshot verify` checks older backups.
+    var period: Chain.Period? {
+        guard settings.base == nil else { return nil }
+        return settings.target.period.map { Chain.Period(from: $0.from, to: nil) }
+    }
+
     /// Throws only if the task is cancelled.
     package func run() async throws -> DrillReport {
         let began = ContinuousClock.now
         let chain = try await attempt("Chain", principle: 3) {
-            try await Chain(reading: store, trust: settings.trust, workspace: workspace)
+            try await Chain.read(store, for: period, trust: settings.trust, workspace: workspace)
         }
         if let chain {
             // The restore comes first, so that the other checks do not count towards its time.

@@ -88,7 +88,7 @@ package struct DrillReport: Codable, Sendable {
         let document = try SignedDocument(verifying: file, named: name)
         return (
             try SignedDocument.decode(
-                document.content, format: formatName, version: 1, named: name), document.signer
+                document.content, format: formatName, versions: 1...1, named: name), document.signer
         )
     }
 

@@ -10,6 +10,8 @@ extension Chain {
         /// Indices of `entries`, which may include other points.
         var following: Range<Int>
         package var end: UTCTime
+        /// Later than `end` if the archive of a group is behind the others.
+        var lastCut: UTCTime
         /// The last of each keyspace that has existed in the span, by `Part.identity`.
         package var revisions: [String: Int64]
 
@@ -17,14 +19,17 @@ extension Chain {
         package var start: UTCTime
     }
 
-    /// One for each point, oldest first.
+    /// One for each point that can be restored, oldest first.
     package var spans: [Span] {
-        entries.filter { $0.kind == .point }.map { point in
+        entries.filter {
+            $0.kind == .point && $0.sequence >= firstRestorable
+                && ($0.base == nil || base(of: $0) != nil)
+        }.map {
+            point in
+            var reach = Reach(point)
             var span = Span(
                 point: point, following: 0..<0, end: max(point.covered, point.lastWrite),
-                revisions: Dictionary(
-                    point.parts.map { ($0.identity, $0.revisions.upperBound) },
-                    uniquingKeysWith: max), start: start(of: point))
+                lastCut: point.covered, revisions: reach.revisions, start: start(of: point))
             guard let from = point.archiveFrom,
                 let first = entries.firstIndex(where: { $0.sequence >= from })
             else { return span }
@@ -34,38 +39,15 @@ extension Chain {
                 let entry = entries[index]
                 if entry.followsBreak, entry.sequence > from { break }
                 guard entry.kind == .segment else { continue }
-                // Only a point has the records that a new shard has copied.
-                let shards = entry.parts.filter { $0.name.utf8.contains(UInt8(ascii: ".")) }
-                if entry.covered > point.covered,
-                    shards.contains(where: { point.part($0.identity) == nil })
-                {
-                    break
-                }
-                // A hole before the cut, in a keyspace that the point lacks, is in one that has been deleted.
-                for part in entry.parts
-                where entry.covered <= point.covered && point.part(part.identity) == nil
-                    && part.revisions.lowerBound > span.revisions[part.identity] ?? .max
-                {
-                    span.revisions[part.identity] = nil
-                }
-                // A keyspace that is created after the point starts empty. One that was deleted before the point is
-                // still in the segments from that time.
-                let parts = entry.parts.filter {
-                    span.revisions[$0.identity] != nil || $0.revisions.lowerBound <= 1
-                        || entry.sequence > point.sequence
-                }
                 guard entry.cluster == point.cluster, entry.signer == signer ?? entry.signer,
-                    parts.allSatisfy({ $0.revisions.lowerBound <= span.revisions[$0.identity] ?? 1 }
-                    )
+                    reach.advance(over: entry)
                 else { break }
-                for part in parts {
-                    span.revisions[part.identity] = max(
-                        part.revisions.upperBound, span.revisions[part.identity] ?? 1)
-                }
-                span.end = max(span.end, entry.covered)
+                span.end = max(span.end, entry.complete)
+                span.lastCut = max(span.lastCut, entry.covered)
                 signer = entry.signer
                 span.following = first..<index + 1
             }
+            span.revisions = reach.revisions
             return span
         }
     }
@@ -74,16 +56,16 @@ extension Chain {
     private func start(of point: Entry) -> UTCTime {
         let before = entries.last { $0.origin.isCurrent && $0.covered < point.covered }
         guard point.origin.isCurrent, let before else { return point.lastWrite }
-        func lastShard(of keyspace: String, in entry: Entry) -> Int {
-            entry.parts.filter { $0.keyspaceName == keyspace }
-                .compactMap { Int($0.name.dropFirst(keyspace.count + 1)) }.max() ?? 0
+        func generation(of keyspace: String, in entry: Entry) -> Int {
+            entry.parts.filter { $0.keyspaceName == keyspace }.generation
         }
         let hasDeletion = before.parts.contains { part in
-            // A split or merge replaces shards by others with higher numbers.
             let name = part.keyspaceName
+            // Manifests of release 0.2.0 show a split or merge only by its higher numbers.
             let isReplaced =
-                part.name != name
-                && lastShard(of: name, in: point) > lastShard(of: name, in: before)
+                part.isShard
+                && (!point.parts(of: part.family).isEmpty
+                    || generation(of: name, in: point) > generation(of: name, in: before))
             return point.part(part.identity) == nil && !isReplaced
         }
         return hasDeletion ? max(point.lastWrite, point.covered) : point.lastWrite
@@ -94,13 +76,16 @@ extension Chain {
     }
 
     /// The periods that can be restored, in order and apart.
-    package var restorable: [ClosedRange<UTCTime>] {
+    package var restorable: [ClosedRange<UTCTime>] { Self.union(spans.map { $0.start...$0.end }) }
+
+    static func union(_ ranges: [ClosedRange<UTCTime>]) -> [ClosedRange<UTCTime>] {
         var periods: [ClosedRange<UTCTime>] = []
-        for span in spans.sorted(by: { $0.start < $1.start }) {
-            if let last = periods.last, span.start <= last.upperBound {
-                periods[periods.count - 1] = last.lowerBound...max(last.upperBound, span.end)
+        for range in ranges.sorted(by: { $0.lowerBound < $1.lowerBound }) {
+            if let last = periods.last, range.lowerBound <= last.upperBound {
+                periods[periods.count - 1] =
+                    last.lowerBound...max(last.upperBound, range.upperBound)
             } else {
-                periods.append(span.start...span.end)
+                periods.append(range)
             }
         }
         return periods

@@ -29,6 +29,12 @@ package struct Chain: Sendable {
         package var replicas: Int?
         package var revisions: ClosedRange<Int64>
         package var firstWrite: UTCTime?
+        /// The identity of the whole keyspace, which its shards share through splits and merges.
+        var family: String
+        /// Every write to the group that was acknowledged before this time is here, or in an earlier manifest.
+        var covered: UTCTime
+        var ancestors: [ChainManifest.Ancestor]?
+        var isStalled: Bool
     }
 
     package struct Entry: Sendable {
@@ -37,10 +43,15 @@ package struct Chain: Sendable {
         package var kind: ChainManifest.Kind
         package var origin: ChainManifest.Origin
         package var archiveFrom: UInt64?
+        /// Of a differential point.
+        package var base: ChainManifest.Link?
         package var cluster: UInt64
         package var signer: Signer
         package var created: UTCTime
+        /// When it was cut.
         package var covered: UTCTime
+        /// `covered`, or earlier if the archive of a group was behind.
+        package var complete: UTCTime
         package var keepUntil: UTCTime
         package var firstWrite: UTCTime?
         package var lastWrite: UTCTime
@@ -80,14 +91,29 @@ package struct Chain: Sendable {
     /// Gaps of manifests that have all expired: the last absent one, by the index of the entry after it.
     private var expiredGaps: [Int: UInt64] = [:]
 
-    package init(reading store: any ObjectStore, trust: Trust, workspace: Workspace) async throws {
+    /// The manifests that were read; nil for all.
+    let ranges: [ClosedRange<UInt64>]?
+    /// An earlier point was read only because a differential point builds on it.
+    var firstRestorable: UInt64 = 0
+
+    /// - Parameter ranges: in order. The link of each one's first manifest is not checked.
+    package init(
+        reading store: any ObjectStore, trust: Trust, workspace: Workspace,
+        ranges: [ClosedRange<UInt64>]? = nil
+    ) async throws {
+        self.ranges = ranges
         self.store = store
         self.trust = trust
         var strays: [String] = []
         var overlaid = 0
-        let all = try await StoredManifest.list(in: store) { versions, isManifest in
-            if !isManifest, strays.count < 10 { strays.append(versions[0].key) }
-            if isManifest, versions.count > 1 || versions[0].isDeleteMarker { overlaid += 1 }
+        var all: [ListedManifest] = []
+        for range in ranges ?? [1...UInt64.max] {
+            all += try await StoredManifest.list(
+                from: range.lowerBound, through: range.upperBound, in: store
+            ) { versions, isManifest in
+                if !isManifest, strays.count < 10 { strays.append(versions[0].key) }
+                if isManifest, versions.count > 1 || versions[0].isDeleteMarker { overlaid += 1 }
+            }
         }
         let listed =
             trust.trustedBefore.map { time in all.compactMap { $0.stored(before: time) } } ?? all
@@ -121,6 +147,7 @@ package struct Chain: Sendable {
             }
         }
         acceptPrunedGaps()
+        Self.nameFamilies(in: &entries)
         warnings =
             strays.map { "\(BackupProblem(.malformed, object: $0, "not a manifest; ignored"))" }
             + trustWarnings
@@ -172,26 +199,43 @@ package struct Chain: Sendable {
         let packs = manifest.packs
         var entry = Entry(
             listed: listed, sha256: stored.sha256, kind: manifest.kind, origin: manifest.origin,
-            archiveFrom: manifest.archiveFrom, cluster: UInt64(manifest.clusterId, radix: 16) ?? 0,
+            archiveFrom: manifest.archiveFrom, base: manifest.base,
+            cluster: UInt64(manifest.clusterId, radix: 16) ?? 0,
             signer: signers.first { $0 == stored.signer } ?? stored.signer,
-            created: manifest.created, covered: manifest.covered, keepUntil: manifest.keepUntil,
+            created: manifest.created, covered: manifest.covered,
+            complete: manifest.complete,
+            keepUntil: manifest.keepUntil,
             firstWrite: manifest.keyspaces.compactMap(\.firstWrite).min(),
             lastWrite: manifest.keyspaces.map(\.lastWrite).max() ?? manifest.covered,
             parts: manifest.keyspaces.map {
                 Part(
                     name: $0.name, identity: $0.identity, replicas: $0.created?.replicas,
-                    revisions: $0.afterRevision...$0.revision, firstWrite: $0.firstWrite)
+                    revisions: $0.afterRevision...$0.revision, firstWrite: $0.firstWrite,
+                    family: $0.shardOf ?? $0.identity, covered: $0.covered ?? manifest.covered,
+                    ancestors: $0.ancestors, isStalled: $0.isStalled == true)
             },
             rowCount: manifest.keyspaces.reduce(0) { $0 + $1.rowCount },
             packs: packs.map { MissingPacks.fingerprint(key: $0.key, bytes: $0.bytes) },
             bytes: packs.reduce(0) { $0 + $1.bytes },
             uncompressedBytes: packs.reduce(0) { $0 + $1.uncompressedBytes },
             isAgreed: manifest.keyspaces.allSatisfy {
-                $0.isAgreed || manifest.kind == .segment && $0.rowCount == 0
+                $0.isAgreed || $0.afterRevision > 0 && $0.rowCount == 0
             }, policy: manifest.policy)
         entry.followsBreak = !checkLink(manifest, key: key, all)
         entries.append(entry)
         bypassed = nil
+    }
+
+    /// The chain for a command that reads one keyspace, which the lag of other keyspaces does not limit.
+    package func focused(on keyspace: KeyspaceID?) -> Chain {
+        guard let keyspace else { return self }
+        var chain = self
+        for (index, entry) in entries.enumerated() where entry.complete < entry.covered {
+            chain.entries[index].complete =
+                entry.parts.filter { $0.keyspaceName == keyspace.name }.map(\.covered).min()
+                ?? entry.covered
+        }
+        return chain
     }
 
     /// The chain as if the manifests that name a pack were missing; nil if none names it.
@@ -249,6 +293,11 @@ package struct Chain: Sendable {
     {
         let (link, last) = (manifest.previous, entries.last)
         if continuesChain(manifest) { return true }
+        if ranges?.contains(where: { $0.lowerBound == manifest.sequence }) == true,
+            link?.sequence ?? 0 > last?.sequence ?? 0
+        {
+            return false
+        }
         guard let link, link.sequence > last?.sequence ?? 0 else {
             let reason =
                 if let link, link.sequence == last?.sequence {
@@ -296,6 +345,15 @@ package struct Chain: Sendable {
         fork.reason +=
             "; use --trusted-before with a time before the fork (see `spinectl backup list --all`)"
         throw fork
+    }
+
+    /// The full point that a differential point builds on; nil if it is not here.
+    func base(of point: Entry) -> Entry? {
+        guard let link = point.base else { return nil }
+        return entries.first {
+            $0.sequence == link.sequence && $0.sha256 == link.sha256 && $0.base == nil
+                && $0.kind == .point
+        }
     }
 
     /// Reads an entry's manifest again.

@@ -50,7 +50,7 @@ package struct ChainVerifier {
     private let workspace: Workspace
     package private(set) var problems: [BackupProblem] = []
     package private(set) var problemsOmitted = 0
-    /// Of the last point that was checked, by keyspace.
+    /// Of the last full point that was checked, by keyspace.
     package private(set) var contents: [String: Contents] = [:]
     /// The manifests with a pack that is missing or wrong.
     private var damaged: Set<UInt64> = []
@@ -73,18 +73,30 @@ package struct ChainVerifier {
         add(chain.problems.map(\.problem))
         try await verify(chain.entries)
         let periods = restorable
+        add(
+            chain.entries.filter {
+                $0.base != nil && $0.keepUntil >= .now && chain.ranges == nil
+                    && chain.base(of: $0) == nil
+            }.map {
+                BackupProblem(
+                    .missing, object: $0.key,
+                    "its full point, manifest \($0.base?.sequence ?? 0), is missing")
+            })
         if periods.isEmpty, problems.isEmpty {
             add([BackupProblem(.missing, "the repository has no complete recovery point")])
         }
         var warnings = chain.entries.filter { !$0.isAgreed }.prefix(10).map {
             "\($0.key): no majority of replicas confirmed its state digest"
         }
-        if let covered = chain.entries.map(\.covered).max(), let end = periods.last?.upperBound,
+        if let covered = chain.entries.map(\.complete).max(), let end = periods.last?.upperBound,
             end < covered
         {
             warnings.append("nothing after \(end) can be restored until the next recovery point")
         }
-        if chain.entries.contains(where: { $0.kind == .segment }) {
+        if let last = chain.entries.last(where: { $0.kind == .segment }) {
+            if let lag = last.lag, periods.last?.upperBound ?? last.complete <= last.complete {
+                warnings.append(lag)
+            }
             let pruned = zip(chain.entries, chain.entries.dropFirst()).filter(\.1.followsPruning)
             warnings += zip(periods, periods.dropFirst()).filter { earlier, later in
                 !pruned.contains {
@@ -94,7 +106,9 @@ package struct ChainVerifier {
                 "gap in the archive: no time between \($0.upperBound) and \($1.lowerBound) can be restored"
             }
         }
-        guard chain.untrusted == 0, chain.problems.isEmpty else { return warnings }
+        guard chain.untrusted == 0, chain.problems.isEmpty, chain.ranges == nil else {
+            return warnings
+        }
         var unnamed = 0
         try await chain.store.list(prefix: Pack.prefix, after: nil) { [packs] in
             if !packs.contains($0[0].key.hashValue) { unnamed += 1 }
@@ -122,7 +136,7 @@ package struct ChainVerifier {
                 damaged.insert(entry.sequence)
             }
             packs.formUnion(outcome.packs.map(\.hashValue))
-            if entry.kind == .point { contents = outcome.contents }
+            if entry.kind == .point, entry.base == nil { contents = outcome.contents }
         }
     }
 
@@ -156,13 +170,15 @@ package struct ChainVerifier {
         }
         for (index, keyspace) in manifest.keyspaces.enumerated() {
             let keys = details == nil ? [] : identities
+            // A differential point has changes, in the order of a segment.
+            let kind: ChainManifest.Kind = keyspace.afterRevision > 0 ? .segment : manifest.kind
             var packs = Prefetcher(keyspace.packs, bytes: \.uncompressedBytes) { pack in
                 do {
                     let file = try await pack.fetch(from: chain.store)
                     if keys.isEmpty { return Result<Rows, BackupProblem>.success(Rows()) }
                     return .success(
                         try await offload {
-                            try rows(try pack.open(file, with: keys), pack, keyspace, manifest.kind)
+                            try rows(try pack.open(file, with: keys), pack, keyspace, kind)
                         })
                 } catch var problem as BackupProblem {
                     problem.reason += entry.attribution
@@ -175,7 +191,7 @@ package struct ChainVerifier {
                     "verifying packs of \(keyspace.name)", number, of: keyspace.packs.count)
                 do {
                     guard let rows = try await packs.next()?.get() else { break }
-                    try follow(&total, with: rows.first, pack, manifest.kind)
+                    try follow(&total, with: rows.first, pack, kind)
                     total.digest.add(rows.digest)
                     total.records += rows.records
                     total.last = rows.last

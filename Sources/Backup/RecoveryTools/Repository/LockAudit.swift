@@ -44,20 +44,25 @@ package struct LockAudit: Sendable {
         }
     }
 
-    /// A segment needs the scheduled point before it and every segment in between. Other points need only themselves.
+    /// A segment needs the scheduled point before it and every segment in between, and a differential point its full
+    /// point. Other points need only themselves.
     private static func needs(_ chain: Chain) -> [(entry: Chain.Entry, until: UTCTime)] {
         var until = chain.entries.map(\.keepUntil)
         var later = UTCTime(microseconds: 0)
+        var bases: [UInt64: UTCTime] = [:]
         var earlier: (from: UInt64, until: UTCTime)?
         for (index, entry) in chain.entries.enumerated().reversed() {
             defer { if entry.followsPruning { later = UTCTime(microseconds: 0) } }
             guard entry.origin == .scheduled else { continue }
-            later = max(later, entry.keepUntil)
-            until[index] = later
-            if let earlier, entry.sequence >= earlier.from {
-                until[index] = max(later, earlier.until)
+            if entry.kind == .segment { later = max(later, entry.keepUntil) }
+            until[index] = max(later, entry.keepUntil, bases[entry.sequence] ?? later)
+            if let earlier, entry.sequence >= earlier.from, entry.kind == .segment {
+                until[index] = max(until[index], earlier.until)
             }
             guard entry.kind == .point else { continue }
+            if let base = entry.base?.sequence {
+                bases[base] = max(until[index], bases[base] ?? later)
+            }
             earlier = (entry.archiveFrom ?? entry.sequence, later)
             later = UTCTime(microseconds: 0)
         }

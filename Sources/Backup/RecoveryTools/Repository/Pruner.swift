@@ -50,7 +50,7 @@ package struct Pruner: Sendable {
         let plan = try await PruningPlan(chain, required: Set(entries.indices).subtracting(free)) {
             point in
             var verifier = ChainVerifier(chain, identities: identities, workspace: workspace)
-            try await verifier.verify([point])
+            try await verifier.verify([chain.base(of: point), point].compactMap(\.self))
             guard let problem = verifier.problems.first else { return true }
             workspace.warn(
                 "point \(point.sequence) does not verify, so the one before it stays: \(problem)")
@@ -83,6 +83,31 @@ package struct Pruner: Sendable {
             locked += held.joined().count
         }
         for versions in doomed where try await delete(versions) { packs += 1 }
+        try await deleteCatalogues(
+            keeping: Set(
+                entries.indices.filter { !removed.contains($0) }.map { entries[$0].sequence }),
+            protection)
+    }
+
+    /// A catalogue is of no use without its last manifest.
+    private mutating func deleteCatalogues(
+        keeping manifests: Set<UInt64>, _ protection: ObjectProtection
+    )
+        async throws
+    {
+        var stale: [[ObjectVersion]] = []
+        let last = manifests.max() ?? 0
+        try await chain.store.list(prefix: Catalogue.prefix, after: nil) { versions in
+            guard let sequence = Catalogue.sequence(ofKey: versions[0].key), sequence < last,
+                !manifests.contains(sequence)
+            else { return }
+            stale.append(versions)
+        }
+        for (versions, held) in zip(
+            stale, try await protection.protected(among: stale.map { [$0] }))
+        where held.isEmpty {
+            _ = try await delete(versions)
+        }
     }
 
     /// Of each entry.

@@ -16,6 +16,15 @@ struct PruningPlan {
         async throws
     {
         let entries = chain.entries
+        var required = required
+        // The cluster checks that all of this exists, although a differential point could stand in for some of it.
+        if let full = entries.lastIndex(where: {
+            $0.kind == .point && $0.origin == .scheduled && $0.base == nil
+        }),
+            entries[full...].contains(where: { $0.base != nil })
+        {
+            required.formUnion(full..<entries.count)
+        }
         let candidates = Self.candidates(chain)
         // `kept` has an unbroken run from a usable point, or from the chain's start, through this index.
         var runEnd: Int?
@@ -41,6 +50,8 @@ struct PruningPlan {
             }
             runEnd = index
         }
+        let bases = Set(kept.compactMap { entries[$0].base?.sequence })
+        kept.formUnion(entries.indices.filter { bases.contains(entries[$0].sequence) })
     }
 
     /// The points that can stand in for those before them.

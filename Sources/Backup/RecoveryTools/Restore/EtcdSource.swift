@@ -166,6 +166,6 @@ package final class EtcdSource: RestoreSource {
 
     package func rows(of keyspace: KeyspaceID, skippingThrough key: Bytes?) throws -> any RowStream
     {
-        try MergedRows(packs: nil, changes: try rows.cursor())
+        try MergedRows(nil, changes: try rows.cursor())
     }
 }

@@ -8,10 +8,11 @@ extension RestorePlan {
     /// The point, and the segments that were cut after it.
     var manifests: [Chain.Entry] { [point] + segments.filter { point.covered < $0.covered } }
 
-    /// Every incarnation in `manifests`, including the deleted ones.
+    /// Every incarnation in `manifests`, including the deleted ones. A sharded one has its last shards.
     var keyspacesEver: [Chain.Part] {
         var seen: Set<String> = []
-        return manifests.flatMap { $0.parts.filter { seen.insert($0.identity).inserted } }
+        return manifests.flatMap { $0.parts.filter { seen.insert($0.family).inserted } }
+            .flatMap(groups(of:))
     }
 
     /// The plan for the one incarnation of a name that has had a revision.
@@ -58,9 +59,4 @@ extension RestorePlan {
         }
         return only
     }
-}
-
-extension Chain.Part {
-    /// For a shard, its keyspace's name.
-    var keyspaceName: String { String(name.prefix { $0 != "." }) }
 }

@@ -17,11 +17,12 @@ extension RestorePlan {
     /// between them, a deleted keyspace is restored, and a new one only if it had been written to by then.
     var keyspaces: [Chain.Part] {
         let (last, later) = division
-        var parts = last.parts
+        var seen: Set<String> = []
+        var parts = last.parts.filter { seen.insert($0.family).inserted }
         for segment in later {
             for part in segment.parts {
                 let isWritten = part.firstWrite.map { $0 <= time } ?? false
-                if let index = parts.firstIndex(where: { $0.name == part.name }) {
+                if let index = parts.firstIndex(where: { $0.keyspaceName == part.keyspaceName }) {
                     if isWritten { parts[index] = part }
                 } else if isWritten || segment.covered <= time {
                     parts.append(part)
@@ -30,31 +31,67 @@ extension RestorePlan {
         }
         // The others were deleted before the point was cut.
         let begun = segments.flatMap { $0.parts.filter { $0.revisions.lowerBound <= 1 } }
-        let whole = Set((point.parts + begun).map(\.identity))
-        return parts.filter { whole.contains($0.identity) }
+        let whole = Set((point.parts + begun).map(\.family))
+        return parts.filter { whole.contains($0.family) }.flatMap(groups(of:))
+    }
+
+    /// The part itself, or for a shard, the first shards of its keyspace that have every write up to the plan's time.
+    /// A new shard brings the last changes of its ancestors, so they may be those of a few seconds later.
+    func groups(of part: Chain.Part) -> [Chain.Part] {
+        guard part.isShard else { return [part] }
+        var (shards, covered) = (point.parts(of: part.family), point.covered)
+        for segment in segments {
+            let found = segment.parts(of: part.family)
+            if found.generation > shards.generation {
+                if let cutTime, !shards.isEmpty, cutTime <= covered { break }
+                shards = found
+            }
+            guard found.generation == shards.generation else { continue }
+            covered = max(covered, found.map(\.covered).min() ?? covered)
+        }
+        return shards
+    }
+
+    /// An idle segment matters only for its new shards, and for a group's metadata, which a later one supersedes.
+    var segmentsToRead: [Chain.Entry] {
+        var seen: [String: Int] = [:]
+        return segments.reversed().filter { segment in
+            var hasLastMetadata = false
+            for part in segment.parts
+            where !part.isStalled && segment.created <= cutTime ?? segment.created {
+                seen[part.identity, default: 0] += 1
+                hasLastMetadata = hasLastMetadata || seen[part.identity, default: 0] <= 3
+            }
+            return hasLastMetadata || segment.rowCount > 0
+                || segment.parts.contains { $0.ancestors != nil }
+        }.reversed()
     }
 
     /// One for each keyspace that the restore lacks, or has in an earlier state than the others.
     func keyspaceWarnings(keeping kept: [Chain.Part], in chain: Chain) -> [String] {
-        let identities = Set(kept.map(\.identity))
-        let entries = [point] + segments.filter { point.covered < $0.covered }
+        let families = Set(kept.map(\.family))
+        let entries = manifests
+        let time = cutTime ?? max(time, entries.last?.covered ?? time)
         var lastSeen: [String: (name: String, time: UTCTime)] = [:]
         for entry in entries {
-            for part in entry.parts where entry.covered <= time || lastSeen[part.identity] != nil {
-                lastSeen[part.identity] = (part.keyspaceName, entry.covered)
+            // The group that is furthest behind comes last.
+            for part in entry.parts.sorted(by: { $0.covered > $1.covered })
+            where entry.covered <= time || lastSeen[part.family] != nil {
+                lastSeen[part.family] = (part.keyspaceName, part.covered)
             }
         }
-        let deleted = lastSeen.compactMap { identity, seen -> String? in
-            guard identities.contains(identity) else {
+        let deleted = lastSeen.compactMap { family, seen -> String? in
+            guard families.contains(family) else {
                 return
                     "keyspace \(seen.name) was deleted after \(seen.time); --to-time \(seen.time) restores it"
             }
-            guard seen.time < time, entries.last?.part(identity) == nil else { return nil }
+            guard seen.time < time, entries.last?.parts(of: family).isEmpty == true else {
+                return nil
+            }
             return
                 "keyspace \(seen.name) was deleted before it was archived again: its writes after \(seen.time) are missing"
         }
-        // The shards of a keyspace share a warning.
-        return Set(deleted).sorted()
+        return deleted.sorted()
             + unreached(in: chain).map {
                 "point \(point.sequence) is partial: it lacks keyspace \($0)"
             }

@@ -45,7 +45,9 @@ package struct RestorePlan: Sendable {
             throw chain.problems.first?.problem
                 ?? BackupProblem(
                     .unreachable,
-                    base.map { "manifest \($0) is not a recovery point" }
+                    base.map {
+                        "manifest \($0) is not a recovery point, or its full point is missing"
+                    }
                         ?? "the repository has no complete recovery point")
         }
         switch target {
@@ -61,16 +63,18 @@ package struct RestorePlan: Sendable {
             self.init(newest, chain)
             (segments, time) = ([], max(point.covered, point.lastWrite))
         case .latest:
-            let span = spans.reversed().max { $0.end < $1.end } ?? newest
+            let span =
+                spans.reversed().max { ($0.end, $0.lastCut) < ($1.end, $1.lastCut) } ?? newest
             self.init(span, chain)
             let last = max(point.sequence, segments.last?.sequence ?? 0)
             guard !chain.problems.contains(where: { $0.sequence > last }),
-                chain.entries.allSatisfy({ $0.covered <= span.end })
+                chain.entries.allSatisfy({ $0.covered <= max(span.end, span.lastCut) })
             else {
                 throw chain.unreachable(
                     "the latest state", after: last,
                     nearest: "the latest reachable time is \(span.end)")
             }
+            if span.end < span.lastCut, let lag = segments.last?.lag { warnings.append(lag) }
             if base == nil, let lacking = unreached(in: chain).first {
                 throw BackupProblem(
                     .refused,
@@ -110,7 +114,8 @@ package struct RestorePlan: Sendable {
             }
             self.init(span, chain)
             segments.removeAll { entry.kind == .point || $0.sequence > sequence }
-            time = entry.kind == .point ? max(entry.covered, entry.lastWrite) : entry.covered
+            time = entry.kind == .point ? max(entry.covered, entry.lastWrite) : entry.complete
+            if let lag = entry.lag { warnings.append(lag) }
         }
     }
 
@@ -124,10 +129,10 @@ package struct RestorePlan: Sendable {
         (cutTime, time) = (target, target)
         var count =
             point.covered >= target
-            ? 0 : (segments.firstIndex { $0.covered >= target } ?? segments.count - 1) + 1
+            ? 0 : (segments.firstIndex { $0.complete >= target } ?? segments.count - 1) + 1
         count = max(count, needed)
         while count < segments.count,
-            segments[count].covered < target
+            segments[count].complete < target
                 || segments[count].firstWrite.map({ $0 <= target }) == true
         {
             count += 1
@@ -222,8 +227,10 @@ extension Chain {
         let nearest = [before?.end, spans.map(\.start).filter { $0 > target }.min()].compactMap {
             $0?.description
         }
+        let lag = before.flatMap { target <= $0.lastCut ? segments(of: $0).last?.lag : nil }
         return unreachable(
             "\(target)", after: before?.point.sequence ?? 0,
-            nearest: "nearest reachable: " + nearest.joined(separator: " and "))
+            nearest: (lag.map { "\($0); " } ?? "") + "nearest reachable: "
+                + nearest.joined(separator: " and "))
     }
 }

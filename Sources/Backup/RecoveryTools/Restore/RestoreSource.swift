@@ -15,6 +15,9 @@ package struct RestoredKeyspace: Sendable {
     /// Of a created keyspace: how many it is to have.
     package var replicas: Int?
 
+    /// Tells the shards of a deleted keyspace from those of a later one with its name.
+    var family: String { metadata.shardMap?.identity ?? id.whole.name }
+
     static func id(named name: String, replicas: Int?) throws(BackupProblem) -> KeyspaceID {
         guard let id = KeyspaceID(nameOrShard: name), id != .system,
             replicas.map(Placement.replicaCounts.contains) ?? true, id.isPlaced == (replicas != nil)
@@ -49,8 +52,9 @@ package protocol RestoreSource: AnyObject {
 extension RestoreSource {
     /// Of the sharded keyspaces, by name.
     func shardMaps() throws(BackupProblem) -> [ShardMap] {
-        let shards = Dictionary(grouping: keyspaces.filter(\.id.isShard), by: \.id.whole.name)
-        return try shards.sorted { $0.key < $1.key }.map { name, parts throws(BackupProblem) in
+        let shards = Dictionary(grouping: keyspaces.filter(\.id.isShard), by: \.family)
+        return try shards.sorted { $0.key < $1.key }.map { _, parts throws(BackupProblem) in
+            let name = parts[0].id.whole.name
             let stated = parts[0].metadata.shardMap
             let ids = Set(parts.map(\.id))
             let numbers =

@@ -56,6 +56,23 @@ package struct KeyInterval: Hashable, Sendable {
     }
 }
 
+/// Keys whose changes up to a revision are in a backup's archive.
+package struct ArchivedRange: Hashable, Sendable {
+    package var keys: KeyInterval
+    package var revision: Revision
+
+    package init(keys: KeyInterval, revision: Revision) {
+        self.keys = keys
+        self.revision = revision
+    }
+}
+
+extension [ArchivedRange] {
+    package func includes(_ row: RowView) -> Bool {
+        contains { row.modRevision <= $0.revision && $0.keys.contains(Bytes(row.key)) }
+    }
+}
+
 extension ByteWriter {
     package mutating func writeRevision(_ revision: Revision) { writeZigzag(revision.rawValue) }
 }

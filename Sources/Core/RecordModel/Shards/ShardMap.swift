@@ -67,6 +67,15 @@ package struct ShardMap: Hashable, Sendable {
         self.splitBytes = splitBytes
     }
 
+    /// The keyspace's identity within one cluster's backups. Splits and merges do not change it.
+    package var identity: String {
+        KeyspaceCreation.identity(
+            of: keyspace.name, KeyspaceCreation(replicas: replicas, incarnation: incarnation))
+    }
+
+    /// Starts the key of a map's record in the `system` keyspace. The keyspace's name follows.
+    package static let recordPrefix = Bytes("shards/".utf8)
+
     /// Every shard that has a Raft group.
     package var groups: [KeyspaceID] {
         ((shards + targets).map(\.number) + retired).map(keyspace.shard)

@@ -73,6 +73,6 @@ extension RetentionHold {
     /// Starts the names of the holds that transfers take.
     package static let transferPrefix = "spine/transfer-"
 
-    /// The cluster renews it often, and neither backups nor transfers copy it.
+    /// The cluster renews it often, and neither backups nor mirrors copy it.
     package var isInternal: Bool { isForBackup || name.starts(with: Self.transferPrefix.utf8) }
 }

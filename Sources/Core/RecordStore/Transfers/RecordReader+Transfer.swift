@@ -37,6 +37,13 @@ extension RecordReader {
         case .extras:
             var extras = TransferExtras()
             extras.metadata = try metadata()
+            if keyspace.isShard {
+                // The archive reads this shard's last changes from the shards that replace it.
+                extras.metadata.holds.insert(
+                    contentsOf: try retentionStatus().holds.filter {
+                        $0.name == RetentionHold.archiveName
+                    }, at: 0)
+            }
             extras.sessions = try reading { () throws(RecordStoreError) in
                 try sessions(among: extras.metadata.leases)
             }

@@ -55,56 +55,95 @@ package nonisolated struct Spine_V1_BackupSettings: Sendable {
   /// "compliance", "governance" or "none".
   package var objectLock: String = String()
 
+  /// The time between differential points; 0 for none. They begin at cluster level 3.
+  package var differentialEverySeconds: Int64 = 0
+
+  /// How long segments are kept, up to keep_seconds; 0 for keep_seconds.
+  package var keepArchiveSeconds: Int64 = 0
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 }
 
-package nonisolated struct Spine_V1_BackupStatus: Sendable {
+package nonisolated struct Spine_V1_BackupStatus: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   /// Not set while backups are disabled.
   package var settings: Spine_V1_BackupSettings {
-    get {_settings ?? Spine_V1_BackupSettings()}
-    set {_settings = newValue}
+    get {_storage._settings ?? Spine_V1_BackupSettings()}
+    set {_uniqueStorage()._settings = newValue}
   }
   /// Returns true if `settings` has been explicitly set.
-  package var hasSettings: Bool {self._settings != nil}
+  package var hasSettings: Bool {_storage._settings != nil}
   /// Clears the value of `settings`. Subsequent reads from it will return its default value.
-  package mutating func clearSettings() {self._settings = nil}
+  package mutating func clearSettings() {_uniqueStorage()._settings = nil}
 
   /// The public key that signs this cluster's manifests; empty before the first one.
-  package var signer: String = String()
+  package var signer: String {
+    get {_storage._signer}
+    set {_uniqueStorage()._signer = newValue}
+  }
 
   /// The responding member's clock. All times are microseconds since 1970, or 0 for never.
-  package var nowUs: UInt64 = 0
+  package var nowUs: UInt64 {
+    get {_storage._nowUs}
+    set {_uniqueStorage()._nowUs = newValue}
+  }
 
-  package var lastPointSequence: UInt64 = 0
+  package var lastPointSequence: UInt64 {
+    get {_storage._lastPointSequence}
+    set {_uniqueStorage()._lastPointSequence = newValue}
+  }
 
-  package var lastPointUs: UInt64 = 0
+  package var lastPointUs: UInt64 {
+    get {_storage._lastPointUs}
+    set {_uniqueStorage()._lastPointUs = newValue}
+  }
 
   /// Every write acknowledged before this time is in the repository.
-  package var archivedThroughUs: UInt64 = 0
+  package var archivedThroughUs: UInt64 {
+    get {_storage._archivedThroughUs}
+    set {_uniqueStorage()._archivedThroughUs = newValue}
+  }
 
   /// The cause of the BACKUP alarm; empty without one.
-  package var alarm: String = String()
+  package var alarm: String {
+    get {_storage._alarm}
+    set {_uniqueStorage()._alarm = newValue}
+  }
 
   /// A restore has followed `Enable`, so nothing is archived until `Release`.
-  package var paused: Bool = false
+  package var paused: Bool {
+    get {_storage._paused}
+    set {_uniqueStorage()._paused = newValue}
+  }
 
   /// The cluster was restored, and delivers no FHIR notifications until `Release`.
-  package var awaitsRelease: Bool = false
+  package var awaitsRelease: Bool {
+    get {_storage._awaitsRelease}
+    set {_uniqueStorage()._awaitsRelease = newValue}
+  }
 
   /// The member that does the work; 0 during an election.
-  package var archiver: UInt64 = 0
+  package var archiver: UInt64 {
+    get {_storage._archiver}
+    set {_uniqueStorage()._archiver = newValue}
+  }
+
+  /// The last differential point since the last full point.
+  package var lastDifferentialUs: UInt64 {
+    get {_storage._lastDifferentialUs}
+    set {_uniqueStorage()._lastDifferentialUs = newValue}
+  }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _settings: Spine_V1_BackupSettings? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 package nonisolated struct Spine_V1_SignManifestRequest: Sendable {
@@ -187,7 +226,7 @@ nonisolated extension Spine_V1_BackupRequest: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Spine_V1_BackupSettings: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".BackupSettings"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}repository\0\u{1}recipients\0\u{3}full_every_seconds\0\u{3}archive_interval_seconds\0\u{3}keep_seconds\0\u{3}object_lock\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}repository\0\u{1}recipients\0\u{3}full_every_seconds\0\u{3}archive_interval_seconds\0\u{3}keep_seconds\0\u{3}object_lock\0\u{3}differential_every_seconds\0\u{3}keep_archive_seconds\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -201,6 +240,8 @@ nonisolated extension Spine_V1_BackupSettings: SwiftProtobuf.Message, SwiftProto
       case 4: try { try decoder.decodeSingularInt64Field(value: &self.archiveIntervalSeconds) }()
       case 5: try { try decoder.decodeSingularInt64Field(value: &self.keepSeconds) }()
       case 6: try { try decoder.decodeSingularStringField(value: &self.objectLock) }()
+      case 7: try { try decoder.decodeSingularInt64Field(value: &self.differentialEverySeconds) }()
+      case 8: try { try decoder.decodeSingularInt64Field(value: &self.keepArchiveSeconds) }()
       default: break
       }
     }
@@ -225,6 +266,12 @@ nonisolated extension Spine_V1_BackupSettings: SwiftProtobuf.Message, SwiftProto
     if !self.objectLock.isEmpty {
       try visitor.visitSingularStringField(value: self.objectLock, fieldNumber: 6)
     }
+    if self.differentialEverySeconds != 0 {
+      try visitor.visitSingularInt64Field(value: self.differentialEverySeconds, fieldNumber: 7)
+    }
+    if self.keepArchiveSeconds != 0 {
+      try visitor.visitSingularInt64Field(value: self.keepArchiveSeconds, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -235,6 +282,8 @@ nonisolated extension Spine_V1_BackupSettings: SwiftProtobuf.Message, SwiftProto
     if lhs.archiveIntervalSeconds != rhs.archiveIntervalSeconds {return false}
     if lhs.keepSeconds != rhs.keepSeconds {return false}
     if lhs.objectLock != rhs.objectLock {return false}
+    if lhs.differentialEverySeconds != rhs.differentialEverySeconds {return false}
+    if lhs.keepArchiveSeconds != rhs.keepArchiveSeconds {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -242,78 +291,139 @@ nonisolated extension Spine_V1_BackupSettings: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Spine_V1_BackupStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".BackupStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}settings\0\u{1}signer\0\u{3}now_us\0\u{3}last_point_sequence\0\u{3}last_point_us\0\u{3}archived_through_us\0\u{1}alarm\0\u{1}paused\0\u{3}awaits_release\0\u{1}archiver\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}settings\0\u{1}signer\0\u{3}now_us\0\u{3}last_point_sequence\0\u{3}last_point_us\0\u{3}archived_through_us\0\u{1}alarm\0\u{1}paused\0\u{3}awaits_release\0\u{1}archiver\0\u{3}last_differential_us\0")
+
+  fileprivate class _StorageClass {
+    var _settings: Spine_V1_BackupSettings? = nil
+    var _signer: String = String()
+    var _nowUs: UInt64 = 0
+    var _lastPointSequence: UInt64 = 0
+    var _lastPointUs: UInt64 = 0
+    var _archivedThroughUs: UInt64 = 0
+    var _alarm: String = String()
+    var _paused: Bool = false
+    var _awaitsRelease: Bool = false
+    var _archiver: UInt64 = 0
+    var _lastDifferentialUs: UInt64 = 0
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _settings = source._settings
+      _signer = source._signer
+      _nowUs = source._nowUs
+      _lastPointSequence = source._lastPointSequence
+      _lastPointUs = source._lastPointUs
+      _archivedThroughUs = source._archivedThroughUs
+      _alarm = source._alarm
+      _paused = source._paused
+      _awaitsRelease = source._awaitsRelease
+      _archiver = source._archiver
+      _lastDifferentialUs = source._lastDifferentialUs
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._settings) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self.signer) }()
-      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.nowUs) }()
-      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.lastPointSequence) }()
-      case 5: try { try decoder.decodeSingularUInt64Field(value: &self.lastPointUs) }()
-      case 6: try { try decoder.decodeSingularUInt64Field(value: &self.archivedThroughUs) }()
-      case 7: try { try decoder.decodeSingularStringField(value: &self.alarm) }()
-      case 8: try { try decoder.decodeSingularBoolField(value: &self.paused) }()
-      case 9: try { try decoder.decodeSingularBoolField(value: &self.awaitsRelease) }()
-      case 10: try { try decoder.decodeSingularUInt64Field(value: &self.archiver) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._settings) }()
+        case 2: try { try decoder.decodeSingularStringField(value: &_storage._signer) }()
+        case 3: try { try decoder.decodeSingularUInt64Field(value: &_storage._nowUs) }()
+        case 4: try { try decoder.decodeSingularUInt64Field(value: &_storage._lastPointSequence) }()
+        case 5: try { try decoder.decodeSingularUInt64Field(value: &_storage._lastPointUs) }()
+        case 6: try { try decoder.decodeSingularUInt64Field(value: &_storage._archivedThroughUs) }()
+        case 7: try { try decoder.decodeSingularStringField(value: &_storage._alarm) }()
+        case 8: try { try decoder.decodeSingularBoolField(value: &_storage._paused) }()
+        case 9: try { try decoder.decodeSingularBoolField(value: &_storage._awaitsRelease) }()
+        case 10: try { try decoder.decodeSingularUInt64Field(value: &_storage._archiver) }()
+        case 11: try { try decoder.decodeSingularUInt64Field(value: &_storage._lastDifferentialUs) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._settings {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    if !self.signer.isEmpty {
-      try visitor.visitSingularStringField(value: self.signer, fieldNumber: 2)
-    }
-    if self.nowUs != 0 {
-      try visitor.visitSingularUInt64Field(value: self.nowUs, fieldNumber: 3)
-    }
-    if self.lastPointSequence != 0 {
-      try visitor.visitSingularUInt64Field(value: self.lastPointSequence, fieldNumber: 4)
-    }
-    if self.lastPointUs != 0 {
-      try visitor.visitSingularUInt64Field(value: self.lastPointUs, fieldNumber: 5)
-    }
-    if self.archivedThroughUs != 0 {
-      try visitor.visitSingularUInt64Field(value: self.archivedThroughUs, fieldNumber: 6)
-    }
-    if !self.alarm.isEmpty {
-      try visitor.visitSingularStringField(value: self.alarm, fieldNumber: 7)
-    }
-    if self.paused != false {
-      try visitor.visitSingularBoolField(value: self.paused, fieldNumber: 8)
-    }
-    if self.awaitsRelease != false {
-      try visitor.visitSingularBoolField(value: self.awaitsRelease, fieldNumber: 9)
-    }
-    if self.archiver != 0 {
-      try visitor.visitSingularUInt64Field(value: self.archiver, fieldNumber: 10)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._settings {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+      } }()
+      if !_storage._signer.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._signer, fieldNumber: 2)
+      }
+      if _storage._nowUs != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._nowUs, fieldNumber: 3)
+      }
+      if _storage._lastPointSequence != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._lastPointSequence, fieldNumber: 4)
+      }
+      if _storage._lastPointUs != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._lastPointUs, fieldNumber: 5)
+      }
+      if _storage._archivedThroughUs != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._archivedThroughUs, fieldNumber: 6)
+      }
+      if !_storage._alarm.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._alarm, fieldNumber: 7)
+      }
+      if _storage._paused != false {
+        try visitor.visitSingularBoolField(value: _storage._paused, fieldNumber: 8)
+      }
+      if _storage._awaitsRelease != false {
+        try visitor.visitSingularBoolField(value: _storage._awaitsRelease, fieldNumber: 9)
+      }
+      if _storage._archiver != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._archiver, fieldNumber: 10)
+      }
+      if _storage._lastDifferentialUs != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._lastDifferentialUs, fieldNumber: 11)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_BackupStatus, rhs: Spine_V1_BackupStatus) -> Bool {
-    if lhs._settings != rhs._settings {return false}
-    if lhs.signer != rhs.signer {return false}
-    if lhs.nowUs != rhs.nowUs {return false}
-    if lhs.lastPointSequence != rhs.lastPointSequence {return false}
-    if lhs.lastPointUs != rhs.lastPointUs {return false}
-    if lhs.archivedThroughUs != rhs.archivedThroughUs {return false}
-    if lhs.alarm != rhs.alarm {return false}
-    if lhs.paused != rhs.paused {return false}
-    if lhs.awaitsRelease != rhs.awaitsRelease {return false}
-    if lhs.archiver != rhs.archiver {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._settings != rhs_storage._settings {return false}
+        if _storage._signer != rhs_storage._signer {return false}
+        if _storage._nowUs != rhs_storage._nowUs {return false}
+        if _storage._lastPointSequence != rhs_storage._lastPointSequence {return false}
+        if _storage._lastPointUs != rhs_storage._lastPointUs {return false}
+        if _storage._archivedThroughUs != rhs_storage._archivedThroughUs {return false}
+        if _storage._alarm != rhs_storage._alarm {return false}
+        if _storage._paused != rhs_storage._paused {return false}
+        if _storage._awaitsRelease != rhs_storage._awaitsRelease {return false}
+        if _storage._archiver != rhs_storage._archiver {return false}
+        if _storage._lastDifferentialUs != rhs_storage._lastDifferentialUs {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

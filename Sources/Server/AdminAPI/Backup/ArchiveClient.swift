@@ -7,34 +7,11 @@ import RPC
 import RecordModel
 import StoreAPI
 import SwiftProtobuf
+import Transfers
 import WireProtocol
 
 /// Reads keyspaces for a backup through `spine.v1.Archive`, from whichever members have replicas of them.
 package struct ArchiveClient: Sendable {
-    struct Keyspace: Sendable {
-        var id: KeyspaceID
-        /// nil for a built-in keyspace.
-        var created: KeyspaceCreation?
-        /// In the order in which to try them.
-        var holders: [NodeID]
-        /// Of a shard.
-        var map: ShardMap?
-
-        var identity: String { KeyspaceCreation.identity(of: id.name, created) }
-
-        /// Adds the shard map to the start of a point. A replica may know a later map than the point's.
-        func completing(_ chunk: Spine_V1_SnapshotChunk) throws -> Spine_V1_SnapshotChunk {
-            guard let map, case .keyspaceStart(let start) = chunk.part, !start.metadata.isEmpty
-            else { return chunk }
-            var (completed, metadata) = (
-                chunk, try KeyspaceMetadata(decoding: Bytes(start.metadata)[...])
-            )
-            metadata.shardMap = map.settled
-            completed.keyspaceStart.metadata = Data(metadata.encoded)
-            return completed
-        }
-    }
-
     struct Failure: Error, CustomStringConvertible {
         var keyspace: KeyspaceID
         var reason: String
@@ -82,37 +59,71 @@ package struct ArchiveClient: Sendable {
         self.connections = connections
     }
 
-    /// The created keyspaces and the shards that serve, by name.
-    func created(linearizable: Bool = true) async throws(NodeError) -> [Keyspace] {
+    /// The built-in keyspaces that a backup holds, then the created keyspaces and the shards that serve, by name.
+    func groups(linearizable: Bool = true) async throws(NodeError) -> [ArchiveGroup] {
         let report = try await store.keyspaces(linearizable: linearizable, .system).get()
-        let serving = Set(report.shardMaps.flatMap(\.settled.groups))
-        return report.placements.filter {
-            !$0.isDeleted && (!$0.keyspace.isShard || serving.contains($0.keyspace))
-        }.map {
-            Keyspace(
-                id: $0.keyspace,
-                created: KeyspaceCreation(replicas: $0.replicasWanted, incarnation: $0.incarnation),
-                holders: $0.nodes(.serving).map {
-                    (report.reachable.contains($0) ? $0 == store.member ? 0 : 1 : 2, $0)
+        func group(_ id: KeyspaceID, _ created: KeyspaceCreation?, on holders: [NodeID])
+            -> ArchiveGroup
+        {
+            let unreachable = Set(holders).subtracting(report.reachable)
+            return ArchiveGroup(
+                id: id, created: created,
+                holders: holders.map {
+                    (unreachable.contains($0) ? 2 : $0 == store.member ? 0 : 1, $0)
                 }
                 .sorted { $0 < $1 }.map(\.1),
-                map: report.shardMap(of: $0.keyspace.whole))
+                unreachable: unreachable, map: report.shardMap(of: id.whole))
         }
+        let voters = report.membership.members.filter { $0.role != .learner && !$0.isStorage }
+        let serving = Set(report.shardMaps.flatMap(\.settled.groups))
+        return RecoveryService.keyspaces.map { group($0, nil, on: voters.map(\.node)) }
+            + report.placements.filter {
+                !$0.isDeleted && (!$0.keyspace.isShard || serving.contains($0.keyspace))
+            }.map {
+                group(
+                    $0.keyspace,
+                    KeyspaceCreation(replicas: $0.replicasWanted, incarnation: $0.incarnation),
+                    on: $0.nodes(.serving))
+            }
     }
 
-    func position(of keyspace: Keyspace) async throws(Failure) -> Spine_V1_ArchivePosition {
+    /// Without the built-in keyspaces.
+    func created(linearizable: Bool = true) async throws(NodeError) -> [ArchiveGroup] {
+        try await groups(linearizable: linearizable).filter(\.id.isPlaced)
+    }
+
+    /// Lets the first holder that can do so upload the group's rows.
+    func upload(_ group: ArchiveGroup, _ request: GroupUpload.Request) async throws
+        -> GroupUpload.Result
+    {
+        let stream: Stream<Spine_V1_TransferMessage> = try await open(
+            MethodPath.Archive.upload, Spine_V1_TransferMessage(try request.encoded), group)
+        guard let response = try await stream.next() else {
+            throw Failure(keyspace: group.id, reason: "its replica sent no response")
+        }
+        return try GroupUpload.Result(decoding: Bytes(response.encoded))
+    }
+
+    func wake(_ coordinator: NodeID) async throws(Failure) {
+        let _: Spine_V1_ArchiveHoldResponse = try await call(
+            MethodPath.Archive.wake, Spine_V1_ArchivePositionRequest(),
+            ArchiveGroup(id: .system, created: nil, holders: [coordinator]))
+    }
+
+    func position(of keyspace: ArchiveGroup) async throws(Failure) -> Spine_V1_ArchivePosition {
         try await call(MethodPath.Archive.position, Spine_V1_ArchivePositionRequest(), keyspace)
     }
 
     /// - Parameter seconds: 0 releases the hold.
-    func hold(_ keyspace: Keyspace, at revision: Revision, seconds: Int64) async throws(Failure) {
+    func hold(_ keyspace: ArchiveGroup, at revision: Revision, seconds: Int64) async throws(Failure)
+    {
         var request = Spine_V1_ArchiveHoldRequest()
         (request.revision, request.seconds) = (revision.rawValue, seconds)
         let _: Spine_V1_ArchiveHoldResponse = try await call(
             MethodPath.Archive.hold, request, keyspace)
     }
 
-    func point(of keyspace: Keyspace, _ options: Spine_V1_CreateSnapshotRequest)
+    func point(of keyspace: ArchiveGroup, _ options: Spine_V1_CreateSnapshotRequest)
         async throws(Failure)
         -> Stream<Spine_V1_SnapshotChunk>
     {
@@ -121,9 +132,11 @@ package struct ArchiveClient: Sendable {
         return try await open(MethodPath.Archive.point, request, keyspace)
     }
 
-    func changes(of keyspace: Keyspace, after revision: Revision) async throws(Failure) -> Stream<
-        Spine_V1_ArchiveChangesChunk
-    > {
+    func changes(of keyspace: ArchiveGroup, after revision: Revision) async throws(Failure)
+        -> Stream<
+            Spine_V1_ArchiveChangesChunk
+        >
+    {
         var request = Spine_V1_ArchiveChangesRequest()
         (request.incarnation, request.afterRevision) = (
             keyspace.created?.incarnation ?? 0, revision.rawValue
@@ -132,7 +145,7 @@ package struct ArchiveClient: Sendable {
     }
 
     private func call<Response: SwiftProtobuf.Message>(
-        _ path: String, _ request: some SwiftProtobuf.Message, _ keyspace: Keyspace
+        _ path: String, _ request: some SwiftProtobuf.Message, _ keyspace: ArchiveGroup
     )
         async throws(Failure) -> Response
     {
@@ -144,7 +157,7 @@ package struct ArchiveClient: Sendable {
     }
 
     private func open<Chunk>(
-        _ path: String, _ request: some SwiftProtobuf.Message, _ keyspace: Keyspace
+        _ path: String, _ request: some SwiftProtobuf.Message, _ keyspace: ArchiveGroup
     )
         async throws(Failure) -> Stream<Chunk>
     {
@@ -155,7 +168,7 @@ package struct ArchiveClient: Sendable {
 
     /// Every call of the service may be repeated.
     private func firstSuccess<Value>(
-        _ request: some SwiftProtobuf.Message, _ keyspace: Keyspace,
+        _ request: some SwiftProtobuf.Message, _ keyspace: ArchiveGroup,
         _ attempt: (RPCClient, ByteBuffer, RPCMetadata) async throws -> Value
     ) async throws(Failure) -> Value {
         let outcome = await Failover.run(over: keyspace.holders.compactMap(connections)) { client in
@@ -173,5 +186,35 @@ package struct ArchiveClient: Sendable {
         }
         let reason = first.map { ($0 as? RPCClientError)?.status.message ?? "\($0)" }
         throw Failure(keyspace: keyspace.id, reason: reason ?? "no member serves it")
+    }
+}
+
+extension ArchiveGroup {
+    /// Adds the shard map to the start of a point. A replica may know a later map than the point's.
+    func completing(_ chunk: Spine_V1_SnapshotChunk) throws -> Spine_V1_SnapshotChunk {
+        guard let map, case .keyspaceStart(let start) = chunk.part, !start.metadata.isEmpty
+        else { return chunk }
+        var (completed, metadata) = (
+            chunk, try KeyspaceMetadata(decoding: Bytes(start.metadata)[...])
+        )
+        metadata.shardMap = map.settled
+        completed.keyspaceStart.metadata = Data(metadata.encoded)
+        return completed
+    }
+}
+
+extension [ArchiveGroup] {
+    /// In order. There are at most `Placement.keyspacesMax` tasks.
+    func concurrentMap<Value: Sendable>(_ transform: @escaping @Sendable (Element) async -> Value)
+        async -> [Value]
+    {
+        await withTaskGroup(of: (Int, Value).self) { group in
+            for (index, keyspace) in enumerated() {
+                group.addTask { (index, await transform(keyspace)) }
+            }
+            var values: [(Int, Value)] = []
+            for await value in group { values.append(value) }
+            return values.sorted { $0.0 < $1.0 }.map(\.1)
+        }
     }
 }

@@ -3,36 +3,45 @@ import Primitives
 import RecordModel
 import RecordStore
 import StoreAPI
+import Transfers
 
 /// The hold that keeps changes from being compacted before they are archived.
 ///
 /// It expires a fixed time after the moment through which the archive is complete. So an unreachable repository
 /// cannot pin history for long, and every member can tell the archive's age from the expiry.
 enum ArchiveHold {
-    static let name = Bytes((RetentionHold.backupPrefix + "archive").utf8)
+    private static let name = RetentionHold.archiveName
     static let seconds: Int64 = 3_600
     /// For an archive that is far behind, but advancing.
     private static let secondsMin: Int64 = 300
 
-    /// Only logs failures: if the hold is lost and history is compacted, the archive starts a new point.
-    static func move(
-        to positions: ArchivePositions, of cut: ArchiveSource.Cut, covered: UTCTime,
-        _ source: ArchiveSource, _ logger: Logger
-    ) async {
-        let age = Int64(max(0, source.store.now.seconds(since: covered)).rounded())
-        let left = max(seconds - age, secondsMin)
-        for keyspace in RecoveryService.keyspaces {
-            await attempt("move", keyspace, logger) {
-                try await set(
-                    positions[keyspace.name], seconds: left, source.store,
-                    source.context.with(keyspace))
-            }
+    /// - Parameter age: of the moment through which the archive is complete, in seconds.
+    static func seconds(atAge age: Double, _ settings: BackupSettings) -> Int64 {
+        max(
+            seconds - Int64(max(0, age).rounded()), secondsMin + 3 * settings.archiveIntervalSeconds
+        )
+    }
+
+    /// A time at or before `covered`, if that is too long ago for a hold's expiry to tell it. It changes rarely.
+    static func untold(_ covered: UTCTime, at now: UTCTime, _ settings: BackupSettings) -> UTCTime?
+    {
+        let age = now.seconds(since: covered)
+        guard seconds(atAge: age, settings) > seconds - Int64(max(0, age).rounded()) else {
+            return nil
         }
-        _ = await cut.created.concurrentMap { keyspace in
-            await attempt("move", keyspace.id, logger) {
-                try await source.archive.hold(
-                    keyspace, at: positions[keyspace.identity], seconds: left)
-            }
+        let step = UInt64(secondsMin) * 1_000_000
+        return UTCTime(microseconds: covered.microseconds / step * step)
+    }
+
+    /// Only logs failures: if the hold is lost and history is compacted, the archive starts a new point.
+    ///
+    /// - Parameter seconds: 0 releases it.
+    static func move(
+        in group: ArchiveGroup, to revision: Revision, seconds: Int64, _ archive: ArchiveClient,
+        _ logger: Logger
+    ) async {
+        await attempt("move", group.id, logger) {
+            try await archive.hold(group, at: revision, seconds: seconds)
         }
     }
 

@@ -1,4 +1,3 @@
-import AccessModel
 import BackupRepository
 import ObjectStorage
 import Primitives
@@ -7,283 +6,182 @@ import RecordStore
 import StoreAPI
 import SwiftProtobuf
 import Threading
+import Transfers
 import WireProtocol
 
-/// Turns the cluster's state into uploaded packs and the manifests that describe them.
+/// What the coordinator of the backups asks of the cluster's groups.
 struct ArchiveSource: Sendable {
-    /// Rows of one keyspace at which a segment ends. The next one then follows at once.
-    private static let segmentBytes = 32 << 20
-    /// A segment lists all leases if there are no more than this, and otherwise those that its rows name.
-    private static let leasesListedMax = 256
-
-    /// The built-in keyspaces at one moment, and the created keyspaces that existed then.
-    struct Cut: Sendable {
-        var readers: [RecordReader] = []
-        var created: [ArchiveClient.Keyspace] = []
-        var holds: [PointHold] = []
-        /// Taken before the reads, so they see every write acknowledged by then.
-        var covered: UTCTime
-        /// Read after the records, so that records written under authentication never come without it.
-        var policy: ArchivedPolicy?
-
-        /// - Parameter isHeld: keep the history floors where they are, until `release`.
-        init(
-            _ store: any Store, _ context: RequestContext, archive: ArchiveClient,
-            linearizable: Bool = true,
-            isHeld: Bool
-        ) async throws(NodeError) {
-            var context = context
-            context.readsWhileClosed = true
-            for keyspace in RecoveryService.keyspaces where isHeld {
-                holds.append(await PointHold(store, context.with(keyspace)))
-            }
-            let mode = ReadMode(linearizable: linearizable)
-            covered = store.now
-            do throws(NodeError) {
-                for keyspace in RecoveryService.keyspaces {
-                    readers.append(
-                        try await store.value(mode, context.with(keyspace), { $0 }).get())
-                }
-                created = try await archive.created(linearizable: linearizable)
-                policy = try await Self.readPolicy(store, context, mode)
-            } catch {
-                Task { [holds] in for hold in holds { await hold.release() } }
-                throw error
-            }
-        }
-
-        private static func readPolicy(
-            _ store: any Store, _ context: RequestContext, _ mode: ReadMode
-        ) async throws(NodeError) -> ArchivedPolicy? {
-            let found = await store.value(mode, context.with(.system)) { reader in
-                Result { () throws(RecordReadFailure) in try reader.record(ArchivedPolicy.recordKey)
-                }
-                .mapError { store.failed($0, of: reader) }
-            }
-            guard let record = try found.get().get() else { return nil }
-            guard let policy = try? Policy(decoding: record.value) else {
-                throw .storage("group 0's record of the users and roles cannot be decoded")
-            }
-            guard policy.isEnabled else { return nil }
-            return ArchivedPolicy(
-                revision: policy.revision,
-                changed: UTCTime(microseconds: record.timestamp.microseconds),
-                encoded: policy.withoutCredentials.encoded)
-        }
-
-        func release() async { for hold in holds { await hold.release() } }
-    }
+    /// Versions of a shard map that are read at once.
+    private static let mapsPerRead = 16
 
     let store: any Store
     let archive: ArchiveClient
+    let uploader: GroupUploader
     let context: RequestContext
     let repository: any ObjectStore
+    let settings: BackupSettings
     let policy: SealingPolicy
 
-    func cut(isHeld: Bool) async throws(NodeError) -> Cut {
-        try await Cut(store, context, archive: archive, isHeld: isHeld)
+    func builder(_ kind: ChainManifest.Kind, cut: UTCTime) -> ManifestBuilder {
+        ManifestBuilder(kind, origin: .scheduled, store: repository, policy: policy, now: cut)
     }
 
-    /// The revisions between which each keyspace of the cut has its history, by identity.
-    func histories(_ cut: Cut) async throws -> [String: (floor: Revision, revision: Revision)] {
-        var found: [String: (floor: Revision, revision: Revision)] = [:]
-        for reader in cut.readers {
-            found[reader.keyspace.name] = (reader.historyFloor, reader.revision)
+    func finish(_ builder: ManifestBuilder, covered: UTCTime) async throws -> ChainManifest {
+        try await offload {
+            try builder.finish(cluster: store.cluster, covered: covered, now: store.now)
         }
-        let results = await cut.created.concurrentMap {
-            keyspace -> Result<Spine_V1_ArchivePosition, any Error> in
-            do { return .success(try await archive.position(of: keyspace)) } catch {
+    }
+
+    /// Starts the archive at each group's present revision.
+    func holdHistory(of groups: [ArchiveGroup], covered: UTCTime) async throws -> [ArchivePosition]
+    {
+        try await groups.concurrentMap { group -> Result<ArchivePosition, any Error> in
+            do {
+                let revision = Revision(try await archive.position(of: group).revision)
+                try await archive.hold(group, at: revision, seconds: ArchiveHold.seconds)
+                return .success(ArchivePosition(of: group, revision: revision, covered: covered))
+            } catch {
                 return .failure(error)
             }
-        }
-        for (keyspace, result) in zip(cut.created, results) {
-            let position = try result.get()
-            found[keyspace.identity] = (
-                Revision(position.historyFloor), Revision(position.revision)
-            )
+        }.map { try $0.get() }
+    }
+
+    /// The key ranges of replaced shards, by identity. Manifests have them only in sealed form, so they come from the
+    /// earlier versions of the shard maps.
+    func keys(of shards: [ArchivePosition], replacedBy groups: [ArchiveGroup]) async throws
+        -> [String: KeyInterval]
+    {
+        var found: [String: KeyInterval] = [:]
+        for (keyspace, shards) in Dictionary(grouping: shards, by: \.id.whole) {
+            guard let live = groups.first(where: { $0.id.whole == keyspace })?.map else { continue }
+            let own = shards.filter { $0.shardOf == live.identity }
+            let keys = try await store.reading(.serializable, context.with(.system)) {
+                try Self.keys(of: Set(own.map(\.id)), in: live, $0)
+            }
+            for shard in own { found[shard.identity] = keys[shard.id] }
         }
         return found
     }
 
-    private func builder(_ kind: ChainManifest.Kind) -> ManifestBuilder {
-        // A segment that fails is made again at once, but a point would lose all that it has uploaded.
-        ManifestBuilder(
-            kind, origin: .scheduled,
-            store: kind == .point ? repository.retrying(.patient) : repository,
-            policy: policy, now: store.now)
-    }
-
-    private func work<Value: Sendable>(
-        on reader: RecordReader, _ body: @escaping @Sendable () throws -> Value
-    ) async throws -> Value {
-        try Task.checkCancellation()
-        return try await offload(isBackground: true) { try store.reporting(reader, body) }
-    }
-
-    func point(_ cut: Cut) async throws -> ChainManifest {
-        var builder = builder(.point)
-        defer { builder.abandon() }
-        if let policy = cut.policy { builder.add(policy) }
-        for reader in cut.readers {
-            let (export, metadata) = try await work(on: reader) {
-                (
-                    try ConfirmedExport(reader, holds: cut.holds, store, context),
-                    try reader.metadata()
-                )
-            }
-            builder.begin(
-                reader.keyspace.name, reader.restorePoint,
-                newest: UTCTime(microseconds: reader.newestTimestamp.microseconds),
-                metadata: metadata)
-            while let rows = try await work(on: reader, { try export.next() }) {
-                try await builder.append(rows)
-            }
-            try await builder.end(
-                rowCount: export.count, digest: export.digest,
-                agreeing: export.agreement?.agreeing ?? 0,
-                voters: export.agreement?.voters ?? 0)
-        }
-        for keyspace in cut.created {
-            let stream = try await archive.point(
-                of: keyspace, .with { ($0.confirm, $0.withMetadata) = (true, true) })
-            while let chunk = try await stream.next() {
-                try await builder.add(try keyspace.completing(chunk), of: keyspace)
-            }
-        }
-        return try await offload(isBackground: true) { [builder] in
-            try builder.finish(cluster: store.cluster, covered: cut.covered, now: store.now)
-        }
-    }
-
-    /// The changes after `positions`.
-    ///
-    /// - Parameter archivedPolicy: the revision of the policy that the previous segment stated.
-    /// - Returns: also whether changes were left for the next segment. nil if an expunge since the cut has
-    ///   kept the replicas from confirming the changes: they must be read again.
-    func segment(_ cut: Cut, after positions: ArchivePositions, archivedPolicy: UInt64? = nil)
-        async throws -> (
-            ChainManifest, hasMore: Bool
-        )?
+    private static func keys(of shards: Set<KeyspaceID>, in live: ShardMap, _ reader: RecordReader)
+        throws -> [KeyspaceID: KeyInterval]
     {
-        var builder = builder(.segment)
-        defer { builder.abandon() }
-        if let policy = cut.policy { builder.add(policy, unless: archivedPolicy) }
-        var (covered, hasMore) = (cut.covered, false)
-        func leave(from microseconds: UInt64) {
-            covered = min(covered, UTCTime(microseconds: microseconds).adding(microseconds: -1))
-            hasMore = true
-        }
-        for reader in cut.readers {
-            let after = positions[reader.keyspace.name]
-            let changes: Changes
-            do {
-                changes = try await work(on: reader) {
-                    try Changes(of: reader, after: after, store, context)
-                }
-            } catch let error as UnconfirmedRows {
-                if await hasExpunge(since: reader) { return nil }
-                throw error
+        var (found, before): ([KeyspaceID: KeyInterval], Revision?) = ([:], nil)
+        while !shards.isSubset(of: found.keys) {
+            let versions = try reader.history(
+                of: ShardMap.recordPrefix + live.keyspace.name.utf8, limit: mapsPerRead,
+                before: before)
+            guard let oldest = versions.last else { break }
+            for version in versions {
+                guard case .put(let record) = version.kind,
+                    case let map = try ShardMap(decoding: record.value),
+                    map.incarnation == live.incarnation
+                else { continue }
+                for shard in map.shards { found[map.keyspace.shard(shard.number)] = shard.keys }
             }
-            var point = reader.restorePoint
-            point.revision = changes.export.through
-            point.skippedRevisions = point.skippedRevisions.crossed(by: after...point.revision)
-            builder.begin(
-                reader.keyspace.name, point, after: after,
-                newest: UTCTime(microseconds: reader.newestTimestamp.microseconds),
-                metadata: changes.metadata, hasAllLeases: changes.hasAllLeases)
-            for rows in changes.export.chunks { try await builder.append(rows) }
-            try await builder.end(
-                rowCount: changes.export.count, digest: changes.export.digest,
-                agreeing: changes.agreement?.agreeing ?? 0, voters: changes.agreement?.voters ?? 0)
-            if let next = changes.export.nextTimestamp { leave(from: next.microseconds) }
+            before = oldest.modRevision
         }
-        for keyspace in cut.created {
-            let after = positions[keyspace.identity]
-            let stream = try await archive.changes(of: keyspace, after: after)
-            let summary = try await stream.next()?.summary ?? .init()
-            while let chunk = try await stream.next()?.chunk {
-                try await builder.add(
-                    chunk, of: keyspace, after: after, hasAllLeases: summary.hasAllLeases_p)
+        return found
+    }
+
+    /// - Parameter base: stands at the full point of a differential point.
+    func uploadPoint(
+        of group: ArchiveGroup, on base: SegmentPlanner<ManifestPart>?, among groups: [ArchiveGroup]
+    )
+        async throws -> GroupUpload.Result
+    {
+        let own = groups.filter { $0.id.whole == group.id.whole }
+        let replaced = try await keys(of: base?.replacedShards(by: own) ?? [], replacedBy: own)
+        let origin = base?.origin(of: group, among: own, replaced: replaced)
+        return try await upload(
+            group, isPoint: true, after: origin?.after, archived: origin?.archived ?? [])
+    }
+
+    /// - Parameter after: nil for all rows.
+    func upload(_ group: ArchiveGroup, isPoint: Bool, after: Revision?, archived: [ArchivedRange])
+        async throws
+        -> GroupUpload.Result
+    {
+        let request = GroupUpload.Request(
+            settings: settings, incarnation: group.created?.incarnation ?? 0, isPoint: isPoint,
+            after: after,
+            archived: archived)
+        guard store.clusterLevel >= .three else {
+            guard group.id.isPlaced else {
+                return try await uploader.upload(request, context.with(group.id))
             }
-            if summary.nextTimestampUs > 0 { leave(from: summary.nextTimestampUs) }
+            return try await relay(group, after: after)
         }
-        return (
-            try builder.finish(cluster: store.cluster, covered: covered, now: store.now), hasMore
-        )
-    }
-
-    private func hasExpunge(since old: RecordReader) async -> Bool {
-        let found = await store.value(.linearizable, context.with(old.keyspace)) { $0 }
-        guard case .success(let reader) = found else { return false }
-        return (try? await work(on: reader) { try reader.hasExpunge(after: old.revision) }) == true
-    }
-
-    /// One keyspace's part of a segment.
-    struct Changes: Sendable {
-        var export: ChangeExport
-        var metadata: KeyspaceMetadata
-        var hasAllLeases: Bool
-        /// nil without rows.
-        var agreement: ReplicaAgreement?
-
-        /// Blocks until a majority of the replicas has confirmed the rows.
-        init(
-            of reader: RecordReader, after: Revision, _ store: any Store, _ context: RequestContext
-        ) throws {
-            export = try reader.exportChanges(after: after, bytesTarget: segmentBytes)
-            var leases = try reader.leases(from: LeaseID(.min), limit: leasesListedMax + 1)
-            hasAllLeases = leases.count <= leasesListedMax && export.nextTimestamp == nil
-            if !hasAllLeases { leases = try export.leases.compactMap { try reader.lease($0) } }
-            metadata = try reader.metadata(leases: leases)
-            guard export.count > 0 else { return }
-            agreement = try Confirmation(
-                export.digest, of: .changes(after: after, through: export.through), store,
-                context.with(reader.keyspace)
-            ).wait()
+        let result = try await archive.upload(group, request)
+        guard case .uploaded(let part, _) = result else { return result }
+        do {
+            try await ChainMonitor.checkPresence(
+                of: part.keyspace.packs,
+                in: isPoint ? repository.retrying(.patient) : repository)
+        } catch let problem as BackupProblem {
+            throw ArchiveClient.Failure(
+                keyspace: group.id,
+                reason:
+                    "\(problem), although its replica stored it; every member must have the same repository at \(settings.repository)"
+            )
         }
+        return result
     }
-}
 
-extension ManifestBuilder {
-    /// Takes the next part of a created keyspace's stream.
-    fileprivate mutating func add(
-        _ chunk: Spine_V1_SnapshotChunk, of keyspace: ArchiveClient.Keyspace,
-        after: Revision = .none, hasAllLeases: Bool = true
-    ) async throws {
+    /// Below cluster level 3, a replica sends its rows to the coordinator, which uploads them.
+    private func relay(_ group: ArchiveGroup, after: Revision?) async throws -> GroupUpload.Result {
+        guard let after else {
+            let stream = try await archive.point(
+                of: group, .with { ($0.confirm, $0.withMetadata) = (true, true) })
+            return uploader.counting(try await receive(group, after: nil, from: stream.next))
+        }
+        let position = try await archive.position(of: group)
+        guard position.historyFloor <= after.rawValue, after.rawValue <= position.revision else {
+            return .compacted
+        }
+        let stream = try await archive.changes(of: group, after: after)
+        let summary = try await stream.next()?.summary ?? .init()
+        let part = try await receive(group, after: after, hasAllLeases: summary.hasAllLeases_p) {
+            try await stream.next()?.chunk
+        }
+        return uploader.counting(
+            part,
+            nextWrite: summary.nextTimestampUs > 0
+                ? UTCTime(microseconds: summary.nextTimestampUs) : nil)
+    }
+
+    private func receive(
+        _ group: ArchiveGroup, after: Revision?, hasAllLeases: Bool = true,
+        from next: () async throws -> Spine_V1_SnapshotChunk?
+    ) async throws -> ManifestPart {
         let invalid = ArchiveClient.Failure(
-            keyspace: keyspace.id, reason: "its replica sent an invalid stream")
-        switch chunk.part {
-        case .keyspaceStart(let start):
-            guard let skipped = SkippedRevisions(wire: start.skippedRevisions) else {
-                throw invalid
+            keyspace: group.id, reason: "its replica sent an invalid stream")
+        guard case .keyspaceStart(let start) = try await next()?.part,
+            let skipped = SkippedRevisions(wire: start.skippedRevisions)
+        else { throw invalid }
+        let point = RestoreCommand.Point(
+            revision: Revision(Int64(clamping: start.revision)),
+            compactRevision: Revision(Int64(clamping: start.compactRevision)),
+            historyFloor: start.hasHistoryFloor
+                ? Revision(Int64(clamping: start.historyFloor)) : nil,
+            skippedRevisions: skipped)
+        let head = ManifestPart(
+            group.id.name, point, after: after ?? .none,
+            newest: UTCTime(microseconds: start.timestampUs),
+            metadata: try KeyspaceMetadata(decoding: Bytes(start.metadata)[...]),
+            hasAllLeases: hasAllLeases)
+        var writer = try uploader.writer(after == nil ? .point : .segment, settings)
+        defer { writer.abandon() }
+        while true {
+            switch try await next()?.part {
+            case .rows(let rows): try await writer.append(Bytes(rows.encodedRows))
+            case .keyspaceEnd(let last):
+                guard let digest = LogicalDigest(bytes: Bytes(last.digest)) else { throw invalid }
+                return try await writer.finish(
+                    head, rowCount: last.rowCount, digest: digest, agreeing: Int(last.agreeing),
+                    voters: Int(last.voters))
+            case .keyspaceStart, .end, nil: throw invalid
             }
-            let point = RestoreCommand.Point(
-                revision: Revision(Int64(clamping: start.revision)),
-                compactRevision: Revision(Int64(clamping: start.compactRevision)),
-                historyFloor: start.hasHistoryFloor
-                    ? Revision(Int64(clamping: start.historyFloor)) : nil,
-                skippedRevisions: skipped)
-            begin(
-                keyspace.id.name, point, after: after,
-                newest: UTCTime(microseconds: start.timestampUs),
-                metadata: try KeyspaceMetadata(decoding: Bytes(start.metadata)[...]),
-                hasAllLeases: hasAllLeases,
-                created: keyspace.created)
-        case .rows(let rows): try await append(Bytes(rows.encodedRows))
-        case .keyspaceEnd(let last):
-            guard let digest = LogicalDigest(bytes: Bytes(last.digest)) else { throw invalid }
-            try await end(
-                rowCount: last.rowCount, digest: digest, agreeing: Int(last.agreeing),
-                voters: Int(last.voters))
-        case .end, nil: throw invalid
         }
-    }
-}
-
-extension SkippedRevisions {
-    /// A segment states only the gaps among its own revisions, such as the one before a re-created keyspace's first write.
-    func crossed(by revisions: ClosedRange<Revision>) -> SkippedRevisions {
-        SkippedRevisions(
-            gaps.filter { revisions.contains($0.point) && revisions.contains($0.resumed) }) ?? .none
     }
 }

@@ -7,10 +7,12 @@ import RecordModel
 import RecordStore
 import StoreAPI
 import Synchronization
+import Transfers
 import TransportSecurity
 
-/// Writes points and archive segments under one version of the settings, while this member leads the `system`
-/// keyspace. Its successor finds the position in the repository, and the holds keep the history until then.
+/// Coordinates points and archive segments under one version of the settings, while this member leads the `system`
+/// keyspace. It performs the steps of `PointPlanner` and `SegmentPlanner`, and signs the manifests. Its successor finds
+/// the positions in the repository, and the holds keep the history until then.
 struct Archiver {
     private static let pollInterval: Duration = .milliseconds(50)
     /// Between two checks that the repository still has the chain, in archive intervals.
@@ -18,67 +20,86 @@ struct Archiver {
     /// While the repository fails, the state may grow by this much before the holds are released.
     private static let heldBytesMax = 1 << 30
 
-    /// A point whose packs are being uploaded.
-    private final class Upload: Sendable {
-        let result = Mutex<Result<ChainManifest, any Error>?>(nil)
+    /// A group raises the alarm once it has missed so many segments. An election is no failure of the backup.
+    private static let missedSegmentsMax = 3
+
+    typealias Segments = SegmentPlanner<ManifestPart>
+    typealias Points = PointPlanner<ManifestPart>
+
+    private final class Flag: Sendable {
+        let isSet = Atomic(false)
     }
 
-    private let source: ArchiveSource
+    let source: ArchiveSource
     private let records: BackupRecords
-    private let settings: BackupSettings
-    private let key: SigningKey
-    private let logger: Logger
-    private let archived: @Sendable (UTCTime) -> Void
-    private var store: any Store { source.store }
-    private var context: RequestContext { source.context }
+    let settings: BackupSettings
+    let key: SigningKey
+    let logger: Logger
+    let archived: @Sendable (UTCTime) -> Void
+    let wokenAt: @Sendable () -> ContinuousClock.Instant
+    var store: any Store { source.store }
+    var context: RequestContext { source.context }
 
-    private var chain: ChainWriter
+    var chain: ChainWriter
     private var monitor = ChainMonitor()
     /// Why a restore of the latest state would fail even after a new point.
     private var obstacle: String?
     /// Points that damage has required since the last check that found none.
     private var repairs = 0
-    private var progress: BackupProgress
+    var progress: BackupProgress
     private var storedProgress: BackupProgress?
-    /// The revisions that the archive has reached; nil if it must start again with a point.
-    private var positions: ArchivePositions?
+    /// nil if the archive must start again with a point.
+    var segments: Segments?
+    var segmentUploads = Uploads<Segments.Upload>()
+    /// No other coordinator's segment may follow this manifest.
+    var lastSegment: UInt64 = 0
+    /// Whether the pending segment may leave groups behind, which needs cluster level 3.
+    var mayStall = false
     /// The policy revision of this archiver's last segment.
-    private var archivedPolicy: UInt64?
-    private var upload: (task: Task<Void, Never>, state: Upload)?
+    var archivedPolicy: UInt64?
+    /// What the last segment said of each group, by identity, and when one last said something new.
+    var lastParts: [String: ManifestPart] = [:]
+    var changedAt = ContinuousClock.now
+    /// The last manifest for which an update of the catalogue was started, and whether that is still running.
+    private var catalogued: UInt64 = 0
+    private let cataloguing = Flag()
+    var point: PendingPoint?
+    let started = ContinuousClock.now
     private var nextChainCheck = ContinuousClock.now
     /// Apart from `nextChainCheck`, which every failure brings forward.
     private var nextPackCheck = ContinuousClock.now
-    private var nextSegment = ContinuousClock.now
-    private var nextPointAttempt = ContinuousClock.now
-    private var pointFailures = 0
-    private var pointFailure: String?
+    var nextSegment = ContinuousClock.now
+    var nextPointAttempt = ContinuousClock.now
     /// Consecutive failures, and the state's size at the first.
-    private var failures: (count: Int, stateBytes: Int)?
+    var failures: (count: Int, stateBytes: Int)?
 
-    /// - Parameter archived: told each time through which the archive is complete.
+    /// - Parameters:
+    ///   - archived: told each time through which the archive is complete.
+    ///   - wokenAt: when somebody last asked for segments.
     init(
         _ records: BackupRecords, _ settings: BackupSettings, store: any Store,
-        archive: ArchiveClient,
-        context: RequestContext,
-        logger: Logger, archived: @escaping @Sendable (UTCTime) -> Void
+        archive: ArchiveClient, uploader: GroupUploader, context: RequestContext,
+        logger: Logger, archived: @escaping @Sendable (UTCTime) -> Void,
+        wokenAt: @escaping @Sendable () -> ContinuousClock.Instant
     ) async throws {
-        let repository = try RepositoryLocation(parsing: settings.repository).openExisting()
+        let repository = try uploader.repository(at: settings.repository)
         source = ArchiveSource(
-            store: store, archive: archive, context: context, repository: repository,
-            policy: try settings.policy())
+            store: store, archive: archive, uploader: uploader, context: context,
+            repository: repository, settings: settings, policy: try settings.policy())
         key = try await BackupRecords.key(store, context)
         self.records = records
         self.settings = settings
         self.logger = logger
         self.archived = archived
+        self.wokenAt = wokenAt
         chain = ChainWriter(store: repository)
         storedProgress = records.progress
         progress = records.progress ?? BackupProgress(repository: settings.repository)
     }
 
-    private var interval: Duration { .seconds(settings.archiveIntervalSeconds) }
+    var interval: Duration { .seconds(settings.archiveIntervalSeconds) }
 
-    /// Until the task is cancelled.
+    /// Until the task is cancelled. The enclosing `TaskScope` ends the uploads.
     mutating func run() async {
         while !Task.isCancelled {
             do {
@@ -90,26 +111,41 @@ struct Archiver {
                 try? await Task.sleep(for: min(interval, .seconds(1)))
             }
         }
-        upload?.task.cancel()
-        await upload?.task.value
     }
 
     private mutating func step() async throws {
         if nextChainCheck <= .now { try await checkChain() }
-        try await finishPoint()
-        if upload == nil, needsPoint, nextPointAttempt <= .now { try await startPoint() }
-        if positions != nil, nextSegment <= .now { try await writeSegment() }
-    }
-
-    private var needsPoint: Bool {
-        guard positions != nil, !progress.isBroken, let point = progress.point else { return true }
-        return point.requested != settings.requested
-            || point.covered.adding(seconds: settings.fullEverySeconds) <= store.now
+        try await advancePoint()
+        if point == nil, nextPointAttempt <= .now { try await startPointIfDue() }
+        try await collectParts()
+        try await finishSegment()
+        if let segments, segments.cut == nil, nextSegment <= .now { try await startSegment() }
+        updateCatalogue()
     }
 
     // MARK: The chain
 
-    private mutating func checkChain() async throws {
+    private mutating func updateCatalogue() {
+        guard let last = chain.head?.manifest.sequence, last >= catalogued + Catalogue.interval,
+            store.clusterLevel >= .three, !cataloguing.isSet.exchange(true, ordering: .relaxed)
+        else { return }
+        catalogued = last
+        _ = TaskScope.spawn { [source, key, logger, cataloguing] in
+            defer { cataloguing.isSet.store(false, ordering: .relaxed) }
+            do {
+                try await Catalogue.update(
+                    in: source.repository, through: last, key: key, policy: source.policy,
+                    now: source.store.now)
+            } catch {
+                guard !Task.isCancelled else { return }
+                logger.warning(
+                    "failed to update the catalogue of the backups, so commands read more manifests",
+                    metadata: ["error": "\(Self.describe(error))"])
+            }
+        }
+    }
+
+    mutating func checkChain() async throws {
         try await chain.synchronize(from: progress.point?.archiveFrom ?? 1)
         if let fork = progress.fork, try await !fork.exists(in: chain.store) { progress.fork = nil }
         let damage = try await findDamage()
@@ -120,21 +156,20 @@ struct Archiver {
             repairs += 1
             try await broke(damage)
         }
-        if positions == nil, let point = progress.point, !progress.isBroken {
-            let reached = try await chain.lastSegment(of: store.cluster).map(ArchivePositions.init)
-            // A point beyond a break is later than the last segment.
-            let histories = try await source.histories(try await source.cut(isHeld: false))
-            positions = [reached, ArchivePositions(point)].compactMap(\.self)
-                .first { positions in
-                    histories.allSatisfy { positions[$0] >= $1.floor }
-                        && !positions.lacksShard(among: histories.keys)
-                }
-            if positions == nil {
-                try await broke(
-                    "history was compacted, or shards were replaced, before the archive had them")
-            }
+        if segments == nil, let point = progress.point, !progress.isBroken {
+            try await resume(after: point)
         }
         nextChainCheck = .now + interval * Self.chainCheckIntervals
+    }
+
+    private mutating func resume(after point: BackupProgress.Point) async throws {
+        var last = try await chain.lastSegment(of: store.cluster)
+        if point.followsBreak == true, last?.sequence ?? 0 < point.archiveFrom { last = nil }
+        if last == nil {
+            last = try await StoredManifest.find(point.sequence, in: chain.store)?.manifest
+        }
+        guard let last else { return try await broke("the last recovery point cannot be read") }
+        (segments, lastSegment) = (Segments(after: last), chain.head?.manifest.sequence ?? 0)
     }
 
     private mutating func findDamage() async throws -> String? {
@@ -171,130 +206,61 @@ struct Archiver {
     }
 
     /// Recorded first, so that a successor takes the point if this member does not.
-    private mutating func broke(_ reason: String) async throws {
+    mutating func broke(_ reason: String) async throws {
         logger.error(
             "the backup chain is broken; starting a new recovery point",
             metadata: ["reason": "\(reason)"])
         try await startOver(damage: reason)
     }
 
-    private mutating func startOver(damage: String? = nil) async throws {
+    mutating func startOver(damage: String? = nil) async throws {
         (progress.isBroken, progress.damage) = (true, damage)
-        (positions, archivedPolicy) = (nil, nil)
+        dropSegments()
         // A point that is under way was cut before the break.
-        upload?.task.cancel()
-        await upload?.task.value
-        upload = nil
+        point?.uploads.cancel()
+        point = nil
         try await storeProgress()
     }
 
-    private mutating func append(_ draft: ChainManifest) async throws -> ChainManifest {
+    mutating func dropSegments() {
+        (segments, archivedPolicy, lastParts) = (nil, nil, [:])
+        segmentUploads.cancel()
+        segmentUploads = Uploads()
+    }
+
+    mutating func append(
+        _ draft: ChainManifest, continuing known: UInt64? = nil,
+        begunAt head: ChainManifest.Link? = nil
+    )
+        async throws -> ChainManifest
+    {
         try await chain.append(
-            draft, lock: source.policy.lock(keepingUntil: draft.keepUntil), signing: key.signing
+            draft, continuing: known, begunAt: head,
+            lock: source.policy.lock(keepingUntil: draft.keepUntil),
+            signing: key.signing
         ).manifest
-    }
-
-    // MARK: Points
-
-    /// Each attempt may leave locked packs behind, so attempts become rare: up to an hour apart.
-    private mutating func delayPoint(after failures: Int) {
-        nextPointAttempt = .now + min(interval * (1 << min(failures - 1, 12)), .seconds(3_600))
-    }
-
-    private mutating func startPoint() async throws {
-        let cut = try await source.cut(isHeld: true)
-        if positions == nil {
-            let reached: ArchivePositions
-            do {
-                reached = ArchivePositions(
-                    revisions: try await source.histories(cut).mapValues(\.revision.rawValue))
-            } catch {
-                await cut.release()
-                throw error
-            }
-            positions = reached
-            nextSegment = .now + interval
-            await ArchiveHold.move(to: reached, of: cut, covered: cut.covered, source, logger)
-        }
-        let state = Upload()
-        let task = Task { [source] in
-            let result: Result<ChainManifest, any Error>
-            do { result = .success(try await source.point(cut)) } catch { result = .failure(error) }
-            await cut.release()
-            state.result.withLock { $0 = result }
-        }
-        upload = (task, state)
-    }
-
-    private mutating func finishPoint() async throws {
-        switch upload?.state.result.withLock(\.self) {
-        case nil: return
-        case .failure(let error):
-            upload = nil
-            pointFailures += 1
-            delayPoint(after: pointFailures)
-            pointFailure = "the recovery point failed: \(Self.describe(error))"
-            logger.warning("\(pointFailure ?? "")")
-            progress.failure = pointFailure
-        case .success(let draft):
-            let point = try await append(draft)
-            (upload, pointFailures, pointFailure) = (nil, 0, nil)
-            let created = ArchivePositions(point).revisions.filter {
-                KeyspaceID(name: $0.key) == nil
-            }
-            progress.point = BackupProgress.Point(
-                sequence: point.sequence, archiveFrom: point.archiveFrom ?? point.sequence,
-                covered: point.covered,
-                revisions: point.keyspaces.filter { $0.created == nil }.map(\.revision),
-                created: created.isEmpty ? nil : created, requested: settings.requested)
-            (progress.isBroken, progress.damage) = (false, nil)
-            progress.archivedThrough = max(progress.archivedThrough ?? point.covered, point.covered)
-            if failures == nil { progress.failure = obstacle }
-            logger.notice("recovery point stored", metadata: ["manifest": "\(point.sequence)"])
-        }
-        try await storeProgress()
-    }
-
-    // MARK: Segments
-
-    private mutating func writeSegment() async throws {
-        guard let positions else { return }
-        let started = ContinuousClock.now
-        let cut = try await source.cut(isHeld: false)
-        guard !positions.lacksShard(among: cut.created.map(\.identity)) else {
-            logger.notice("a keyspace has new shards; starting a new recovery point")
-            return try await startOver()
-        }
-        guard
-            try await source.histories(cut).allSatisfy({
-                $1.floor <= positions[$0] && positions[$0] <= $1.revision
-            })
-        else {
-            return try await broke("history was compacted before it was archived")
-        }
-        // A restore has replaced the records since the scheduler last looked; it is about to pause this archiver.
-        guard cut.readers.map(\.restoreMark.rawValue).max() == settings.restoreMark else {
-            return
-        }
-        guard
-            let (draft, hasMore) = try await source.segment(
-                cut, after: positions, archivedPolicy: archivedPolicy)
-        else { return }
-        let reached = ArchivePositions(try await append(draft))
-        (self.positions, archivedPolicy) = (reached, draft.policy?.revision)
-        nextSegment = hasMore ? .now : started + interval
-        archived(draft.covered)
-        await ArchiveHold.move(to: reached, of: cut, covered: draft.covered, source, logger)
-        if failures != nil { logger.notice("archiving has resumed") }
-        failures = nil
-        progress.archivedThrough = draft.covered
-        progress.failure = pointFailure ?? obstacle
-        try await storeProgress()
     }
 
     // MARK: Failures
 
-    private static func describe(_ error: any Error) -> String {
+    var stalls: [Segments.Stall] {
+        segments?.stalls.filter { $0.segments >= Self.missedSegmentsMax } ?? []
+    }
+
+    /// The cause of the alarm while manifests can be stored.
+    var standingFailure: String? {
+        guard let first = stalls.first else {
+            return point?.planner.failure.map { "the recovery point failed: \($0)" } ?? obstacle
+        }
+        let names = stalls.prefix(10).map(\.id.name) + (stalls.count > 10 ? ["others"] : [])
+        let since = stalls.compactMap(\.covered).min().map { " since \($0)" } ?? ""
+        // The reason can change with every attempt, and each change of the alarm is a write.
+        let text = "the archive of \(names.joined(separator: ", ")) has been stalled\(since)"
+        if let stated = progress.failure, stated.hasPrefix(text + ": ") { return stated }
+        return first.reason.map { "\(text): \($0)" } ?? text
+    }
+
+    static func describe(_ error: any Error) -> String {
         switch error {
         case is ObjectStoreError, is BackupProblem, is NodeError, is UnconfirmedRows,
             is ArchiveClient.Failure:
@@ -303,29 +269,35 @@ struct Archiver {
         }
     }
 
+    var isShortOfSpace: Bool {
+        let health = store.health(context)
+        return health.alarms.contains { $0.kind == .noSpace }
+            || health.quotaBytes > 0 && health.stateBytes > health.quotaBytes / 2
+    }
+
     private mutating func failed(_ error: any Error) async {
         let health = store.health(context)
         let (count, stateBytes) =
             failures.map { ($0.count + 1, $0.stateBytes) } ?? (1, health.stateBytes)
         failures = (count, stateBytes)
-        nextChainCheck = .now
+        (nextChainCheck, nextSegment) = (.now, .now)
+        segments?.abandon()
+        segmentUploads.cancel()
         // An election in another keyspace is no failure of the backup, unless it lasts.
         let isOfCluster = error is NodeError || error is ArchiveClient.Failure
         if count == (isOfCluster ? 5 : 1) || count > 5 && progress.failure == nil {
             progress.failure = Self.describe(error)
             logger.error("alarm BACKUP raised", metadata: ["cause": "\(progress.failure ?? "")"])
         }
-        let isShortOfSpace =
-            health.stateBytes - stateBytes > Self.heldBytesMax
-            || health.alarms.contains { $0.kind == .noSpace }
-            || health.quotaBytes > 0 && health.stateBytes > health.quotaBytes / 2
-        if isShortOfSpace, !(error is NodeError) {
+        if isShortOfSpace || health.stateBytes - stateBytes > Self.heldBytesMax,
+            !(error is NodeError)
+        {
             await ArchiveHold.release(store, source.archive, context, logger)
         }
         try? await storeProgress()
     }
 
-    private mutating func storeProgress() async throws {
+    mutating func storeProgress() async throws {
         var compared = progress
         compared.archivedThrough = storedProgress?.archivedThrough
         guard compared != storedProgress else { return }

@@ -21,13 +21,20 @@ struct BackupSettings: Codable, Hashable, Sendable {
     var restoreMark: Int64
     /// The time of the last `enable` or `take`. A point that starts later fulfils it.
     var requested: UTCTime
+    var differentialEverySeconds: Int64?
+    var keepArchiveSeconds: Int64?
+
+    /// How long an idle cluster goes without a segment, from cluster level 3.
+    var idleSeconds: Int64 { min(12 * archiveIntervalSeconds, 60) }
 
     func policy() throws -> SealingPolicy {
         // A point is needed until the next one is `keep` old. The second period allows for a late one.
-        SealingPolicy(
+        var policy = SealingPolicy(
             recipients: try recipients.map { try AgeRecipient(parsing: $0) },
             keepSeconds: keepSeconds,
             lockMode: objectLock, lockMarginSeconds: 2 * fullEverySeconds + 60)
+        policy.keepArchiveSeconds = keepArchiveSeconds
+        return policy
     }
 }
 
@@ -46,10 +53,15 @@ struct BackupProgress: Codable, Hashable, Sendable {
         var created: [String: Int64]?
         /// The `BackupSettings.requested` that it fulfils.
         var requested: UTCTime
+        /// True if the segments before `archiveFrom` do not lead to it.
+        var followsBreak: Bool?
     }
 
     var repository: String
+    /// The last full point.
     var point: Point?
+    /// When the last differential point on it was cut.
+    var differential: UTCTime?
     /// The archive does not lead from `point` to the present.
     var isBroken = false
     /// What was found wrong with the repository, while `isBroken`.
@@ -57,6 +69,8 @@ struct BackupProgress: Codable, Hashable, Sendable {
     /// Remembered, because later checks start at a later point.
     var fork: ChainMonitor.Fork?
     var failure: String?
+    /// While the archive is further behind than its holds can tell: a time through which it is complete.
+    var stalledSince: UTCTime?
     /// When this record was written.
     var archivedThrough: UTCTime?
 }

@@ -2,6 +2,7 @@ import AccessControl
 import Primitives
 import RecordModel
 import StoreAPI
+import Transfers
 import WireProtocol
 
 /// What the archive needs when a keyspace is created or deleted.
@@ -12,15 +13,18 @@ extension BackupScheduler {
     /// Keeps a new keyspace's history until its first segment, if backups are enabled.
     func holdHistory(of keyspace: KeyspaceID) async {
         guard (try? await BackupRecords.read(.serializable, store, .system))?.settings != nil,
-            let created = try? await archive.created().first(where: { $0.id == keyspace })
+            let groups = try? await archive.created().filter({ $0.id.whole == keyspace })
         else { return }
-        // Its replicas may still be opening.
-        for _ in 0..<40 {
-            if (try? await archive.hold(created, at: .initial, seconds: ArchiveHold.seconds)) != nil
-            {
-                return
+        _ = await groups.concurrentMap { [archive] group in
+            // Its replicas may still be opening.
+            for _ in 0..<40 {
+                if (try? await archive.hold(group, at: .initial, seconds: ArchiveHold.seconds))
+                    != nil
+                {
+                    return
+                }
+                try? await Task.sleep(for: .milliseconds(50))
             }
-            try? await Task.sleep(for: .milliseconds(50))
         }
     }
 
@@ -40,6 +44,7 @@ extension BackupScheduler {
                         ? "the archive had not begun, so its writes may be in no backup"
                         : "any writes to it after \(UTCTime(microseconds: status.archivedThroughUs)) may be in no backup"
                 }
+                wakeCoordinator()
                 try await Task.sleep(for: .milliseconds(50))
             }
         } catch {

@@ -21,16 +21,22 @@ package final class BackupScheduler: Sendable {
         var archivedThrough: UTCTime?
         /// Why the archiver could not start.
         var startFailure: String?
+        /// When this member last asked the coordinator for segments.
+        var woke: ContinuousClock.Instant?
     }
 
     let store: any Store
     let archive: ArchiveClient
+    /// When a member last asked this one for segments.
+    let wokenAt = Mutex(ContinuousClock.now)
+    let uploader: GroupUploader
     let pointSizes = PointSizes()
     let logger: Logger
     private let state = Mutex(State())
 
     package init(store: any Store, archive: ArchiveClient, logger: Logger) {
         self.archive = archive
+        uploader = GroupUploader(store: store)
         self.store = store
         self.logger = logger
     }
@@ -89,9 +95,13 @@ package final class BackupScheduler: Sendable {
                     let records = try await BackupRecords.read(.linearizable, store, context)
                     guard let settings = records.settings else { return }
                     var archiver = try await Archiver(
-                        records, settings, store: store, archive: archive, context: context,
-                        logger: logger
-                    ) { time in self.state.withLock { $0.archivedThrough = time } }
+                        records, settings, store: store, archive: archive, uploader: uploader,
+                        context: context, logger: logger
+                    ) { time in
+                        self.state.withLock { $0.archivedThrough = time }
+                    } wokenAt: {
+                        self.wokenAt.withLock(\.self)
+                    }
                     state.withLock { $0.startFailure = nil }
                     await TaskScope.run { await archiver.run() }
                 } catch {
@@ -102,6 +112,19 @@ package final class BackupScheduler: Sendable {
         } onCancel: {
             origin.cancel()
         }
+    }
+
+    /// Somebody waits for the archive, so the coordinator must not skip idle segments. Returns at once.
+    func wakeCoordinator() {
+        guard store.clusterLevel >= .three, let leader = store.status(of: .system)?.leaderNode
+        else { return }
+        let isDue = state.withLock { state in
+            guard state.woke.map({ .now - $0 > .seconds(1) }) ?? true else { return false }
+            state.woke = .now
+            return true
+        }
+        // If it is lost, the next call repeats it.
+        if isDue { Task { [archive] in try? await archive.wake(leader) } }
     }
 
     // MARK: Status
@@ -125,12 +148,13 @@ package final class BackupScheduler: Sendable {
         var archived = exact
         if archived == nil {
             archived = try await ArchiveHold.covered(store, context.with(.fhir)).map {
-                min($0, now)
+                min($0, records.progress?.stalledSince ?? now, now)
             }
         }
         archived = [archived, records.progress?.archivedThrough].compactMap(\.self).max()
         if let point {
             status.lastPointSequence = point.sequence
+            status.lastDifferentialUs = records.progress?.differential?.microseconds ?? 0
             status.lastPointUs = point.covered.microseconds
             // Segments after a break restore nothing until the next point is complete.
             let isBroken = records.progress?.isBroken == true
@@ -146,7 +170,9 @@ package final class BackupScheduler: Sendable {
             status.alarm =
                 "the chain is broken, and a new recovery point is being taken"
                 + (records.progress?.damage.map { ": \($0)" } ?? "")
-        } else if archiveAge > Double(3 * settings.archiveIntervalSeconds + 15) {
+        } else if archiveAge
+            > Double(3 * settings.archiveIntervalSeconds + 15 + settings.idleSeconds)
+        {
             status.alarm = "nothing has been archived for \(Int(archiveAge)) seconds"
         } else if pointAge > Double(2 * settings.fullEverySeconds + 60) {
             status.alarm = "no recovery point has been completed for \(Int(pointAge)) seconds"
@@ -156,8 +182,12 @@ package final class BackupScheduler: Sendable {
 
     /// In Prometheus's text format. The ages are absent until there is a first point.
     package func metrics() -> String {
+        let uploaded = MetricLine(
+            name: "spine_backup_uploaded_bytes_total",
+            help: "Bytes of packs that this member has stored in the repository.", type: "counter",
+            samples: [("", "\(uploader.uploadedBytes)")])
         // A storage member cannot tell the archive's age.
-        guard store.location(of: .fhir) == .here else { return "" }
+        guard store.location(of: .fhir) == .here else { return MetricLine.text([uploaded]) }
         let status = state.withLock { $0.status }
         func age(_ microseconds: UInt64) -> String? {
             microseconds == 0
@@ -188,13 +218,15 @@ package final class BackupScheduler: Sendable {
             ),
         ]
         return MetricLine.text(
-            gauges.compactMap { name, help, value in
-                value.map {
-                    MetricLine(
-                        name: "spine_backup_\(name)", help: help, type: "gauge", samples: [("", $0)]
-                    )
-                }
-            })
+            [uploaded]
+                + gauges.compactMap { name, help, value in
+                    value.map {
+                        MetricLine(
+                            name: "spine_backup_\(name)", help: help, type: "gauge",
+                            samples: [("", $0)]
+                        )
+                    }
+                })
     }
 }
 
@@ -206,6 +238,8 @@ extension BackupSettings {
         wire.fullEverySeconds = fullEverySeconds
         wire.archiveIntervalSeconds = archiveIntervalSeconds
         wire.keepSeconds = keepSeconds
+        wire.differentialEverySeconds = differentialEverySeconds ?? 0
+        wire.keepArchiveSeconds = keepArchiveSeconds ?? 0
         wire.objectLock = objectLock?.rawValue ?? "none"
         return wire
     }

@@ -8,6 +8,7 @@ import RecordModel
 import Routing
 import StoreAPI
 import SwiftProtobuf
+import Transfers
 import WireProtocol
 
 /// `spine.v1.Backup` (docs/operations/backup.md).
@@ -25,7 +26,9 @@ package struct BackupService: StoreService {
     package var methods: [String: RPCMethod] {
         [
             MethodPath.Backup.status: method(Spine_V1_BackupRequest.self) { _, context in
-                try await status(context)
+                let status = try await status(context)
+                if status.hasSettings { scheduler.wakeCoordinator() }
+                return status
             },
             MethodPath.Backup.enable: method(Spine_V1_BackupSettings.self, audited: "backup enable")
             {
@@ -127,7 +130,10 @@ package struct BackupService: StoreService {
             fullEverySeconds: wire.fullEverySeconds,
             archiveIntervalSeconds: wire.archiveIntervalSeconds, keepSeconds: wire.keepSeconds,
             objectLock: lock,
-            restoreMark: try await restoreMark(context), requested: store.now)
+            restoreMark: try await restoreMark(context), requested: store.now,
+            differentialEverySeconds: wire.differentialEverySeconds > 0
+                ? wire.differentialEverySeconds : nil,
+            keepArchiveSeconds: wire.keepArchiveSeconds > 0 ? wire.keepArchiveSeconds : nil)
         settings.recipients = try settings.policy().recipients.map(\.description)
         let records = try await BackupRecords.read(.linearizable, store, context)
         let known = records.progress
@@ -176,6 +182,14 @@ package struct BackupService: StoreService {
             (
                 1...10 * yearSeconds ~= wire.keepSeconds,
                 "the time to keep backups must be from 1s to 3660d"
+            ),
+            (
+                0...yearSeconds ~= wire.differentialEverySeconds,
+                "the time between differential points must be from 1s to 366d"
+            ),
+            (
+                0 <= wire.keepArchiveSeconds && wire.keepArchiveSeconds <= wire.keepSeconds,
+                "the time to keep the archive (--keep-archive) must not exceed the time to keep backups"
             ),
             (
                 lock != nil || wire.objectLock == "none",

@@ -87,6 +87,37 @@ struct PointHold: Sendable {
     func release() async { _ = await store.submit(.retention(.release(name: name)), context) }
 }
 
+/// The changes of a group for a segment. A majority of the voters confirms each page.
+struct ConfirmedChanges: Sendable {
+    private let store: any Store
+    private let context: RequestContext
+    private(set) var export: SegmentExport
+    /// The rows of the last page.
+    private(set) var chunks: [Bytes] = []
+    /// The weakest agreement on any page; nil without rows.
+    private(set) var agreement: ReplicaAgreement?
+
+    init(_ export: SegmentExport, _ store: any Store, _ context: RequestContext) {
+        self.export = export
+        self.store = store
+        self.context = context
+    }
+
+    /// Blocks until the next page is confirmed.
+    ///
+    /// - Returns: false after the last page.
+    mutating func advance() throws -> Bool {
+        guard let page = try export.next() else { return false }
+        chunks = page.chunks
+        guard let digest = page.digest, !chunks.isEmpty else { return true }
+        let result = try Confirmation(
+            digest, of: .changes(after: page.after, through: page.through), store, context
+        ).wait()
+        if result.agreeing < agreement?.agreeing ?? .max { agreement = result }
+        return true
+    }
+}
+
 /// The rows of a keyspace for a recovery point. With a hold, a majority of the voters confirms them piece by piece
 /// while they are read. Calls block, and must not overlap.
 final class ConfirmedExport: @unchecked Sendable {

@@ -7,7 +7,7 @@ import StoreAPI
 /// The records `keyspace/NAME` and `shards/NAME` of group 0, and the members, at one revision.
 struct PlacementRecords: Sendable {
     private static let prefix = Bytes("keyspace/".utf8)
-    private static let shardsPrefix = Bytes("shards/".utf8)
+    private static let shardsPrefix = ShardMap.recordPrefix
 
     var cluster: MembershipRecords
     /// By name.

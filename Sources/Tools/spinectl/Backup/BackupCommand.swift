@@ -18,6 +18,7 @@ struct BackupCommand: AsyncParsableCommand {
             BackupEnableCommand.self, BackupStatusCommand.self, BackupNowCommand.self,
             BackupDisableCommand.self,
             BackupListCommand.self, BackupAuditCommand.self, BackupPruneCommand.self,
+            BackupCopyCommand.self,
             BackupTimelineCommand.self,
             BackupDiffCommand.self, BackupRevertCommand.self,
         ])
@@ -30,7 +31,10 @@ struct BackupCommand: AsyncParsableCommand {
         var recipients: [String]?
         var fullEvery: String?
         var archiveInterval: String?
+        var differentialEvery: String?
         var keep: String?
+        var keepArchive: String?
+        var lastDifferentialTime: UTCTime?
         var objectLock: String?
         var signer: String?
         var archiver: String?
@@ -59,6 +63,11 @@ struct BackupCommand: AsyncParsableCommand {
                 span(settings.fullEverySeconds), span(settings.archiveIntervalSeconds)
             )
             keep = span(settings.keepSeconds)
+            differentialEvery =
+                settings.differentialEverySeconds > 0
+                ? span(settings.differentialEverySeconds) : nil
+            keepArchive = settings.keepArchiveSeconds > 0 ? span(settings.keepArchiveSeconds) : nil
+            lastDifferentialTime = time(wire.lastDifferentialUs)
             archiver = wire.archiver == 0 ? nil : hexadecimal(wire.archiver)
             (lastPointTime, archivedThrough) = (
                 time(wire.lastPointUs), time(wire.archivedThroughUs)
@@ -81,10 +90,13 @@ struct BackupCommand: AsyncParsableCommand {
                     "schedule",
                     fullEvery.map {
                         "a point every \($0), a segment every \(archiveInterval ?? ""), kept for \(keep ?? "")"
+                            + (keepArchive.map { " (segments for \($0))" } ?? "")
+                            + (differentialEvery.map { "; a differential point every \($0)" } ?? "")
                     }
                 ),
                 ("object lock", objectLock), ("archiver", archiver),
                 ("last point", aged(lastPointTime, pointAgeSeconds)),
+                ("last differential", lastDifferentialTime?.description),
                 ("archived through", aged(archivedThrough, archiveAgeSeconds)), ("ALARM", alarm),
                 (
                     "restored",
@@ -102,7 +114,15 @@ struct BackupCommand: AsyncParsableCommand {
         settings: Spine_V1_BackupSettings = Spine_V1_BackupSettings()
     ) async throws {
         try await connection.run { client in
-            let status = Status(try await client.changeBackups(path, settings))
+            let wire = try await client.changeBackups(path, settings)
+            if wire.settings.keepArchiveSeconds < settings.keepArchiveSeconds
+                || wire.settings.differentialEverySeconds < settings.differentialEverySeconds
+            {
+                complain(
+                    "warning: this member's release has no differential points or --keep-archive; run this again after the upgrade"
+                )
+            }
+            let status = Status(wire)
             let released = path == releasePath ? [["released", "FHIR Subscriptions deliver"]] : []
             try output.print(
                 columns: [], rows: released + status.rows, json: status, inSnakeCase: true)
@@ -139,8 +159,34 @@ struct BackupEnableCommand: AsyncParsableCommand {
     @Option(help: "The time between archive segments, up to 15m. (default: 5s)")
     var archiveInterval: TimeSpan?
 
+    @Option(
+        help: ArgumentHelp(
+            "The time between differential points, which hold the changes since the last full point, or off. (default: 6h)",
+            valueName: "time"))
+    var differentialEvery: String?
+
+    @Option(
+        help:
+            "How long every moment between the points stays restorable, up to --keep. (default: --keep)"
+    )
+    var keepArchive: TimeSpan?
+
+    /// 0 for off.
+    private func differentialSeconds() throws -> Int64? {
+        try differentialEvery.map { text in
+            guard let seconds = text == "off" ? 0 : TimeSpan(argument: text)?.seconds,
+                seconds > 0 || text == "off"
+            else { throw ValidationError("--differential-every is a time such as 6h, or off") }
+            return seconds
+        }
+    }
+
     func validate() throws {
         try connection.rejectKeyspace(for: "backup enable")
+        _ = try differentialSeconds()
+        guard keepArchive?.seconds ?? 1 > 0 else {
+            throw ValidationError("--keep-archive is 1s at least")
+        }
         guard !sealing.recipient.isEmpty else {
             throw ValidationError("give at least one --recipient (age1…)")
         }
@@ -162,6 +208,9 @@ struct BackupEnableCommand: AsyncParsableCommand {
                 archiveInterval?.seconds ?? current?.archiveIntervalSeconds ?? 5
             settings.keepSeconds =
                 sealing.keep?.seconds ?? current?.keepSeconds ?? policy.keepSeconds
+            settings.differentialEverySeconds =
+                try differentialSeconds() ?? current?.differentialEverySeconds ?? 6 * 3_600
+            settings.keepArchiveSeconds = keepArchive?.seconds ?? current?.keepArchiveSeconds ?? 0
             settings.objectLock = policy.lockMode?.rawValue ?? "none"
             // Another repository gets its own default, so that a move to S3 is not left unlocked.
             if sealing.objectLock == nil, let current, current.repository == settings.repository {

@@ -95,7 +95,9 @@ struct BackupDiffCommand: AsyncParsableCommand {
                     continue
                 }
                 if moment != nil, shared == nil {
-                    shared = try await trust.chain(at: try await repository.location())
+                    shared = try await trust.chain(
+                        at: try await repository.location(),
+                        for: Chain.Period(including: moments.compactMap(\.1)))
                 }
                 let chain: Chain
                 if let shared, moment != nil {
@@ -104,7 +106,9 @@ struct BackupDiffCommand: AsyncParsableCommand {
                     chain = try await trust.chain(at: try RepositoryLocation(parsing: text))
                 }
                 let keys = identities.isEmpty ? try trust.identities() : identities
-                let plan = try await RestorePlan(moment ?? .latest, in: chain, identities: keys)
+                let keyspace = try selection.selection(repository.connection).keyspace
+                let plan = try await RestorePlan(
+                    moment ?? .latest, in: chain.focused(on: keyspace), identities: keys)
                 sources.append(
                     try await ChainSource(
                         plan, in: chain, identities: keys, workspace: trust.workspace))

@@ -21,6 +21,8 @@ struct BackupListCommand: AsyncParsableCommand {
         var sequence: UInt64
         var kind: ChainManifest.Kind
         var origin: ChainManifest.Origin
+        /// Of a differential point.
+        var base: UInt64?
         var covered: UTCTime
         var stored: UTCTime
         var keepUntil: UTCTime
@@ -46,14 +48,41 @@ struct BackupListCommand: AsyncParsableCommand {
 
     func validate() throws { try repository.connection.rejectKeyspace(for: "backup list") }
 
+    private func read(_ location: RepositoryLocation) async throws -> (
+        Chain, (segments: Int, restorable: [ClosedRange<UTCTime>], problems: [BackupProblem])
+    ) {
+        let workspace = trust.workspace
+        if !all,
+            let quick = try await CatalogueListing(
+                of: try location.open(reportingTo: workspace.warn), trust: try trust.trust(),
+                now: .now,
+                workspace: workspace)
+        {
+            quick.chain.warnings.forEach(workspace.warn)
+            workspace.note(
+                "the periods are from the catalogue; --all checks every manifest, and that its packs exist"
+            )
+            return (quick.chain, (quick.segments, quick.restorable, []))
+        }
+        let chain = try await trust.chain(at: location, warnsOfProblems: false)
+        let missing = try await MissingPacks(in: chain)
+        return (
+            chain,
+            (
+                chain.entries.count { $0.kind == .segment },
+                chain.omitting(manifests: missing.manifests).restorable,
+                chain.problems.map(\.problem) + missing.problems
+            )
+        )
+    }
+
     func run() async throws {
         try await reportingFailures {
-            let chain = try await trust.chain(
-                at: try await repository.location(), warnsOfProblems: false)
-            let missing = try await MissingPacks(in: chain)
+            let (chain, summary) = try await read(try await repository.location())
             let listed = chain.entries.filter { all || $0.kind == .point }.map {
                 Manifest(
-                    sequence: $0.sequence, kind: $0.kind, origin: $0.origin, covered: $0.covered,
+                    sequence: $0.sequence, kind: $0.kind, origin: $0.origin,
+                    base: $0.base?.sequence, covered: $0.covered,
                     stored: $0.listed.stored,
                     keepUntil: $0.keepUntil,
                     revisions: Dictionary(
@@ -63,15 +92,16 @@ struct BackupListCommand: AsyncParsableCommand {
             let listing = Listing(
                 points: listed.filter { $0.kind == .point },
                 segments: all ? listed.filter { $0.kind == .segment } : nil,
-                segmentCount: chain.entries.count { $0.kind == .segment },
-                restorable: chain.omitting(manifests: missing.manifests).restorable.map {
+                segmentCount: summary.segments,
+                restorable: summary.restorable.map {
                     Period(from: $0.lowerBound, to: $0.upperBound)
                 },
-                problems: (chain.problems.map(\.problem) + missing.problems).prefix(1_000).map(
-                    \.description))
+                problems: summary.problems.prefix(1_000).map(\.description))
             let rows = listed.map { manifest in
                 [
-                    "\(manifest.sequence)", manifest.kind.rawValue, manifest.origin.rawValue,
+                    "\(manifest.sequence)",
+                    manifest.base.map { "differential on \($0)" } ?? manifest.kind.rawValue,
+                    manifest.origin.rawValue,
                     "\(manifest.covered)", "\(manifest.stored)",
                     manifest.revisions.sorted { $0.key < $1.key }.map { "\($0)=\($1)" }.joined(
                         separator: " "), "\(manifest.versions)", "\(manifest.bytes)",

@@ -84,7 +84,10 @@ struct BackupRevertCommand: AsyncParsableCommand {
             scope.actors = actors.filter
             let selected = scope
             let identities = try trust.identities()
-            let chain = try await trust.chain(at: try await repository.location())
+            let chain = try await trust.chain(
+                at: try await repository.location(), for: Chain.Period(from: from, to: nil)
+            )
+            .focused(on: selected.keyspace)
             let archive = try RestorePlan(covering: from...to, in: chain)
             let source = try await ChainSource(
                 archive, in: chain, identities: identities, workspace: trust.workspace)

@@ -75,7 +75,9 @@ struct BackupTimelineCommand: AsyncParsableCommand {
     func run() async throws {
         try await reportingFailures {
             let identities = try trust.identities()
-            let chain = try await trust.chain(at: try await repository.location())
+            let chain = try await trust.chain(
+                at: try await repository.location(),
+                for: from.map { Chain.Period(from: $0, to: to) })
             var selection = RecordScope(
                 keyspace: try repository.connection.backedUpKeyspace(), prefix: [])
             selection.actors = actors.filter
@@ -84,7 +86,8 @@ struct BackupTimelineCommand: AsyncParsableCommand {
                 chain.entries.count == 1 ? chain.entries[0].covered.adding(seconds: -3_600) : nil
             try print(
                 try await Timeline(
-                    of: chain, from: from ?? lastHour, to: to, intervalSeconds: interval?.seconds,
+                    of: chain.focused(on: selection.keyspace), from: from ?? lastHour, to: to,
+                    intervalSeconds: interval?.seconds,
                     selection: selection, identities: identities, workspace: trust.workspace))
         }
     }

@@ -122,11 +122,15 @@ struct TrustOptions: ParsableArguments {
 
     /// Reads the chain and prints its warnings.
     ///
-    /// - Parameter warnsOfProblems: false for a verb that lists them itself.
-    func chain(at location: RepositoryLocation, warnsOfProblems: Bool = true) async throws -> Chain
-    {
-        let chain = try await Chain(
-            reading: try location.open(reportingTo: workspace.warn), trust: try trust(),
+    /// - Parameters:
+    ///   - period: nil for the whole chain.
+    ///   - warnsOfProblems: false for a verb that lists them itself.
+    func chain(
+        at location: RepositoryLocation, for period: Chain.Period? = nil,
+        warnsOfProblems: Bool = true
+    ) async throws -> Chain {
+        let chain = try await Chain.read(
+            try location.open(reportingTo: workspace.warn), for: period, trust: try trust(),
             workspace: workspace)
         chain.warnings.forEach(workspace.warn)
         for (_, problem) in chain.problems.prefix(warnsOfProblems ? 10 : 0)

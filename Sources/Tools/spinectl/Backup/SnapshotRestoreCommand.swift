@@ -170,7 +170,9 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
         }
         warnOfKeyspace(workspace)
         let identities = try point.trust.identities()
-        let chain = try await point.trust.chain(at: location)
+        let chain = try await point.trust.chain(
+            at: location,
+            for: target.point == nil && point.expectedDigest == nil ? target.target.period : nil)
         var chosen = target.target
         if let pinned = try point.expectedDigest.map({ try chain.entry(withSHA256: "\($0)") }),
             !target.isGiven

@@ -49,7 +49,7 @@ extension SnapshotVerifyCommand {
             answer.points = chain.entries.count { $0.kind == .point }
             answer.segments = chain.entries.count - answer.points
             periods = verifier.restorable
-            if let newest = chain.entries.last(where: { $0.kind == .point }) {
+            if let newest = chain.entries.last(where: { $0.kind == .point && $0.base == nil }) {
                 answer.keyspaces = try await chain.manifest(of: newest).keyspaces.map {
                     SealedKeyspace(
                         name: $0.name, revision: $0.revision,

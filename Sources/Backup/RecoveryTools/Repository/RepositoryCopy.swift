@@ -1,0 +1,186 @@
+import AuditTrail
+import BackupRepository
+import Cryptography
+import ObjectStorage
+import Primitives
+
+/// Adds the backups that a second repository lacks. It checks signatures, links and hashes, so it needs no identity.
+///
+/// Packs are stored before their manifest, and manifests in order, so an interrupted copy is a valid repository.
+package struct RepositoryCopy: Sendable {
+    /// Covers the default schedule: later segments need a point for up to two days.
+    private static let lockMarginSeconds: Int64 = 2 * 86_400 + 60
+
+    package private(set) var manifests = 0
+    package private(set) var packs = 0
+    package private(set) var bytes = 0
+    /// What is damaged or missing in the source. The copy lacks the same, so that later backups still reach it.
+    package private(set) var problems: [BackupProblem] = []
+    /// The last manifest that both repositories have.
+    package private(set) var last: UInt64 = 0
+
+    private let source: any ObjectStore
+    private let target: any ObjectStore
+    private let lockMode: ObjectLock.Mode?
+    private let sourceHasLocks: Bool
+    private let now: UTCTime
+
+    package init(
+        from source: any ObjectStore, to writer: ChainWriter, trust: Trust,
+        lockMode: ObjectLock.Mode?, now: UTCTime, workspace: Workspace
+    ) async throws {
+        (self.source, target, self.lockMode, self.now) = (source, writer.store, lockMode, now)
+        sourceHasLocks = try await source.supportsLocks()
+        var writer = writer
+        try await writer.synchronize(
+            from: try await trust.catalogue(in: target)?.head?.sequence ?? 1)
+        let chain = try await Self.chain(
+            of: source, after: writer.head, in: target, trust, workspace)
+        try chain.requireNoFork()
+        chain.warnings.forEach(workspace.warn)
+        last = writer.head?.manifest.sequence ?? 0
+        problems = chain.problems.filter { $0.sequence > last }.map(\.problem)
+        let wanted = try await Self.manifests(of: chain, after: last)
+        var prepared = Prefetcher(wanted, countMax: 8, bytes: \.bytes) { [self] in
+            try await copyPacks(of: $0.listed, sha256: $0.sha256)
+        }
+        for (index, (listed, sha256, _)) in wanted.enumerated() {
+            workspace.progress("copying manifests", index, of: wanted.count)
+            guard let (file, lock, outcomes) = try await prepared.next() else { break }
+            let key = ChainManifest.key(listed.sequence)
+            if try await !target.create(key, file, lock: lock),
+                try await StoredManifest.find(listed.sequence, sha256: sha256, in: target) == nil
+            {
+                throw BackupProblem(
+                    .swapped, object: key, "\(target) has another manifest under this number")
+            }
+            (manifests, last) = (manifests + 1, listed.sequence)
+            for outcome in outcomes {
+                switch outcome {
+                case .success(let size): (packs, bytes) = (packs + 1, bytes + size)
+                case .failure(let problem): problems.append(problem)
+                }
+            }
+        }
+        try await copyOthers(trust)
+    }
+
+    /// The trusted ones, and the points with another signer that those link to.
+    private static func manifests(of chain: Chain, after last: UInt64) async throws
+        -> [(listed: ListedManifest, sha256: String, bytes: Int)]
+    {
+        var wanted: [(listed: ListedManifest, sha256: String, bytes: Int)] = []
+        for entry in chain.entries where entry.sequence > last {
+            let (reached, index) = (wanted.last?.listed.sequence ?? last, wanted.count)
+            var link =
+                entry.followsBreak || entry.sequence == reached + 1
+                ? nil : try await chain.manifest(of: entry).previous
+            while let next = link, next.sequence > reached,
+                let (listed, stored) = try await StoredManifest.list(
+                    from: next.sequence, through: next.sequence, in: chain.store
+                )
+                .first?.first(in: chain.store, where: { $0.sha256 == next.sha256 })
+            {
+                wanted.insert((listed, stored.sha256, entry.bytes), at: index)
+                link = stored.manifest.previous
+            }
+            wanted.append((entry.listed, entry.sha256, entry.bytes))
+        }
+        return wanted
+    }
+
+    /// The source's chain from the target's last manifest on.
+    private static func chain(
+        of source: any ObjectStore, after head: StoredManifest?, in target: any ObjectStore,
+        _ trust: Trust, _ workspace: Workspace
+    ) async throws -> Chain {
+        var rest: Chain?
+        if let first = head?.manifest.sequence {
+            rest = try await Chain(reading: source, only: [first...UInt64.max], trust, workspace)
+        }
+        let chain =
+            if let rest { rest } else {
+                try await Chain(reading: source, trust: trust, workspace: workspace)
+            }
+        guard let head else { return chain }
+        let same = chain.entries.first { $0.sequence >= head.manifest.sequence }
+        // If the source has pruned that manifest, the copy gets the same gap.
+        let isContinued =
+            same?.sequence == head.manifest.sequence
+            ? same?.sha256 == head.sha256
+            : same?.signer == head.signer
+                && same?.cluster == UInt64(head.manifest.clusterId, radix: 16)
+        guard isContinued else {
+            throw BackupProblem(
+                .refused,
+                "\(target) ends with manifest \(head.manifest.sequence), which \(source) does not continue; "
+                    + "it holds other backups, or the source was rolled back")
+        }
+        return chain
+    }
+
+    /// - Returns: the manifest's file, the lock for it, and each pack's size or damage.
+    private func copyPacks(of listed: ListedManifest, sha256: String) async throws -> (
+        Bytes, ObjectLock?, [Result<Int, BackupProblem>]
+    ) {
+        let key = ChainManifest.key(listed.sequence)
+        guard
+            case .bytes(let file) = try await source.read(
+                key, version: listed.version, limit: ChainManifest.fileBytesMax),
+            case let document = try SignedDocument(verifying: file, named: key),
+            try Hex.encode(Crypto.sha256(document.bytes)) == sha256
+        else { throw BackupProblem(.swapped, object: key, "was swapped while it was being read") }
+        let manifest = try ChainManifest(decoding: document.content, named: key)
+        let lock = try await lock(
+            of: ObjectVersion(
+                key: key, id: listed.version, stored: listed.stored, bytes: listed.bytes,
+                isDeleteMarker: false),
+            otherwiseUntil: manifest.keepUntil.adding(seconds: Self.lockMarginSeconds))
+        var copies = Prefetcher(manifest.packs, bytes: \.bytes) {
+            [source, target] pack -> Result<Int, BackupProblem> in
+            let file: Bytes
+            do { file = try await pack.fetch(from: source) } catch let problem as BackupProblem {
+                return .failure(problem)
+            }
+            _ = try await target.create(pack.key, file, lock: lock)
+            // It may have been there before, or have been stored wrongly.
+            return .success(try await pack.fetch(from: target).count)
+        }
+        var outcomes: [Result<Int, BackupProblem>] = []
+        while let outcome = try await copies.next() { outcomes.append(outcome) }
+        return (document.bytes, lock, outcomes)
+    }
+
+    /// As long as the original's. nil if that has ended.
+    private func lock(of version: ObjectVersion, otherwiseUntil time: UTCTime) async throws
+        -> ObjectLock?
+    {
+        guard let lockMode else { return nil }
+        let until = sourceHasLocks ? try await source.lock(of: version)?.until ?? time : time
+        return until > now.adding(seconds: 60) ? ObjectLock(mode: lockMode, until: until) : nil
+    }
+
+    /// The newest catalogue, and the sealed copy of the audit log. The latter can only be checked with an identity.
+    private func copyOthers(_ trust: Trust) async throws {
+        var wanted: [ObjectVersion] = []
+        let head = try await trust.catalogue(in: source)?.head
+        if let head, head.sequence <= last {
+            wanted += try await source.versions(of: Catalogue.key(head.sequence)).originalFirst
+                .prefix(1)
+        }
+        var present: Set<String> = []
+        try await target.list(prefix: AuditObject.prefix, after: nil) { present.insert($0[0].key) }
+        try await source.list(prefix: AuditObject.prefix, after: nil) { versions in
+            if !present.contains(versions[0].key) { wanted += versions.originalFirst.prefix(1) }
+        }
+        let until = try await StoredManifest.find(last, in: target)?.manifest.keepUntil ?? now
+        for version in wanted where trust.trustedBefore.map({ version.stored < $0 }) ?? true {
+            guard
+                case .bytes(let file) = try await source.read(
+                    version.key, version: version.id, limit: version.bytes)
+            else { throw BackupProblem(.missing, object: version.key, "vanished during the copy") }
+            _ = try await target.create(
+                version.key, file, lock: try await lock(of: version, otherwiseUntil: until))
+        }
+    }
+}

@@ -1,0 +1,130 @@
+import BackupRepository
+import Logging
+import Primitives
+import RecordModel
+import StoreAPI
+import Transfers
+
+extension Archiver {
+    /// After a change, or a request for the status, segments are stored for so many intervals even if they are empty.
+    private static let activeIntervals = 12
+
+    mutating func startSegment() async throws {
+        nextSegment = .now + interval
+        mayStall = store.clusterLevel >= .three
+        let covered = store.now
+        let groups = try await source.archive.groups()
+        let replaced = try await source.keys(
+            of: segments?.replacedShards(by: groups) ?? [], replacedBy: groups)
+        switch segments?.begin(groups, covered: covered, replaced: mayStall ? replaced : nil) {
+        case nil: break
+        case .restart(let damage?): try await broke(damage)
+        case .restart(nil):
+            logger.notice("a keyspace has new shards; starting a new recovery point")
+            try await startOver()
+        case .upload(let uploads):
+            for upload in uploads {
+                segmentUploads.start(upload, number: upload.number) { [source] in
+                    try await source.upload(
+                        upload.group, isPoint: false, after: upload.after,
+                        archived: upload.ancestors?.map(\.archived) ?? [])
+                }
+            }
+            segmentUploads.cancel(except: segments?.running ?? [])
+        }
+    }
+
+    mutating func collectParts() async throws {
+        for (upload, result) in segmentUploads.takeEnded()
+        where segments?.running.contains(upload.number) == true {
+            switch result {
+            case .success(.uploaded(let part, let nextWrite)):
+                segments?.delivered(
+                    .init(
+                        part: part, revision: Revision(part.keyspace.revision), nextWrite: nextWrite
+                    ),
+                    for: upload)
+            case .success(.compacted): return try await broke(Segments.compacted)
+            case .failure(let error):
+                guard mayStall else { throw error }
+                segments?.failed(upload, because: Self.describe(error))
+            }
+        }
+    }
+
+    mutating func finishSegment() async throws {
+        guard let planner = segments, let (covered, groups) = planner.cut,
+            mayStall ? planner.isReady || nextSegment <= .now : planner.running.isEmpty
+        else { return }
+        let entries = planner.entries
+        let stated = mayStall ? covered : entries.map(\.position.covered).min() ?? covered
+        var builder = source.builder(.segment, cut: covered)
+        for entry in entries { builder.add(entry, covered: stated) }
+        // Read after the records, so that records written under authentication never come without it.
+        let policy = try await store.archivedPolicy(.linearizable, context)
+        if let policy { builder.add(policy, unless: archivedPolicy) }
+        let parts = Dictionary(
+            entries.compactMap { entry in entry.delivery.map { (entry.position.identity, $0.part) }
+            }
+        ) { $1 }
+        let isIdle =
+            policy?.revision == archivedPolicy && parts.count == entries.count
+            && parts.count == lastParts.count
+            && parts.allSatisfy { lastParts[$0.key].map($0.value.repeats) == true }
+        if !isIdle { changedAt = .now }
+        if mayStall, failures == nil,
+            .now - max(changedAt, wokenAt()) > interval * Self.activeIntervals,
+            covered < planner.covered.adding(seconds: settings.idleSeconds)
+        {
+            segments?.abandon()
+            return
+        }
+        let stored: ChainManifest
+        do {
+            // Before the first point, the other coordinator's positions may not lead to it.
+            stored = try await append(
+                try await source.finish(builder, covered: stated),
+                continuing: progress.isBroken || progress.point == nil ? nil : lastSegment)
+        } catch is ChainWriter.Superseded {
+            dropSegments()
+            return try await checkChain()
+        }
+        segments?.stored(entries)
+        lastParts = parts
+        (lastSegment, archivedPolicy) = (stored.sequence, stored.policy?.revision)
+        if entries.contains(where: { $0.delivery?.nextWrite != nil }) { nextSegment = .now }
+        try await segmentStored(entries.filter { $0.delivery != nil }.map(\.position), of: groups)
+    }
+
+    private mutating func segmentStored(_ moved: [ArchivePosition], of groups: [ArchiveGroup])
+        async throws
+    {
+        guard let covered = segments?.covered else { return }
+        archived(covered)
+        let positions = Dictionary(moved.map { ($0.identity, $0) }) { $1 }
+        let released = !stalls.isEmpty && isShortOfSpace ? Set(stalls.map(\.id)) : []
+        // Not awaited, because a group may have stalled since. A late move only keeps more history.
+        for group in groups {
+            let position = positions[group.identity]
+            guard position != nil || released.contains(group.id) else { continue }
+            // The other members tell the age of the whole archive from the hold of `fhir`.
+            let age = store.now.seconds(
+                since: group.id == .fhir ? covered : position?.covered ?? covered)
+            let seconds = position == nil ? 0 : ArchiveHold.seconds(atAge: age, settings)
+            _ = TaskScope.spawn { [archive = source.archive, logger] in
+                await ArchiveHold.move(
+                    in: group, to: position?.revision ?? .none, seconds: seconds, archive, logger)
+            }
+        }
+        if failures != nil { logger.notice("archiving has resumed") }
+        failures = nil
+        if !stalls.isEmpty, progress.failure != standingFailure {
+            logger.error("alarm BACKUP raised", metadata: ["cause": "\(standingFailure ?? "")"])
+        }
+        progress.stalledSince = ArchiveHold.untold(covered, at: store.now, settings)
+        // Segments after a break restore nothing until the next point is complete.
+        if !progress.isBroken { progress.archivedThrough = covered }
+        progress.failure = standingFailure
+        try await storeProgress()
+    }
+}

@@ -1,0 +1,186 @@
+import BackupRepository
+import ObjectStorage
+import Primitives
+import RecordModel
+import RecordStore
+import StoreAPI
+import Synchronization
+import Threading
+
+/// Seals the rows of this member's replicas, and stores them in the repository.
+final class GroupUploader: Sendable {
+    private static let cancellationPoll: Duration = .milliseconds(100)
+    private static let readsMax = 3
+
+    private let store: any Store
+    /// Kept for its connections and credentials.
+    private let opened = Mutex<(location: String, repository: any ObjectStore)?>(nil)
+    private let bytes = Atomic(0)
+
+    /// - Parameter store: without access control.
+    init(store: any Store) { self.store = store }
+
+    var uploadedBytes: Int { bytes.load(ordering: .relaxed) }
+
+    func repository(at location: String) throws -> any ObjectStore {
+        try opened.withLock { opened in
+            if let opened, opened.location == location { return opened.repository }
+            let repository = try RepositoryLocation(parsing: location).openExisting()
+            opened = (location, repository)
+            return repository
+        }
+    }
+
+    /// - Parameter context: names the group. Its cancellation ends the upload.
+    func upload(_ request: GroupUpload.Request, _ context: RequestContext) async throws
+        -> GroupUpload.Result
+    {
+        try await withThrowingTaskGroup { group in
+            group.addTask {
+                try await TaskScope.run {
+                    guard request.isPoint else { return try await self.changes(request, context) }
+                    return try await self.point(request, context)
+                }
+            }
+            group.addTask {
+                while !context.isCancelled { try await Task.sleep(for: Self.cancellationPoll) }
+                throw CancellationError()
+            }
+            defer { group.cancelAll() }
+            return try await group.next() ?? GroupUpload.Result.compacted
+        }
+    }
+
+    func writer(_ kind: ChainManifest.Kind, _ settings: BackupSettings) throws -> PartWriter {
+        let repository = try repository(at: settings.repository)
+        // A segment that fails is made again at once, but a point would lose all that the group has uploaded.
+        return PartWriter(
+            kind, origin: .scheduled,
+            store: kind == .point ? repository.retrying(.patient) : repository,
+            policy: try settings.policy(), now: store.now)
+    }
+
+    func counting(_ part: ManifestPart, nextWrite: UTCTime? = nil) -> GroupUpload.Result {
+        bytes.add(part.bytes, ordering: .relaxed)
+        return .uploaded(part, nextWrite: nextWrite)
+    }
+
+    private func reader(_ request: GroupUpload.Request, _ context: RequestContext) async throws
+        -> RecordReader
+    {
+        if context.keyspace.isPlaced {
+            return try await store.reader(of: request.incarnation, linearizable: true, context).0
+        }
+        let reader = try await store.value(.linearizable, context) { $0 }.get()
+        // The scheduler is about to pause the backups.
+        guard reader.restoreMark.rawValue <= request.settings.restoreMark else {
+            throw BackupProblem(.refused, "a restore has replaced keyspace \(context.keyspace)")
+        }
+        return reader
+    }
+
+    private func work<Value: Sendable>(
+        on reader: RecordReader, _ body: @escaping @Sendable () throws -> Value
+    ) async throws -> Value {
+        try Task.checkCancellation()
+        return try await offload(isBackground: true) { [store] in try store.reporting(reader, body)
+        }
+    }
+
+    private func point(_ request: GroupUpload.Request, _ context: RequestContext) async throws
+        -> GroupUpload.Result
+    {
+        let hold = await PointHold(store, context)
+        defer { Task { await hold.release() } }
+        if request.after != nil,
+            case .uploaded(let part, _) = try await changes(request, context, hold)
+        {
+            return .uploaded(part, nextWrite: nil)
+        }
+        return try await point(of: try await reader(request, context), hold, request, context)
+    }
+
+    private func changes(
+        _ request: GroupUpload.Request, _ context: RequestContext, _ hold: PointHold? = nil
+    )
+        async throws -> GroupUpload.Result
+    {
+        for _ in 0..<Self.readsMax {
+            let reader = try await reader(request, context)
+            if let result = try await changes(of: reader, request, context, hold) { return result }
+        }
+        throw BackupProblem(
+            .refused,
+            "expunges in keyspace \(context.keyspace) keep its changes from being confirmed")
+    }
+
+    func point(
+        of reader: RecordReader, _ hold: PointHold, _ request: GroupUpload.Request,
+        _ context: RequestContext
+    ) async throws -> GroupUpload.Result {
+        var writer = try writer(.point, request.settings)
+        let (export, metadata) = try await work(on: reader) { [store] in
+            (try ConfirmedExport(reader, holds: [hold], store, context), try reader.metadata())
+        }
+        while let rows = try await work(on: reader, { try export.next() }) {
+            try await writer.append(rows)
+        }
+        let head = ManifestPart(
+            reader.keyspace.name, reader.restorePoint,
+            newest: UTCTime(microseconds: reader.newestTimestamp.microseconds), metadata: metadata)
+        return counting(
+            try await writer.finish(
+                head, rowCount: export.count, digest: export.digest,
+                agreeing: export.agreement?.agreeing ?? 0, voters: export.agreement?.voters ?? 0))
+    }
+
+    /// - Returns: nil if an expunge has kept the other replicas from confirming the changes. They must be read again.
+    func changes(
+        of reader: RecordReader, _ request: GroupUpload.Request, _ context: RequestContext,
+        _ hold: PointHold? = nil
+    ) async throws -> GroupUpload.Result? {
+        guard let after = request.after,
+            let export = SegmentExport(
+                reader, after: after, archived: request.archived, isWhole: request.isPoint)
+        else {
+            // The new point that follows would wait for this group, while the archive of the others was broken.
+            _ = try await repository(at: request.settings.repository).size(of: ChainManifest.key(1))
+            return .compacted
+        }
+        var writer = try writer(request.isPoint ? .point : .segment, request.settings)
+        var changes = ConfirmedChanges(export, store, context)
+        do {
+            while let next = try await work(
+                on: reader,
+                { [changes] in
+                    var next = changes
+                    return try next.advance() ? next : nil
+                })
+            {
+                changes = next
+                hold?.renew()
+                for rows in changes.chunks { try await writer.append(rows) }
+            }
+        } catch let error as UnconfirmedRows {
+            if await hasExpunge(since: reader, context) { return nil }
+            throw error
+        }
+        let done = changes.export
+        let (metadata, hasAllLeases) = try store.reporting(reader, done.metadata)
+        let head = ManifestPart(
+            reader.keyspace.name, done.point, after: after,
+            newest: UTCTime(microseconds: reader.newestTimestamp.microseconds), metadata: metadata,
+            hasAllLeases: hasAllLeases)
+        return counting(
+            try await writer.finish(
+                head, rowCount: done.count, digest: done.digest,
+                agreeing: changes.agreement?.agreeing ?? 0, voters: changes.agreement?.voters ?? 0),
+            nextWrite: done.nextTimestamp.map { UTCTime(microseconds: $0.microseconds) })
+    }
+
+    private func hasExpunge(since old: RecordReader, _ context: RequestContext) async -> Bool {
+        let found = await store.value(.linearizable, context) { $0 }
+        guard case .success(let reader) = found else { return false }
+        return (try? await work(on: reader) { try reader.hasExpunge(after: old.revision) }) == true
+    }
+}

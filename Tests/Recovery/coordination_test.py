@@ -1,0 +1,116 @@
+"""Replicas upload their own groups' backups, and a group that stalls delays only itself."""
+
+import os
+import re
+
+import pytest
+from Harness.calls import PATIENCE
+from Harness.checks import check
+from lib import processes
+from lib.backups import now, wait_archived
+from lib.cluster import http_get
+from Recovery.support import client, content, manifests, moment, values
+
+
+def uploaded(node):
+    return int(re.search(r"^spine_backup_uploaded_bytes_total (\d+)$", http_get(f"{node.client}/metrics", 10).decode(), re.MULTILINE)[1])
+
+
+def enable(site, cluster):
+    repository = site.path("repository")
+    cluster.ok("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
+    wait_archived(site.ctl, cluster, PATIENCE)
+    return repository
+
+
+def fill(cluster, keyspace, count):
+    connection = client(cluster, keyspace)
+    for number in range(count):
+        connection.call("Put", {"key": b"%d" % number, "value": os.urandom(10_000)}, 30)
+    connection.close()
+
+
+def test_a_stalled_keyspace_delays_only_itself(site):
+    cluster = site.cluster(1)
+    storage = cluster.add_storage("z2")
+    cluster.wait_serving()
+    cluster.ok("keyspace", "create", "notes", "--replicas", 1)
+    assert [replica["name"] for row in cluster.json("keyspace", "list") if row["name"] == "notes" for replica in row["replicas"]] == [storage.name]
+    fill(cluster, "notes", 10)
+    repository = enable(site, cluster)
+    voter = cluster.founders
+    with check("the member with the replica uploads it"):
+        assert uploaded(storage) > 100_000 > uploaded(voter[0])
+    cluster.ok("put", "--keyspace", "notes", "a", "before")
+    wait_archived(site.ctl, cluster, PATIENCE)
+    cluster.kill([storage])
+    with check("the alarm names the keyspace, and the status claims nothing after it"):
+        stalled = now()
+        alarm = processes.wait_until("the alarm", lambda: cluster.json("backup", "status", at=voter).get("alarm"), PATIENCE, 0.3)
+        assert "the archive of notes has been stalled since" in alarm
+        assert cluster.json("backup", "status", at=voter)["archived_through"] < stalled
+    cluster.ok("put", "a", "good", at=voter)
+    start = moment()
+    cluster.ok("put", "a", "bad", at=voter)
+    end = moment()
+    processes.wait_until("a segment", lambda: content(manifests(repository)[-1])["covered"] > end, PATIENCE, 0.3)
+    with check("--latest has the other keyspaces' later writes, and names the one that is behind"):
+        restore = ["snapshot", "restore", repository, *site.identity, "--data-dir"]
+        assert "keyspace notes is archived only through" in site.ctl.ok(*restore, site.path("data"), "--latest").stderr
+        with site.restored(repository, "--latest") as restored:
+            assert (values(restored), values(restored, "notes")[b"a"]) == ({b"a": b"bad"}, b"before")
+    with check("a later time is refused for the whole cluster, but another keyspace can be reverted"):
+        assert "keyspace notes is archived only through" in site.ctl.fails(*restore, site.path("data"), "--to-time", start)
+        revert = ["backup", "revert", "--from", start, "--to", end, *site.identity, "--keyspace", "default"]
+        cluster.ok(*revert, "--plan", cluster.json(*revert, "--dry-run", at=voter)["plan"], at=voter)
+        assert values(cluster) == {b"a": b"good"}
+    with check("once it is back, the whole outage can be restored from the first point"):
+        cluster.start([storage])
+        wait_archived(site.ctl, cluster, PATIENCE)
+        listed = site.ctl.json("backup", "list", "--repository", repository)
+        assert (len(listed["points"]), len(listed["restorable"])) == (1, 1), listed
+        with site.restored(repository, "--to-time", start) as restored:
+            assert (values(restored), values(restored, "notes")[b"a"]) == ({b"a": b"good"}, b"before")
+
+
+@pytest.mark.full
+def test_six_members_share_the_uploads(site):
+    cluster = site.cluster(3)
+    for zone in ("z1", "z2", "z3"):
+        cluster.add_storage(zone)
+    cluster.wait_serving()
+    names = [f"part{number}" for number in range(12)]
+    for name in names:
+        cluster.ok("keyspace", "create", name)
+        fill(cluster, name, 100)
+    enable(site, cluster)
+    shares = [uploaded(node) for node in cluster.nodes]
+    assert sum(shares) > 12_000_000 and max(shares) < 0.4 * sum(shares), shares
+
+
+@pytest.mark.full
+def test_an_upgraded_cluster_continues_its_chain(site):
+    cluster = site.clusters.new(nodes=3)
+    cluster.extra["n2"] = ["--max-cluster-level", "2"]
+    cluster.serve()
+    cluster.ok("keyspace", "create", "people", "--sharded")
+    repository = enable(site, cluster)
+
+    def split(key):
+        cluster.ok("put", "--keyspace", "people", key, "before")
+        cluster.ok("shard", "split", "people", "--at", key)
+        cluster.ok("put", "--keyspace", "people", key + "2", "after")
+        wait_archived(site.ctl, cluster, PATIENCE)
+        return len(site.ctl.json("backup", "list", "--repository", repository)["points"])
+
+    with check("at level 2, a split takes a new point, and 0.2.0 can read every manifest"):
+        assert split("m") == 2
+        assert {content(path)["formatVersion"] for path in manifests(repository)} == {2}
+    with check("at level 3, the archive follows a split from that point"):
+        del cluster.extra["n2"]
+        cluster.restart(cluster.nodes[1])
+        processes.wait_until("level 3", lambda: cluster.json("upgrade", "status")["level"] == 3, PATIENCE, 0.3)
+        assert split("t") == 2
+        with site.restored(repository, "--latest") as restored:
+            found = [restored.ok("get", "--keyspace", "people", key).stdout.split()[-1] for key in ("m", "m2", "t", "t2")]
+        assert found == ["before", "after"] * 2

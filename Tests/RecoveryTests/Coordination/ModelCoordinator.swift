@@ -1,0 +1,254 @@
+import BackupRepository
+import Cryptography
+import ObjectStorage
+import Primitives
+import RecordModel
+import RecordStore
+import Synchronization
+import Transfers
+
+/// A bucket in which a creation may fail, before or after the object is stored.
+final class UnreliableBucket: ObjectStore {
+    let bucket = MemoryBucket()
+    /// For the next manifest: false loses the request, and true the response.
+    let fault = Mutex<Bool?>(nil)
+    let description = "unreliable"
+    let hasVersions = true
+
+    func create(_ key: String, _ bytes: Bytes, lock: ObjectLock?) throws -> Bool {
+        guard key.hasPrefix(ChainManifest.prefix), let isStored = fault.withLock({ $0.take() })
+        else {
+            return bucket.create(key, bytes, lock: lock)
+        }
+        if isStored { _ = bucket.create(key, bytes, lock: lock) }
+        throw ObjectStoreError("PUT \(key): timed out")
+    }
+
+    func list(prefix: String, after: String?, _ body: ([ObjectVersion]) async throws -> Void)
+        async throws
+    {
+        try await bucket.list(prefix: prefix, after: after, body)
+    }
+
+    func read(_ key: String, version: String?, limit: Int) -> ObjectContent {
+        bucket.read(key, version: version, limit: limit)
+    }
+
+    func size(of key: String) -> Int? { bucket.size(of: key) }
+    func supportsLocks() -> Bool { false }
+    func lock(of version: ObjectVersion) -> ObjectLock? { nil }
+    func hasLegalHold(_ version: ObjectVersion) -> Bool? { false }
+    func delete(_ version: ObjectVersion) throws { try bucket.delete(version) }
+}
+
+/// Performs the steps of `SegmentPlanner` and `PointPlanner` as `Archiver` does, and uploads as `GroupUploader` does.
+/// Every step is a separate call, so that the caller can put writes and faults between any two.
+final class ModelCoordinator {
+    typealias Segments = SegmentPlanner<ManifestPart>
+    typealias Points = PointPlanner<ManifestPart>
+
+    static let secret = Bytes(repeating: 7, count: 32)
+
+    private let cluster: ModelCluster
+    private let policy: SealingPolicy
+    private let key: SigningKey
+    private var chain: ChainWriter
+    private var lastSegment: UInt64 = 0
+    private(set) var segments: Segments
+    private var uploads: [Segments.Upload] = []
+    private var point:
+        (planner: Points, covered: UTCTime, uploads: [Points.Upload], base: StoredManifest?)?
+
+    var isTakingPoint: Bool { point != nil }
+    var hasUploads: Bool { !uploads.isEmpty }
+
+    /// Continues the repository's archive, or starts it.
+    init(_ cluster: ModelCluster, _ store: any ObjectStore) async throws {
+        self.cluster = cluster
+        policy = SealingPolicy(
+            recipients: [try AgeIdentity(secret: Self.secret).recipient], keepSeconds: 1 << 32,
+            lockMode: nil)
+        key = try SigningKey(seed: Self.secret)
+        chain = ChainWriter(store: store)
+        let covered = cluster.tick()
+        segments = Segments(positions: [], cut: covered)
+        if try await resume() { return }
+        let positions = try cluster.groups.map {
+            ArchivePosition(of: $0, revision: try cluster.reader(of: $0).revision, covered: covered)
+        }
+        segments = Segments(positions: positions, cut: covered)
+        try hold(positions)
+    }
+
+    private func resume() async throws -> Bool {
+        try await chain.synchronize()
+        guard let first = try await StoredManifest.find(1, in: chain.store)?.manifest,
+            case let last = try await chain.lastSegment(of: ClusterID(1)) ?? first
+        else { return false }
+        (segments, uploads, lastSegment) = (
+            Segments(after: last), [], chain.head?.manifest.sequence ?? 0
+        )
+        return true
+    }
+
+    private func hold(_ positions: [ArchivePosition]) throws {
+        for position in positions
+        where cluster.groups.contains(where: { $0.identity == position.identity })
+            && !cluster.stalled.contains(position.id)
+        {
+            try cluster.run(
+                .retention(
+                    .hold(
+                        name: RetentionHold.archiveName, revision: position.revision,
+                        seconds: 1 << 20)),
+                in: position.id)
+        }
+    }
+
+    private func builder(_ kind: ChainManifest.Kind) -> ManifestBuilder {
+        ManifestBuilder(
+            kind, origin: .scheduled, store: chain.store, policy: policy, now: cluster.now)
+    }
+
+    private func writer(_ kind: ChainManifest.Kind) -> PartWriter {
+        PartWriter(
+            kind, origin: .scheduled, store: chain.store, policy: policy, now: cluster.now,
+            packBytes: 600)
+    }
+
+    // MARK: Segments
+
+    func beginSegment() throws {
+        guard segments.cut == nil else { return }
+        switch segments.begin(cluster.groups, covered: cluster.tick(), replaced: cluster.shardKeys)
+        {
+        case .upload(let new): uploads += new
+        case .restart(let damage):
+            throw ModelFailure(description: "the archive broke: \(damage ?? "")")
+        }
+    }
+
+    /// Runs one of the requested uploads.
+    func upload(_ random: inout SeededGenerator, fails: Bool, pageBytes: Int) async throws {
+        guard !uploads.isEmpty else { return }
+        let upload = uploads.remove(at: random.below(uploads.count))
+        guard !fails, let reader = try? cluster.reader(of: upload.group) else {
+            return segments.failed(upload, because: "unavailable")
+        }
+        guard
+            let export = SegmentExport(
+                reader, after: upload.after, archived: upload.ancestors?.map(\.archived) ?? [],
+                pageBytes: pageBytes)
+        else {
+            // A deposed coordinator's positions are no longer held.
+            return segments.failed(upload, because: Segments.compacted)
+        }
+        segments.delivered(try await store(export, of: reader), for: upload)
+    }
+
+    private func store(_ changes: SegmentExport, of reader: RecordReader) async throws
+        -> Segments.Delivery
+    {
+        var (writer, export) = (writer(.segment), changes)
+        while let page = try export.next() {
+            for rows in page.chunks { try await writer.append(rows) }
+        }
+        let (metadata, hasAllLeases) = try export.metadata()
+        let head = ManifestPart(
+            reader.keyspace.name, export.point, after: changes.through,
+            newest: UTCTime(microseconds: reader.newestTimestamp.microseconds), metadata: metadata,
+            hasAllLeases: hasAllLeases)
+        return Segments.Delivery(
+            part: try await writer.finish(
+                head, rowCount: export.count, digest: export.digest, agreeing: 2, voters: 3),
+            revision: export.through,
+            nextWrite: export.nextTimestamp.map { UTCTime(microseconds: $0.microseconds) })
+    }
+
+    func updateCatalogue() async throws {
+        try await Catalogue.update(
+            in: chain.store, through: chain.head?.manifest.sequence ?? 0, key: key, policy: policy,
+            now: cluster.now,
+            interval: 5)
+    }
+
+    /// - Returns: nil if no manifest is known to be stored.
+    func finishSegment() async throws -> ChainManifest? {
+        guard let covered = segments.cut?.covered else { return nil }
+        var (builder, entries) = (builder(.segment), segments.entries)
+        for entry in entries { builder.add(entry, covered: covered) }
+        let draft = try builder.finish(cluster: ClusterID(1), covered: covered, now: cluster.tick())
+        do {
+            let stored = try await chain.append(
+                draft, continuing: lastSegment, lock: nil, signing: key.signing)
+            segments.stored(entries)
+            lastSegment = stored.manifest.sequence
+            entries.removeAll { $0.delivery == nil }
+            try hold(entries.map(\.position))
+            return stored.manifest
+        } catch is ChainWriter.Superseded {
+            _ = try await resume()
+        } catch is ObjectStoreError {
+            segments.abandon()
+        }
+        return nil
+    }
+
+    // MARK: Points
+
+    /// - Returns: the point, once it is stored.
+    func advancePoint(on base: StoredManifest?, _ random: inout SeededGenerator, fails: Bool)
+        async throws -> StoredManifest?
+    {
+        var pending = point ?? (Points(cluster.groups, retryDelay: .zero), cluster.tick(), [], base)
+        point = nil
+        guard pending.planner.observed(cluster.groups) else { return nil }
+        pending.uploads += pending.planner.nextUploads(at: .zero, stalled: [])
+        if !pending.uploads.isEmpty {
+            let upload = pending.uploads.remove(at: random.below(pending.uploads.count))
+            if !fails, let reader = try? cluster.reader(of: upload.group) {
+                let origin = pending.base.flatMap {
+                    Segments(after: $0.manifest).origin(
+                        of: upload.group, among: cluster.groups, replaced: cluster.shardKeys)
+                }
+                let changes = origin.flatMap {
+                    SegmentExport(
+                        reader, after: $0.after, archived: $0.archived, isWhole: true,
+                        pageBytes: 300)
+                }
+                let part =
+                    if let changes { try await store(changes, of: reader).part } else {
+                        try await export(reader)
+                    }
+                pending.planner.delivered(part, bytes: part.bytes, for: upload)
+            } else {
+                pending.planner.failed(upload, because: "unavailable", at: .zero)
+            }
+        }
+        point = pending
+        guard let parts = pending.planner.parts else { return nil }
+        var builder = builder(.point)
+        builder.base = pending.base?.link
+        for (group, part) in parts { builder.add(part, of: group) }
+        let draft = try builder.finish(
+            cluster: ClusterID(1), covered: pending.covered, now: cluster.tick())
+        do {
+            let stored = try await chain.append(draft, lock: nil, signing: key.signing)
+            point = nil
+            return stored
+        } catch is ObjectStoreError {
+            return nil
+        }
+    }
+
+    private func export(_ reader: RecordReader) async throws -> ManifestPart {
+        var (writer, export) = (writer(.point), try reader.exportRows())
+        while !export.isAtEnd { try await writer.append(try export.nextRows(maxBytes: 200)) }
+        let head = ManifestPart(
+            reader.keyspace.name, reader.restorePoint,
+            newest: UTCTime(microseconds: reader.newestTimestamp.microseconds),
+            metadata: try reader.metadata())
+        return try await writer.finish(
+            head, rowCount: export.count, digest: export.digest, agreeing: 2, voters: 3)
+    }
+}

@@ -1,0 +1,72 @@
+import BackupRepository
+import Cryptography
+import Primitives
+import Testing
+
+@testable import RecoveryTools
+
+@Suite struct RepositoryCopyTests {
+    private let target = MemoryBucket()
+
+    private func copy(_ archive: Archive) async throws -> RepositoryCopy {
+        try await RepositoryCopy(
+            from: archive.bucket, to: ChainWriter(store: target),
+            trust: Trust(signers: [archive.key.signer]),
+            lockMode: nil, now: epoch, workspace: quiet)
+    }
+
+    @Test func eachRunAddsWhatIsNew() async throws {
+        let archive = try Archive()
+        try await archive.extend(points: 2)
+        archive.bucket.overlay("audit/log.age", [1])
+        #expect(try await copy(archive).manifests == 6)
+        try await archive.extend(points: 1)
+        try await archive.updateCatalogue(interval: 1)
+        #expect(try await copy(archive).manifests == 3)
+        #expect(try await copy(archive).manifests == 0)
+        #expect(target.keys == archive.bucket.keys)
+        for key in target.keys {
+            #expect(
+                target.read(key, version: nil, limit: .max)
+                    == archive.bucket.read(key, version: nil, limit: .max))
+        }
+    }
+
+    @Test(arguments: [true, false]) func itReportsDamageAndCopiesTheRest(isOfPack: Bool)
+        async throws
+    {
+        let archive = try Archive()
+        try await archive.extend(points: 2)
+        let key = isOfPack ? try await archive.packs(of: 5)[0].key : ChainManifest.key(5)
+        archive.bucket.destroy(key)
+        archive.bucket.overlay(key, [1])
+        #expect(try await copy(archive).problems.map(\.object) == [key])
+        #expect(!target.keys.contains(key) && target.keys.contains(ChainManifest.key(6)))
+        try await archive.extend(points: 1)
+        let next = try await copy(archive)
+        #expect(next.manifests == 3 && next.problems.isEmpty)
+    }
+
+    @Test func aPointWithAnotherSignerKeepsTheCopyLinked() async throws {
+        let archive = try Archive()
+        try await archive.extend(points: 1)
+        let key = archive.key
+        archive.key = try SigningKey(seed: Bytes(repeating: 1, count: 32))
+        try await archive.point()
+        archive.key = key
+        try await archive.segment()
+        #expect(try await copy(archive).manifests == 5)
+        #expect(target.keys == archive.bucket.keys)
+    }
+
+    @Test func itRefusesAnotherChain() async throws {
+        let (first, second) = (try Archive(), try Archive())
+        try await first.extend(points: 1)
+        try await second.extend(points: 2)
+        _ = try await copy(first)
+        let before = target.keys
+        #expect(
+            await #expect(throws: BackupProblem.self) { try await copy(second) }?.kind == .refused)
+        #expect(target.keys == before)
+    }
+}
