@@ -42,6 +42,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--restores", type=positive, default=3, help="restores to random times, besides --latest (default: 3)")
     parser.add_argument("--only", action="append", default=[], choices=[action.__name__ for action in (*ADMINISTRATION, *FAULTS)],
                         help="use only this administrative action, or this fault; repeatable")
+    parser.add_argument("--s3", action="store_true", help="keep the backups in MinIO instead of a directory")
     parser.add_argument("--dir", type=Path, help="where each seed gets a directory, which stays if it fails (default: $TMPDIR)")
     return parser.parse_args()
 
@@ -62,7 +63,7 @@ def keep_histories(world: World) -> None:
 def run_seed(arguments: argparse.Namespace, seed: int) -> bool:
     folder = Path(tempfile.mkdtemp(prefix=f"soak-{seed}-", dir=arguments.dir)).resolve()
     print(f"seed {seed}, commit {commit()}, in {folder}", flush=True)
-    world = World(folder, arguments.bin.resolve(), seed)
+    world = World(folder, arguments.bin.resolve(), seed, arguments.s3)
     if reason := world.deployment.no_power_loss:
         print(f"skipped power loss, for which kill -9 stands in: {reason}", flush=True)
     scenario = Scenario(world, seed, Limits(arguments.seconds, arguments.steps, arguments.restores, arguments.only))
@@ -82,7 +83,7 @@ def run_seed(arguments: argparse.Namespace, seed: int) -> bool:
     print("\n        ".join([
         f"FAILED  seed {seed}", *list(dict.fromkeys(world.problems))[:PROBLEMS_SHOWN], f"logs and data: {folder}",
         f"repeat with: Cluster/run soak --seed {seed} --steps {max(1, scenario.steps)} --restores {arguments.restores}"
-        + "".join(f" --only {name}" for name in arguments.only)]), flush=True)
+        + "".join(f" --only {name}" for name in arguments.only) + " --s3" * arguments.s3]), flush=True)
     return False
 
 

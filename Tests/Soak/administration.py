@@ -10,7 +10,7 @@ import grpc
 from .apis import stored_key
 from .client import PARTITIONS
 from .connections import TRANSIENT, Unavailable
-from .model import History, Revert, format_time, now, parse_time
+from .model import History, Revert, format_time, now
 from .timing import POLL_SECONDS, REQUEST_SECONDS
 from .waiting import Failure, eventually, require
 from .workload import Workload
@@ -128,31 +128,14 @@ def _revert(world: World, history: History, revert: Revert) -> None:
 
 def revert(world: World, chance: Random) -> None:
     """Undoes the last seconds of a keyspace or partition while its clients carry on."""
-    def attempt() -> None:
-        start = now()
-        workload.write_everywhere()
-        time.sleep(REVERTED_SECONDS)
-        end = now()
-        world.await_archive(end)
-        eventually(f"the revert of {name}", lambda: undo(start, end), pause=POLL_SECONDS)
-
-    def undo(start: int, end: int) -> None:
-        try:
-            _revert(world, workload.history, Revert(prefix, start, end, now()))
-        except Unavailable:
-            periods = world.ctl("backup", "list", *world.trust)["restorable"]
-            if not world.is_calm.is_set() or any(parse_time(period["from"]) < start and end <= parse_time(period["to"]) for period in periods):
-                raise
-            if next(retries) == 5:
-                raise Failure(f"no recent period is restorable, only {periods}") from None
-            world.log("  the period is not restorable; reverting a later one")
-            attempt()
-
-    retries = iter(range(6))
     name, prefix = chance.choice(sorted(world.workloads)), chance.choice(("", "", f"{PARTITIONS[0]}/"))
     world.log(f"  reverting {prefix or 'all'} of {name}")
-    workload = world.workloads[name]
-    attempt()
+    workload, start = world.workloads[name], now()
+    workload.write_everywhere()
+    time.sleep(REVERTED_SECONDS)
+    end = now()
+    world.await_archive(end)
+    eventually(f"the revert of {name}", lambda: _revert(world, workload.history, Revert(prefix, start, end, now())), pause=POLL_SECONDS)
 
 
 def compact_and_back_up(world: World, chance: Random) -> None:

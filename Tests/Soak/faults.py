@@ -100,10 +100,12 @@ def _flip_bit(table: Path, chance: Random) -> None:
 
 
 def absent_repository(world: World, chance: Random) -> None:
-    """The repository's volume is unmounted for a while, which leaves an empty directory. Members may restart meanwhile."""
+    """The repository's volume is unmounted for a while, which leaves an empty directory, or S3 is down. Members may restart meanwhile."""
     volume, hidden = world.repository.parent, world.folder / "mount-point"
     hidden.mkdir(exist_ok=True)
     _exchange(volume, hidden)
+    if world.s3:
+        world.s3.stop()
     if chance.random() < 0.5:
         voters = world.deployment.voters
         with _outage(world, voters):
@@ -111,6 +113,8 @@ def absent_repository(world: World, chance: Random) -> None:
     time.sleep(chance.uniform(2, 5))
     world.await_writes()
     _exchange(volume, hidden)
+    if world.s3:
+        world.s3.start()
 
 
 def _exchange(first: Path, second: Path) -> None:

@@ -19,28 +19,25 @@ from .world import World
 
 
 def check_restores(world: World, chance: Random, count: int, first: int, last: int) -> Iterator[str]:
-    """Tries `--latest`, which must reach `last`, and random times from `first` on until `count` of them are restored."""
+    """Tries `--latest`, which must reach `last`, and `count` random times from `first` on."""
     listing = Spinectl(world.binaries).json("backup", "list", "--all", *world.trust)
     (world.folder / "backup-list.json").write_text(json.dumps(listing, indent=1))
     periods = [(parse_time(period["from"]), parse_time(period["to"])) for period in listing["restorable"]]
     manifests = [Manifest(parse_time(row["covered"]), parse_time(row["stored"])) for row in listing["points"] + listing["segments"]]
-    if not periods or periods[-1][1] < last:
-        raise Failure(f"backups were healthy through {format_time(last)}, but only {listing['restorable']} is restorable")
-    # Besides any time, the exact time of a change and the edges of a period are the likeliest to be wrong.
-    changes = [change.time for history in world.histories for change in history.changes if change.time >= first]
-    edges = [edge for period in periods for edge in period if first <= edge <= last]
+    if not periods or periods[-1][0] > first or periods[-1][1] < last:
+        raise Failure(f"backups were healthy from {format_time(first)} through {format_time(last)}, but only {listing['restorable']} is restorable")
+    # Besides any time, the exact time of a change and the cut of a manifest are the likeliest to be wrong.
+    changes = [change.time for history in world.histories for change in history.changes if first <= change.time <= periods[-1][1]]
+    edges = [manifest.covered for manifest in manifests if first <= manifest.covered <= last]
     moment, words = periods[-1][1], ["--latest"]
     while count >= 0:
         restore = _restore(world, moment, words)
+        count -= 1
         if isinstance(restore, Restore):
-            count -= 1
             world.log(f"restored {' '.join(words)}: {sum(map(len, restore.keyspaces.values()))} records in {', '.join(restore.keyspaces)}")
             yield from (f"restore {' '.join(words)}: {problem}" for problem in check_restore(world.histories, manifests, restore))
-        elif any(start <= moment <= end for start, end in periods):
-            count -= 1
-            yield f"restore {' '.join(words)} failed, although backup list calls that time restorable: {restore}"
         else:
-            world.log(f"not restorable, as backup list says: {format_time(moment)}")
+            yield f"restore {' '.join(words)} failed, although backup list calls that time restorable: {restore}"
         moment = chance.choice((chance.randint(first, last), chance.choice(changes), chance.choice(edges or changes)))
         words = ["--to-time", format_time(moment)]
 

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from Durability import lossyfs
 from Harness.checks import skip_check
+from lib import s3
 
 
 def soak(binaries, *words):
@@ -21,5 +22,12 @@ def test_a_fixed_seed(binaries):
 
 
 @pytest.mark.full
-def test_fresh_seeds(binaries):
-    soak(binaries, "--seeds", "2", "--seconds", "180")
+def test_a_fresh_seed(binaries):
+    soak(binaries, "--seconds", "180")
+
+
+@pytest.mark.full
+def test_a_fresh_seed_on_s3(binaries):
+    if not s3.program():
+        pytest.skip("minio is not installed: put it in PATH or in .build/minio/bin")
+    soak(binaries, "--seconds", "180", "--s3")

@@ -1,6 +1,7 @@
 """The cluster under test with its workloads, backups and model. Actions work on this."""
 
 import json
+import os
 import threading
 import time
 from functools import partial
@@ -8,6 +9,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
+from lib import s3
 from lib.backups import make_identity
 
 from .connections import Connections, Unavailable
@@ -19,11 +21,13 @@ from .workload import Workload
 
 SHARDED, PLAIN, BASE = "people", "scripts", "fhir-eps"
 USER, ROLE = "service", "records"
+BUCKET = "backups"
 
 
 class World:
-    def __init__(self, folder: Path, binaries: Path, seed: int) -> None:
+    def __init__(self, folder: Path, binaries: Path, seed: int, uses_s3: bool = False) -> None:
         self.folder, self.binaries = folder, binaries
+        self.s3 = s3.Server(folder / "s3") if uses_s3 else None
         self.chance = Random(f"{seed} world")
         self.deployment = Deployment(folder, binaries, Random(f"{seed} deployment"))
         self.repository = folder / "volume" / "repository"
@@ -64,6 +68,11 @@ class World:
     def set_up(self) -> None:
         deployment = self.deployment
         self.repository.parent.mkdir()
+        location: Path | str = self.repository
+        if self.s3:
+            self.s3.create_bucket(BUCKET)
+            os.environ.update(self.s3.administrator)
+            location = self.s3.url(BUCKET, "soak")
         deployment.boot(deployment.voters)
         deployment.await_serving(deployment.nodes)
         deployment.add_storage_member()
@@ -73,9 +82,9 @@ class World:
         self.root_connections = Connections(deployment, "root")
         created = [in_background(partial(self._create, name, name == SHARDED)) for name in (SHARDED, PLAIN, BASE)]
         histories = [History("default"), History("fhir"), *(future.result() for future in created)]
-        status = self.insist("backup", "enable", "--repository", self.repository, "--recipient", make_identity(self.identity),
-                             "--archive-interval", f"{ARCHIVE_SECONDS}s")
-        self.trust = ["--repository", self.repository, "--signer", status["signer"]]
+        status = self.insist("backup", "enable", "--repository", location, "--recipient", make_identity(self.identity),
+                             "--archive-interval", f"{ARCHIVE_SECONDS}s", "--differential-every", f"{15 * ARCHIVE_SECONDS}s")
+        self.trust = ["--repository", location, "--signer", status["signer"]]
         for history in histories:
             self._start_workload(history)
         self.heal()
@@ -156,3 +165,5 @@ class World:
             workload.stops_clients.set()
             workload.stops_streams.set()
         self.deployment.shut_down()
+        if self.s3:
+            self.s3.stop()
