@@ -5,11 +5,25 @@
 # `-`; the stage; the pytest file.
 # Stages `apart` and `online` run a few at a time, because tests mostly wait for their servers. Each `apart` area has
 # a network of its own; `online` ones download something. Stage `last` follows, because a busy machine starves its
-# backups. Stage `alone` needs every core, and ends the run.
+# backups. Stage `alone` needs every core, and ends the run. The longest areas come first, so that the lanes end together.
 AREAS="
 lint                      -       lint
 unit                      -       unit
 consensus                 -       alone
+kubernetes                root    apart  Tests/Deployment/rehearsal_test.py
+helm-upgrades             root    apart  Tests/Deployment/upgrades_test.py
+archive                   -       apart  Tests/Recovery/archive_test.py
+backup-coordination       -       apart  Tests/Recovery/coordination_test.py
+differential-points       -       apart  Tests/Recovery/increments_test.py
+damage                    -       apart  Tests/Recovery/damage_test.py
+backup-health             -       apart  Tests/Recovery/health_test.py
+restore-kills             -       apart  Tests/Recovery/interrupted_test.py
+keyspace-backups          -       apart  Tests/Recovery/keyspaces_test.py
+recovery-runbook          -       apart  Tests/Recovery/runbook_test.py
+s3-faults                 -       apart  Tests/Recovery/s3_faults_test.py
+s3                        -       apart  Tests/Recovery/s3_test.py
+sealed                    -       apart  Tests/Recovery/sealed_test.py
+shard-backups             -       apart  Tests/Recovery/shards_test.py
 bench-scale               -       apart  Tests/Clients/bench_scale_test.py
 bench-spine               -       apart  Tests/Clients/bench_spine_test.py
 benchmarks                -       apart  Tests/Clients/bench_test.py
@@ -52,9 +66,7 @@ console                   browser apart  Tests/Console/browser_test.py
 console-routes            -       apart  Tests/Console/routes_test.py
 load-balancer             -       apart  Tests/Deployment/balancer_test.py
 charts                    -       apart  Tests/Deployment/charts_test.py
-kubernetes                root    apart  Tests/Deployment/rehearsal_test.py
 terraform                 -       online Tests/Deployment/terraform_test.py
-helm-upgrades             root    apart  Tests/Deployment/upgrades_test.py
 differential              -       online Tests/Differential/differential_test.py
 docs                      -       apart  Tests/Docs/docs_test.py
 tutorial                  -       apart  Tests/Docs/tutorial_test.py
@@ -107,18 +119,6 @@ idle-groups               -       alone  Tests/Operations/idle_groups_test.py
 maintenance               -       apart  Tests/Operations/maintenance_test.py
 self-rebuild              -       apart  Tests/Operations/rebuild_test.py
 package                   root    online Tests/Package/package_test.py
-archive                   -       apart  Tests/Recovery/archive_test.py
-backup-coordination       -       apart  Tests/Recovery/coordination_test.py
-differential-points       -       apart  Tests/Recovery/increments_test.py
-damage                    -       apart  Tests/Recovery/damage_test.py
-backup-health             -       apart  Tests/Recovery/health_test.py
-restore-kills             -       apart  Tests/Recovery/interrupted_test.py
-keyspace-backups          -       apart  Tests/Recovery/keyspaces_test.py
-recovery-runbook          -       apart  Tests/Recovery/runbook_test.py
-s3-faults                 -       apart  Tests/Recovery/s3_faults_test.py
-s3                        -       apart  Tests/Recovery/s3_test.py
-sealed                    -       apart  Tests/Recovery/sealed_test.py
-shard-backups             -       apart  Tests/Recovery/shards_test.py
 access                    -       apart  Tests/Security/access_test.py
 audit                     -       apart  Tests/Security/audit_test.py
 encryption                -       apart  Tests/Security/encryption_test.py

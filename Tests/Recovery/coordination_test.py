@@ -112,5 +112,5 @@ def test_an_upgraded_cluster_continues_its_chain(site):
         processes.wait_until("level 3", lambda: cluster.json("upgrade", "status")["level"] == 3, PATIENCE, 0.3)
         assert split("t") == 2
         with site.restored(repository, "--latest") as restored:
-            found = [restored.ok("get", "--keyspace", "people", key).stdout.split()[-1] for key in ("m", "m2", "t", "t2")]
+            found = [restored.ok("get", "--keyspace", "people", key).split()[-1] for key in ("m", "m2", "t", "t2")]
         assert found == ["before", "after"] * 2

@@ -105,7 +105,8 @@ def test_an_idle_cluster_writes_little(site):
         count = len(manifests(repository))
         processes.wait_until("a segment", lambda: len(manifests(repository)) > count, PATIENCE, 0.1)
         follower = [node for node in cluster.nodes if node is not cluster.leader("system")][:1]
-        assert "backup" not in cluster.ok("keyspace", "delete", "notes", "--confirm", "notes", at=follower).stderr
+        deleted = cluster.run("keyspace", "delete", "notes", "--confirm", "notes", at=follower)
+        assert (deleted.returncode, deleted.stderr) == (0, "")
 
 
 @pytest.mark.full

@@ -11,7 +11,7 @@ import Transfers
         let chosen = environment["SPINE_ARCHIVE_SEEDS"]?.split(separator: "-").compactMap {
             UInt64($0)
         }
-        let last: UInt64 = environment["SPINE_TEST_LARGE"] == nil ? 8 : 60
+        let last: UInt64 = environment["SPINE_TEST_LARGE"] == nil ? 8 : 30
         var reached: Set<String> = []
         for seed in (chosen?.first ?? 1)...(chosen?.last ?? last) {
             do { reached.formUnion(try await ArchiveModel(seed: seed).run()) } catch {

@@ -119,8 +119,15 @@ package struct ArchiveClient: Sendable {
     {
         var request = Spine_V1_ArchiveHoldRequest()
         (request.revision, request.seconds) = (revision.rawValue, seconds)
-        let _: Spine_V1_ArchiveHoldResponse = try await call(
-            MethodPath.Archive.hold, request, keyspace)
+        // Not cancelled with the caller. The replica would set the hold anyway, perhaps after the release that follows.
+        let _: Spine_V1_ArchiveHoldResponse = try await Task { [request] in
+            do throws(Failure) {
+                return Result<Spine_V1_ArchiveHoldResponse, Failure>.success(
+                    try await call(MethodPath.Archive.hold, request, keyspace))
+            } catch {
+                return .failure(error)
+            }
+        }.value.get()
     }
 
     func point(of keyspace: ArchiveGroup, _ options: Spine_V1_CreateSnapshotRequest)
