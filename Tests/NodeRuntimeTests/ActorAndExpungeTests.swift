@@ -100,9 +100,10 @@ import Testing
             let (store, context) = (try await storeAtLevelTwo(cluster), context(nil))
             _ = try await store.submit(put(1), context).get()
             let recipient = try AgeIdentity(secret: Bytes(repeating: 7, count: 32)).recipient
-            try await DirectoryStore(path: cluster.path).prepare()
+            try await DirectoryStore(path: "\(cluster.path)/backups").prepare()
             let settings = BackupSettings(
-                repository: cluster.path, recipients: ["\(recipient)"], fullEverySeconds: 60,
+                repository: "\(cluster.path)/backups", recipients: ["\(recipient)"],
+                fullEverySeconds: 60,
                 archiveIntervalSeconds: 1, keepSeconds: 60, restoreMark: 0, requested: store.now)
             let request = GroupUpload.Request(
                 settings: settings, incarnation: 0, isPoint: true, archived: [])
