@@ -289,13 +289,16 @@ def test_unread_responses_are_bounded(node, client):
     with holding(node, client, "unread FHIR responses") as stack:
         big = patient(7 * MIB).replace('"p"', '"big"')
         assert request(node.fhir_port, "PUT", "/fhir/Patient/big", big)[0] == 201
-        for _ in range(11):
+        for count in range(1, 12):
             connection = stack.enter_context(socket.socket())
             connection.settimeout(SECONDS)
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
             connection.connect((HOST, node.fhir_port))
             connection.sendall(b"GET /fhir/Patient/big HTTP/1.1\r\nHost: x\r\n\r\n")
             assert read_status(connection) in (200, 503)
+            if count <= 6:
+                time.sleep(0.5)
+                assert metric(node, "spine_request_memory_bytes") >= count * 7 * MIB, "a response has left the budget unread"
 
 
 @pytest.mark.full

@@ -22,6 +22,14 @@ protocol FHIRConnection: Sendable {
 
     /// Ends the response so that it does not look complete.
     func abort()
+
+    /// Returns once the transport has seen all earlier writes, so that the next one waits if the client is behind.
+    func settleWrites() async
+}
+
+extension FHIRConnection {
+    /// For a transport whose writes wait by themselves.
+    func settleWrites() async {}
 }
 
 struct SocketConnection: FHIRConnection {
@@ -43,4 +51,10 @@ struct SocketConnection: FHIRConnection {
     }
 
     func abort() { channel.abort() }
+
+    /// A task can queue any number of writes before the event loop reports that the socket is full.
+    func settleWrites() async {
+        // It fails only if the event loop has shut down, and so does the next write.
+        try? await channel.eventLoop.submit {}.get()
+    }
 }

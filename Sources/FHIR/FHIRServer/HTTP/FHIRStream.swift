@@ -18,7 +18,7 @@ struct FHIRStream: Sendable {
         return ResponseBody { writer in
             let reservation = MemoryReservation(.sending, in: memory) { client.abort() }
             defer { reservation.forceResize(to: 0) }
-            var slicing = SlicingWriter(base: writer, reservation: reservation)
+            var slicing = SlicingWriter(base: writer, client: client, reservation: reservation)
             let compressor = isGzip ? GzipCompressor() : nil
             let overhead = isGzip ? GzipCompressor.stateBytes : 0
             do {

@@ -26,7 +26,8 @@ extension Response {
             status: status, headers: headers,
             body: ResponseBody(contentLength: count) { writer in
                 defer { reservation.forceResize(to: 0) }
-                try await whole.write(SlicingWriter(base: writer, reservation: reservation))
+                try await whole.write(
+                    SlicingWriter(base: writer, client: client, reservation: reservation))
             })
     }
 }
@@ -35,8 +36,13 @@ extension Response {
 struct SlicingWriter: ResponseBodyWriter {
     static let sliceBytes = 64 << 10
 
+    /// Bytes that may be queued in the transport, outside the budget.
+    private static let unsettledBytesMax = 4 * sliceBytes
+
     var base: any ResponseBodyWriter
+    let client: any FHIRConnection
     let reservation: MemoryReservation
+    var unsettledBytes = 0
 
     mutating func write(_ buffer: ByteBuffer) async throws {
         var rest = buffer
@@ -48,6 +54,10 @@ struct SlicingWriter: ResponseBodyWriter {
             copy.writeImmutableBuffer(slice)
             try await base.write(copy)
             reservation.recordProgress()
+            unsettledBytes += slice.readableBytes
+            guard unsettledBytes >= Self.unsettledBytesMax else { continue }
+            await client.settleWrites()
+            unsettledBytes = 0
         }
     }
 
