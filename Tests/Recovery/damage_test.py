@@ -21,8 +21,9 @@ def create(site, at, name, *words):
 class Source:
     """One node with backups."""
 
-    def __init__(self, site):
-        self.site, self.cluster, self.repository = site, site.cluster(), site.path("repository")
+    def __init__(self, site, level=3):
+        self.site, self.level, self.repository = site, level, site.path("repository")
+        self.cluster = site.cluster(flags=["--max-cluster-level", str(level)])
         self.at = endpoints(self.cluster)
         self.archive = ["--repository", self.repository, *site.identity]
 
@@ -40,11 +41,13 @@ class Source:
         return len(self.site.ctl.json("backup", "list", "--repository", self.repository)["points"])
 
     @contextmanager
-    def new_point(self):
-        before = self.points()
+    def resharding(self):
+        """Below level 3, the archive starts again with a point."""
+        expected = self.points() + (self.level < 3)
         yield
-        processes.wait_until("a new point", lambda: self.points() > before, PATIENCE, 0.5)
+        processes.wait_until("a new point", lambda: self.points() >= expected, PATIENCE, 0.5)
         self.archived()
+        assert self.points() == expected
 
     def put(self, keyspace, value, keys=KEYS):
         """Returns the last revision."""
@@ -72,8 +75,9 @@ def outliers(timeline):
 
 
 @pytest.mark.full
-def test_damage_is_found_across_splits_and_merges(site):
-    source = Source(site)
+@pytest.mark.parametrize("level", [2, 3])
+def test_damage_is_found_across_splits_and_merges(site, level):
+    source = Source(site, level)
     source.create("people", "--sharded")
     source.create("fhir-trial")
     source.put("people", b"penicillin")
@@ -84,7 +88,7 @@ def test_damage_is_found_across_splits_and_merges(site):
     source.delete("default", KEYS[::2])
     halved = moment()
     source.archived()
-    with source.new_point():
+    with source.resharding():
         source.cluster.ok("shard", "split", "people", "--at", "p/t")
     with check("the timeline and a drill find a deletion from before a split"):
         found = source.timeline()
@@ -97,7 +101,7 @@ def test_damage_is_found_across_splits_and_merges(site):
     before = moment()
     source.delete("people", KEYS)
     after = moment()
-    with source.new_point():
+    with source.resharding():
         source.cluster.ok("shard", "merge", "people", "--shard", site.ctl.json("shard", "list", "people", *source.at)["shards"][0]["number"])
     with check("--keyspace selects all shards, across a merge, and the clean moment has every record"):
         found = source.timeline("--keyspace", "people")
@@ -159,7 +163,7 @@ def test_a_keyspace_is_told_from_a_later_one_with_its_name(site, kind):
                 said = site.ctl.fails(*source.revert(start, end, *scope), "--repository", repository)
                 assert "keyspace imports" in said and "created again" in said, said
         said = site.ctl.fails(*source.revert(start, last))
-        assert ("does not lead" if kind else "created again") in said, said
+        assert "created again" in said, said
         assert source.values("imports") == [b"good"] * 5
     with check(f"{label}: timeline and diff report the deletion"):
         found = source.timeline("--keyspace", "imports")
