@@ -2,6 +2,7 @@
 
 import os
 import re
+from contextlib import closing
 
 import pytest
 from Harness.calls import PATIENCE
@@ -59,8 +60,10 @@ def test_a_stalled_keyspace_delays_only_itself(site):
         assert "keyspace notes is archived only through" in site.ctl.ok(*restore, site.path("data"), "--latest").stderr
         with site.restored(repository, "--latest") as restored:
             assert (values(restored), values(restored, "notes")[b"a"]) == ({b"a": b"bad"}, b"before")
-    with check("a later time is refused for the whole cluster, but another keyspace can be reverted"):
+    with check("a later time is refused for the whole cluster, but another keyspace can be restored and reverted"):
         assert "keyspace notes is archived only through" in site.ctl.fails(*restore, site.path("data"), "--to-time", start)
+        with site.restored(repository, "--to-time", start, "--keyspace", "default") as restored:
+            assert values(restored) == {b"a": b"good"}
         revert = ["backup", "revert", "--from", start, "--to", end, *site.identity, "--keyspace", "default"]
         cluster.ok(*revert, "--plan", cluster.json(*revert, "--dry-run", at=voter)["plan"], at=voter)
         assert values(cluster) == {b"a": b"good"}
@@ -111,6 +114,5 @@ def test_an_upgraded_cluster_continues_its_chain(site):
         cluster.restart(cluster.nodes[1])
         processes.wait_until("level 3", lambda: cluster.json("upgrade", "status")["level"] == 3, PATIENCE, 0.3)
         assert split("t") == 2
-        with site.restored(repository, "--latest") as restored:
-            found = [restored.ok("get", "--keyspace", "people", key).split()[-1] for key in ("m", "m2", "t", "t2")]
-        assert found == ["before", "after"] * 2
+        with site.restored(repository, "--latest") as restored, closing(client(restored, "people")) as people:
+            assert [people.get(key, 30)["kvs"][0]["value"] for key in (b"m", b"m2", b"t", b"t2")] == [b"before", b"after"] * 2

@@ -157,3 +157,34 @@ def test_a_killed_restore_can_be_completed(site, backup, stage, follow):
         target = site.cluster()
         kill_at(site, target, stage, backup.to_latest)
         follow(site, backup, target, stage)
+
+
+def test_the_first_keyspace_serves_while_the_others_stay_closed(module_site, backup):
+    site, target = module_site, module_site.cluster()
+    words = [*backup.to_latest, "--first", "people"]
+    # The three shards of `people` are open.
+    kill_at(site, target, ("ActivateRestore", 3), words)
+    with connect(target, "people") as client:
+        assert client.query([records.clause((b"value", "prefix", b""))]) == backup.latest["people"]
+    for keyspace in ("default", "later"):
+        assert "restor" in site.ctl.fails("get", "a/1", "--keyspace", keyspace, *endpoints(target))
+    assert "already serves" in site.ctl.fails("snapshot", "abort", *endpoints(target))
+    assert "keyspace people serves, after" in site.ctl.ok(*words, *endpoints(target)).stderr
+    assert state(site, target) == backup.latest
+    target.kill()
+
+
+def test_only_the_chosen_keyspaces_are_restored(module_site, backup):
+    site, target = module_site, module_site.cluster()
+    assert "no keyspace later at that time" in site.ctl.fails(*backup.to_early, "--keyspace", "later", *endpoints(target))
+    assert '"people.2" is none' in site.ctl.fails(*backup.to_latest, "--keyspace", "people.2", *endpoints(target))
+    assert "no keyspace default" in site.ctl.fails(*backup.to_latest, "--keyspace", "people", "--first", "default", *endpoints(target))
+    assert "leaves out default, fhir\n" in site.ctl.ok(*backup.to_latest, "--keyspace", "people, later", *endpoints(target)).stderr
+    assert state(site, target) == backup.latest | {"default": backup.latest["fhir"]}
+    point = site.path("point")
+    target.ok("snapshot", "create", point)
+    target.kill()
+    second = site.clusters.new(nodes=1)
+    site.ctl.ok("snapshot", "restore", point, "--keyspace", "later", "--data-dir", second.nodes[0].data)
+    assert state(site, second.serve()) == {"default": backup.latest["fhir"], "fhir": backup.latest["fhir"], "later": backup.latest["later"]}
+    second.kill()

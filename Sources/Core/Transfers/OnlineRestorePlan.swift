@@ -3,7 +3,8 @@ import RecordModel
 /// The steps of an online restore, from the observed state of the source's keyspaces. Each run makes a new plan.
 ///
 /// Invariants:
-/// 1. Every keyspace is out of service before any takes rows, and verified before any is activated.
+/// 1. Every keyspace is out of service before any takes rows. Those of a stage are verified before any of them is
+///    activated.
 /// 2. Once a keyspace may serve the restored data, nothing is rolled back.
 package struct OnlineRestorePlan: Sendable {
     /// Keyspaces are named by their index in `states`.
@@ -23,26 +24,42 @@ package struct OnlineRestorePlan: Sendable {
     /// The keyspaces that serve now, and must serve again if the restore is refused.
     private let untouched: [Int]
 
+    /// The step from which a keyspace may serve the restored data; nil if one does already.
+    private let firstActivation: Int?
+
     /// nil if the restore is complete: an interrupted one leaves a keyspace that does not serve yet.
-    package init?(id: String, states: [RestoreProgress]) {
+    ///
+    /// - Parameter first: stages that open ahead of the other keyspaces, in order.
+    package init?(id: String, states: [RestoreProgress], first: [[Int]] = []) {
         let own = states.map { $0.restoreID == id ? $0.phase : .none }
         if own.allSatisfy({ $0 == .active }) { return nil }
         let pending = own.indices.filter { own[$0] == .none || own[$0] == .loading }
         var steps = pending.filter { own[$0] == .none }.map(Step.begin) + [.restorePolicy]
-        steps += pending.map { .send($0, resumes: own[$0] == .loading) }
-        self.steps = steps + pending.map(Step.finish) + own.indices.map(Step.activate)
+        for stage in first + [own.indices.filter { !first.joined().contains($0) }] {
+            let loaded = stage.filter(pending.contains)
+            steps += loaded.map { .send($0, resumes: own[$0] == .loading) }
+            steps += loaded.map(Step.finish) + stage.map(Step.activate)
+        }
+        self.steps = steps
+        firstActivation =
+            own.contains(.active)
+            ? nil : steps.firstIndex { if case .activate = $0 { true } else { false } }
         untouched = states.indices.filter { states[$0].phase == .none }
     }
 
     /// The keyspaces to abort. nil after an outage: the cluster stays out of service, so that clients do not mistake
     /// it for a restored one.
     package func rollback(after failure: Failure, of step: Step) -> [Int]? {
+        let position = steps.firstIndex(of: step) ?? steps.count
         switch step {
         case .begin(let index):
-            untouched.filter { $0 < index || ($0 == index && failure == .outcomeUnknown) }
-        case .restorePolicy, .send, .finish: failure == .refused ? untouched : nil
-        case .activate(let index):
-            failure == .refused && index == 0 && steps.last == .activate(untouched.count - 1)
+            return untouched.filter { $0 < index || ($0 == index && failure == .outcomeUnknown) }
+        case .restorePolicy, .send, .finish:
+            return failure == .refused && position < firstActivation ?? 0 ? untouched : nil
+        case .activate:
+            let activations = steps.count { if case .activate = $0 { true } else { false } }
+            return failure == .refused && position == firstActivation
+                && untouched.count == activations
                 ? untouched : nil
         }
     }

@@ -40,6 +40,13 @@ struct ControllerViolation: Error, CustomStringConvertible {
         }
     }
 
+    @Test func keyspacesThatOpenFirstAreCompleteAndNeverRolledBack() throws {
+        let backups = try ["a", "b"].map(RestoreModel.Backup.init)
+        run(seeds: 0..<60, reaching: ["served early", "rolled back", "resumed", "abort refused"]) {
+            try RestoreModel(seed: $0, backups: backups, first: [[2], [1]]).run()
+        }
+    }
+
     @Test func selfHealingKeepsTheQuorumAndReplacesEveryFailedVoter() {
         // Seed 400 rebuilds a member while the reconciler has views from before that member joined.
         run(

@@ -56,6 +56,8 @@ final class RestoreModel {
     private let groups: [TransferGroup]
     private var late: [(index: Int, body: Command.Body)] = []
     private var faultRate = 0
+    /// The keyspaces that open ahead of the others.
+    private let first: [[Int]]
     /// Keyspaces that a late abort or begin has undone after they were verified. The commands do not name their run,
     /// so a keyspace cannot reject them. The run must then fail.
     private var undone: Set<Int> = []
@@ -63,7 +65,8 @@ final class RestoreModel {
 
     private var states: [RestoreProgress] { groups.map { $0.replicas[0].restoreProgress } }
 
-    init(seed: UInt64, backups: [Backup]) throws {
+    init(seed: UInt64, backups: [Backup], first: [[Int]] = []) throws {
+        self.first = first
         chance = Chance(seed: seed, stream: 0x2E57)
         self.backups = backups
         groups = try Self.keyspaces.map { try TransferGroup($0, clock: 1_000_000_000) }
@@ -108,7 +111,9 @@ final class RestoreModel {
 
     private func restore(_ backup: Backup) throws {
         let seen = try observe()
-        guard let plan = OnlineRestorePlan(id: backup.id, states: seen) else { return }
+        guard let plan = OnlineRestorePlan(id: backup.id, states: seen, first: first) else {
+            return
+        }
         if seen.contains(where: { $0.phase != .none && $0.restoreID != backup.id }) {
             reached.insert("replaced")
         }
@@ -123,6 +128,9 @@ final class RestoreModel {
                 var isComplete = true
                 for index in aborted {
                     reached.insert("rolled back")
+                    try ControllerViolation.unless(
+                        reached.contains("late call") || !states.contains { $0.phase == .active },
+                        "a keyspace is opened empty while another serves the restored data")
                     do { try call(index, .restore(.abort(restoreID: backup.id))) } catch is Failed {
                         isComplete = false
                     }
@@ -218,8 +226,10 @@ final class RestoreModel {
         guard case .success = try groups[index].submit(body) else { return false }
         try checkContents(of: index)
         let phases = states.map(\.phase)
+        let isFirst = Set(first.joined()).contains
+        if phases.contains(.active), phases.contains(.loading) { reached.insert("served early") }
         try ControllerViolation.unless(
-            !phases.contains(.active)
+            phases.enumerated().allSatisfy { $1 != .active || isFirst($0) }
                 || phases.enumerated().allSatisfy {
                     $1 == .active || $1 == .verified || undone.contains($0)
                 },

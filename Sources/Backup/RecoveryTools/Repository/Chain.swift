@@ -226,13 +226,13 @@ package struct Chain: Sendable {
         bypassed = nil
     }
 
-    /// The chain for a command that reads one keyspace, which the lag of other keyspaces does not limit.
-    package func focused(on keyspace: KeyspaceID?) -> Chain {
-        guard let keyspace else { return self }
+    /// The chain for a command that reads some keyspaces, which the lag of the others does not limit.
+    package func focused(on keyspaces: [KeyspaceID]?) -> Chain {
+        guard let names = keyspaces?.map(\.name) else { return self }
         var chain = self
         for (index, entry) in entries.enumerated() where entry.complete < entry.covered {
             chain.entries[index].complete =
-                entry.parts.filter { $0.keyspaceName == keyspace.name }.map(\.covered).min()
+                entry.parts.filter { names.contains($0.keyspaceName) }.map(\.covered).min()
                 ?? entry.covered
         }
         return chain

@@ -50,18 +50,24 @@ package final class ChainSource: RestoreSource {
     /// Of each of `keyspaces`.
     private(set) var groups: [GroupHistory] = []
 
+    /// - Parameter selection: nil for all keyspaces.
     package init(
-        _ plan: RestorePlan, in chain: Chain, identities: [AgeIdentity], workspace: Workspace
+        _ plan: RestorePlan, in chain: Chain, only selection: KeyspaceSelection? = nil,
+        identities: [AgeIdentity], workspace: Workspace
     ) async throws {
-        let parts = plan.keepsErased ? plan.keyspacesEver : plan.keyspaces
+        let all = plan.keepsErased ? plan.keyspacesEver : plan.keyspaces
+        let parts = all.filter { selection?.includes($0.keyspaceName) ?? true }
         self.parts = parts
         if !plan.keepsErased {
-            (plan.warnings + plan.keyspaceWarnings(keeping: parts, in: chain))
+            (plan.warnings + plan.keyspaceWarnings(keeping: all, in: chain))
                 .forEach(workspace.warn)
+        }
+        if let selection {
+            selection.warn(of: try selection.check(among: all.map(\.name)), workspace)
         }
         let point = try await Opened(plan.point, chain, identities)
         policy = try await plan.policy(in: chain, identities: identities)
-        id = plan.point.sha256
+        id = try selection?.restoreID(of: plan.point.sha256) ?? plan.point.sha256
         cluster = ClusterID(plan.point.cluster)
         func makeGroup(_ part: Chain.Part) throws -> GroupHistory {
             try GroupHistory(part, in: chain, identities: identities, scratch: workspace.scratch)
@@ -84,7 +90,10 @@ package final class ChainSource: RestoreSource {
         let wanted = plan.segmentsToRead
         var segments = Prefetcher(wanted, bytes: \.uncompressedBytes) { entry in
             var segment = try await Opened(entry, chain, identities)
-            for pack in segment.manifest.packs
+            let groups = segment.manifest.keyspaces.filter {
+                selection?.includes(String($0.name.prefix { $0 != "." })) ?? true
+            }
+            for pack in groups.flatMap(\.packs)
             where entry.uncompressedBytes <= Self.prefetchedBytesMax {
                 segment.prefetched[pack.key] = try await pack.rows(from: chain, with: identities)
             }

@@ -9,7 +9,7 @@ import WireProtocol
 
 /// Restores into a running, empty cluster through `spine.v1.Recovery`.
 ///
-/// No keyspace serves before all of them hold every row and the cluster's own count and digest equal the source's. An
+/// No keyspace serves before the cluster's own count and digest equal the source's, in it and in all that open with it. An
 /// interrupted restore continues when it is run again. A refused one is rolled back in every keyspace.
 /// Authentication is turned on after the keyspaces have proved to be empty and before the first row is sent.
 package final class OnlineRestore {
@@ -21,6 +21,7 @@ package final class OnlineRestore {
     private var client: SpineClient
     private let root: (administrator: Administrator, client: SpineClient)?
     private let discardsInterrupted: Bool
+    private let first: KeyspaceSelection?
     private let workspace: Workspace
     /// The created keyspaces of the source that the cluster does not have yet.
     private var absent: Set<KeyspaceID> = []
@@ -29,22 +30,25 @@ package final class OnlineRestore {
 
     /// - Parameter name: of the source, for messages.
     /// - Parameter root: the new administrator, and an unused client with those credentials.
+    /// - Parameter first: open one by one, each as soon as it is verified.
     package init(
         _ source: any RestoreSource, named name: String, client: SpineClient,
         root: (administrator: Administrator, client: SpineClient)? = nil, discardsInterrupted: Bool,
-        workspace: Workspace
+        first: KeyspaceSelection? = nil, workspace: Workspace
     ) {
         self.source = source
         self.name = name
         self.client = client
         self.root = root
         self.discardsInterrupted = discardsInterrupted
+        self.first = first
         self.workspace = workspace
     }
 
     /// - Parameter timeout: for the cluster to reach level 2, and to delete a discarded keyspace.
     /// - Returns: the state of each keyspace of the source.
     package func run(timeout: Duration) async throws -> [RestoreState] {
+        try first?.check(among: source.keyspaces.map(\.id.name))
         let isSecured = try await checkAuthentication()
         try await refuseSource()
         try await requireRevisionJump(within: timeout)
@@ -77,15 +81,33 @@ package final class OnlineRestore {
                 absent.contains(keyspace.id)
                     ? .none : try await client.restoreState(keyspace: keyspace.id.name))
         }
-        guard let plan = OnlineRestorePlan(id: id, states: states.map(\.progress)) else {
+        let stages = (first?.keyspaces ?? []).map { keyspace in
+            source.keyspaces.indices.filter { source.keyspaces[$0].id.whole == keyspace }
+        }
+        guard let plan = OnlineRestorePlan(id: id, states: states.map(\.progress), first: stages)
+        else {
             throw SpineError(
                 code: .refused,
                 message:
                     "this cluster was restored from \(name) already and is not empty; nothing was done"
             )
         }
-        for step in plan.steps {
-            do { try await perform(step, &states, isSecured: isSecured) } catch {
+        let began = ContinuousClock.now
+        let meter = RestoreMeter(
+            zip(source.keyspaces, states).filter {
+                $1.restoreID != id || $1.progress.phase == .loading
+            }.map(\.0),
+            workspace: workspace)
+        for batch in Self.batches(of: plan.steps) {
+            let step = batch[0]
+            do {
+                try await perform(batch, &states, meter, isSecured: isSecured)
+                if case .activate(let index) = step, stages.contains(where: { $0.last == index }) {
+                    workspace.note(
+                        "keyspace \(source.keyspaces[index].id.whole) serves, after \(spoken((.now - began) / .seconds(1)))"
+                    )
+                }
+            } catch {
                 let code = error is BackupProblem ? .refused : (error as? SpineError)?.code
                 let failure: OnlineRestorePlan.Failure =
                     code == .refused ? .refused : code == .outcomeUnknown ? .outcomeUnknown : .other
@@ -221,31 +243,51 @@ package final class OnlineRestore {
         }
     }
 
+    /// Neighbouring steps that send rows, or that finish, run together.
+    private static func batches(of steps: [OnlineRestorePlan.Step]) -> [[OnlineRestorePlan.Step]] {
+        var batches: [[OnlineRestorePlan.Step]] = []
+        for step in steps {
+            switch (batches.last?.last, step) {
+            case (.send?, .send), (.finish?, .finish): batches[batches.count - 1].append(step)
+            default: batches.append([step])
+            }
+        }
+        return batches
+    }
+
     private func perform(
-        _ step: OnlineRestorePlan.Step, _ states: inout [RestoreState], isSecured: Bool
-    )
-        async throws
-    {
-        switch step {
+        _ batch: [OnlineRestorePlan.Step], _ states: inout [RestoreState], _ meter: RestoreMeter,
+        isSecured: Bool
+    ) async throws {
+        switch batch[0] {
         case .begin(let index): try await begin(source.keyspaces[index])
         case .restorePolicy: try await restorePolicy(isSecured: isSecured)
-        case .send(let index, let resumes):
-            let keyspace = source.keyspaces[index]
-            if try await send(keyspace, resuming: resumes ? states[index] : nil) { return }
-            try await begin(keyspace)
-            _ = try await send(keyspace, resuming: nil)
-        case .finish(let index):
-            let keyspace = source.keyspaces[index]
-            _ = try await patiently(keyspace) {
-                try await client.finishRestore(
-                    keyspace: keyspace.id.name, restoreID: id, rowCount: keyspace.rowCount,
-                    digest: keyspace.digest.bytes)
+        case .send:
+            let jobs = batch.compactMap { step -> (RestoredKeyspace, RestoreState?)? in
+                guard case .send(let index, let resumes) = step else { return nil }
+                return (source.keyspaces[index], resumes ? states[index] : nil)
             }
+            try await RowSender(client: client, restoreID: id, meter: meter).send(jobs) {
+                try await open($0, resuming: $1)
+            }
+        case .finish:
+            let keyspaces = batch.compactMap {
+                if case .finish(let index) = $0 { source.keyspaces[index] } else { nil }
+            }
+            var checks = Prefetcher(keyspaces, countMax: RowSender.groupsMax) {
+                [client, id, workspace] keyspace in
+                try await Self.patiently(keyspace, workspace) {
+                    try await client.finishRestore(
+                        keyspace: keyspace.id.name, restoreID: id, rowCount: keyspace.rowCount,
+                        digest: keyspace.digest.bytes)
+                }
+            }
+            while try await checks.next() != nil {}
         case .activate(let index):
             let keyspace = source.keyspaces[index]
             // With leases, the activation reads every record.
-            states[index] = try await patiently(
-                keyspace, isPatient: !keyspace.metadata.leases.isEmpty
+            states[index] = try await Self.patiently(
+                keyspace, workspace, isPatient: !keyspace.metadata.leases.isEmpty
             ) {
                 try await client.activateRestore(
                     keyspace: keyspace.id.name, restoreID: id, metadata: keyspace.metadata)
@@ -271,35 +313,24 @@ package final class OnlineRestore {
             skippedRevisions: point.skippedRevisions, keepsOtherRestore: !discardsInterrupted)
     }
 
-    /// - Returns: false if the cluster's rows are not the first pieces of the source, so that the restore must begin again.
-    private func send(_ keyspace: RestoredKeyspace, resuming state: RestoreState?) async throws
-        -> Bool
+    private func open(_ keyspace: RestoredKeyspace, resuming state: RestoreState?) async throws
+        -> RowSender.Group
     {
-        let stream = try source.rows(of: keyspace.id, skippingThrough: nil)
-        var (sequence, count, digest) = (UInt64(0), UInt64(0), LogicalDigest())
-        if let state, state.nextSequence > 0 {
-            while sequence < state.nextSequence, let rows = try await stream.next() {
-                count += digest.add(rows: rows[...])
-                sequence += 1
-            }
-            guard sequence == state.nextSequence, digest.bytes == state.digest else { return false }
-            workspace.note(
-                "keyspace \(keyspace.id): resuming after \(count) of \(keyspace.rowCount) versions")
+        let group = try RowSender.Group(keyspace, of: source)
+        guard let state, state.nextSequence > 0 else { return group }
+        guard try await group.skip(to: state) else {
+            try await begin(keyspace)
+            return try RowSender.Group(keyspace, of: source)
         }
-        while let rows = try await stream.next() {
-            count = try await client.applyRestoreRows(
-                keyspace: keyspace.id.name, restoreID: id, sequence: sequence, rows: rows
-            ).rowCount
-            sequence += 1
-            workspace.progress(
-                "restoring the versions of \(keyspace.id)", count, of: keyspace.rowCount)
-        }
-        return true
+        workspace.note(
+            "keyspace \(keyspace.id): resuming after \(state.rowCount) of \(keyspace.rowCount) versions"
+        )
+        return group
     }
 
     /// Repeats a step for which the cluster reads a whole keyspace, and responds to nothing meanwhile.
-    private func patiently(
-        _ keyspace: RestoredKeyspace, isPatient: Bool = true,
+    private static func patiently(
+        _ keyspace: RestoredKeyspace, _ workspace: Workspace, isPatient: Bool = true,
         _ step: () async throws -> RestoreState
     ) async throws -> RestoreState {
         let deadline = ContinuousClock.now + .seconds(3600)

@@ -22,7 +22,7 @@ package final class Workspace: Sendable {
     /// Prints at most one line every two seconds, and none for work that takes less.
     func progress(
         _ activity: @autoclosure () -> String, _ done: some BinaryInteger,
-        of total: some BinaryInteger
+        of total: some BinaryInteger, left: @autoclosure () -> Duration? = nil
     ) {
         let isDue = lastProgress.withLock { last in
             guard .now - last >= Self.progressInterval else { return false }
@@ -31,7 +31,9 @@ package final class Workspace: Sendable {
         }
         guard isDue else { return }
         let share = total > 0 ? " of \(total) (\(Int(100 * Double(done) / Double(total)))%)" : ""
-        say("\(activity()): \(done)\(share)")
+        let time =
+            left().map { ", about \(spoken(max(($0 / .seconds(1)).rounded(), 1))) left" } ?? ""
+        say("\(activity()): \(done)\(share)\(time)")
     }
 
     /// A new directory that only this user can enter. It is deleted when `body` returns.

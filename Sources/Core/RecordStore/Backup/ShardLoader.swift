@@ -48,8 +48,10 @@ package final class ShardLoader {
     // MARK: Versions
 
     /// - Parameter rows: whole rows in key order, the versions of a key from the oldest on.
-    package func add(_ rows: Bytes) throws(RecordStoreError) {
-        var rest = rows[...]
+    /// - Returns: their number.
+    @discardableResult
+    package func add(_ rows: Bytes) throws(RecordStoreError) -> UInt64 {
+        var (rest, count) = (rows[...], UInt64(0))
         while !rest.isEmpty {
             let row: RowView
             do throws(DecodingFailure) { row = try RowView(taking: &rest) } catch {
@@ -69,7 +71,9 @@ package final class ShardLoader {
                 if bytes >= batchBytes { try flush() } else { try writePending(isNewest: true) }
             }
             pending = (key, row)
+            count += 1
         }
+        return count
     }
 
     /// Ingests what has been added. The next row, if there is one, must have a higher key.

@@ -108,7 +108,8 @@ struct BackupDiffCommand: AsyncParsableCommand {
                 let keys = identities.isEmpty ? try trust.identities() : identities
                 let keyspace = try selection.selection(repository.connection).keyspace
                 let plan = try await RestorePlan(
-                    moment ?? .latest, in: chain.focused(on: keyspace), identities: keys)
+                    moment ?? .latest, in: chain.focused(on: keyspace.map { [$0] }),
+                    identities: keys)
                 sources.append(
                     try await ChainSource(
                         plan, in: chain, identities: keys, workspace: trust.workspace))

@@ -87,7 +87,7 @@ struct BackupRevertCommand: AsyncParsableCommand {
             let chain = try await trust.chain(
                 at: try await repository.location(), for: Chain.Period(from: from, to: nil)
             )
-            .focused(on: selected.keyspace)
+            .focused(on: selected.keyspace.map { [$0] })
             let archive = try RestorePlan(covering: from...to, in: chain)
             let source = try await ChainSource(
                 archive, in: chain, identities: identities, workspace: trust.workspace)

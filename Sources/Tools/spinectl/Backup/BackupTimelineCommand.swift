@@ -86,7 +86,8 @@ struct BackupTimelineCommand: AsyncParsableCommand {
                 chain.entries.count == 1 ? chain.entries[0].covered.adding(seconds: -3_600) : nil
             try print(
                 try await Timeline(
-                    of: chain.focused(on: selection.keyspace), from: from ?? lastHour, to: to,
+                    of: chain.focused(on: selection.keyspace.map { [$0] }), from: from ?? lastHour,
+                    to: to,
                     intervalSeconds: interval?.seconds,
                     selection: selection, identities: identities, workspace: trust.workspace))
         }

@@ -16,7 +16,8 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
         abstract: "Restore a backup into an empty cluster or into data directories.",
         discussion: """
             The source is a repository, a clear-text recovery point, or a file from `etcdctl snapshot save`. Run the \
-            same command again to continue after an interruption.
+            same command again to continue after an interruption. --keyspace restores only the keyspaces that it names, \
+            with commas between them; for an etcd snapshot, it names the keyspace to fill.
             """,
         examples: [
             "spinectl snapshot restore backup --endpoints new:2379",
@@ -45,6 +46,12 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             valueName: "file"))
     var adminPasswordFile: String?
 
+    @Option(
+        help: ArgumentHelp(
+            "Open these keyspaces one by one, each as soon as it is verified, while the others still load.",
+            valueName: "name,…"))
+    var first: String?
+
     @OptionGroup var encryption: EncryptionKeyOptions
     @OptionGroup var target: TargetOptions
     @OptionGroup var point: RecoveryPointOptions
@@ -70,6 +77,11 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             throw ValidationError(
                 "--discard-interrupted is for a running cluster; delete the --data-dir instead")
         }
+        guard dataDir.isEmpty || first == nil else {
+            throw ValidationError(
+                "--first is for a running cluster; a data directory serves only once it is complete"
+            )
+        }
         let isDefault = [nil, ConnectionOptions.defaultEndpoints].contains(
             connection.namedEndpoints)
         guard dataDir.isEmpty || isDefault else {
@@ -90,6 +102,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
                 try Administrator(
                     password: try PasswordOptions.read($0, option: "--admin-password-file"))
             }
+            let first = try first.map { try KeyspaceSelection(parsing: $0, of: "--first") }
             let workspace = point.trust.workspace
             let (source, time) = try await source(workspace)
             var restored = source.keyspaces.map {
@@ -100,7 +113,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
                     roles: source.policy?.roles.count)
             }
             if dataDir.isEmpty {
-                for (index, state) in try await online(source, administrator, workspace)
+                for (index, state) in try await online(source, administrator, first, workspace)
                     .enumerated()
                 {
                     restored[index].resumedRevision = state.resumedRevision
@@ -135,20 +148,21 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
     }
 
     private func online(
-        _ source: any RestoreSource, _ administrator: Administrator?, _ workspace: Workspace
+        _ source: any RestoreSource, _ administrator: Administrator?, _ first: KeyspaceSelection?,
+        _ workspace: Workspace
     ) async throws -> [RestoreState] {
         var states: [RestoreState] = []
-        try await connection.run { client in
+        try await connection.run(keyspace: "default") { client in
             func restore(_ root: (administrator: Administrator, client: SpineClient)?) async throws
             {
                 states = try await OnlineRestore(
                     source, named: point.path, client: client, root: root,
-                    discardsInterrupted: discardInterrupted, workspace: workspace
+                    discardsInterrupted: discardInterrupted, first: first, workspace: workspace
                 ).run(timeout: .seconds(connection.timeout))
             }
             guard let administrator else { return try await restore(nil) }
             ConnectionOptions.use(administrator.credentials)
-            try await connection.run { try await restore((administrator, $0)) }
+            try await connection.run(keyspace: "default") { try await restore((administrator, $0)) }
         }
         return states
     }
@@ -163,12 +177,15 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
                 )
             }
             guard case .etcdSnapshot = kind else {
-                warnOfKeyspace(workspace)
-                return (try clearTextSource(), nil)
+                let (selection, whole) = (try selection(), try clearTextSource())
+                return (
+                    try selection.map { try SelectedSource(whole, $0, workspace: workspace) }
+                        ?? whole, nil
+                )
             }
             return (try point.etcdSource(keyspace: connection.backedUpKeyspace() ?? .default), nil)
         }
-        warnOfKeyspace(workspace)
+        let selection = try selection()
         let identities = try point.trust.identities()
         let chain = try await point.trust.chain(
             at: location,
@@ -180,21 +197,22 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             chosen = .manifest(pinned.sequence)
         }
         let plan = try await RestorePlan(
-            chosen, in: chain, base: target.point, identities: identities)
+            chosen, in: chain.focused(on: selection?.keyspaces), base: target.point,
+            identities: identities)
         for entry in ([plan.point] + plan.segments).filter({ !$0.isAgreed }).prefix(3) {
             workspace.warn(
                 "\(entry.key): no majority of replicas confirmed its state digest, and later writes may be missing"
             )
         }
         return (
-            try await ChainSource(plan, in: chain, identities: identities, workspace: workspace),
+            try await ChainSource(
+                plan, in: chain, only: selection, identities: identities, workspace: workspace),
             plan.time
         )
     }
 
-    private func warnOfKeyspace(_ workspace: Workspace) {
-        guard connection.namedKeyspace != nil else { return }
-        workspace.warn("--keyspace applies only to an etcd snapshot; all keyspaces are restored")
+    private func selection() throws -> KeyspaceSelection? {
+        try connection.namedKeyspace.map { try KeyspaceSelection(parsing: $0, of: "--keyspace") }
     }
 
     /// The whole point is checked before the cluster is told anything.
