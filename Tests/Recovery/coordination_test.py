@@ -33,6 +33,8 @@ def fill(cluster, keyspace, count):
 
 def test_a_stalled_keyspace_delays_only_itself(site):
     cluster = site.cluster(1)
+    # The next keyspace then goes to the member that has none.
+    cluster.ok("keyspace", "create", "scripts", "--replicas", 1)
     storage = cluster.add_storage("z2")
     cluster.wait_serving()
     cluster.ok("keyspace", "create", "notes", "--replicas", 1)
