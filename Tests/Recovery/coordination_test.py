@@ -51,6 +51,7 @@ def test_a_stalled_keyspace_delays_only_itself(site):
         stalled = now()
         alarm = processes.wait_until("the alarm", lambda: cluster.json("backup", "status", at=voter).get("alarm"), PATIENCE, 0.3)
         assert "the archive of notes has been stalled since" in alarm
+        assert "the archive of notes" in cluster.run("doctor", "--output", "json", at=voter).stdout
         assert cluster.json("backup", "status", at=voter)["archived_through"] < stalled
     cluster.ok("put", "a", "good", at=voter)
     start = moment()

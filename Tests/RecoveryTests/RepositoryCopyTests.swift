@@ -1,6 +1,8 @@
 import BackupRepository
 import Cryptography
+import ObjectStorage
 import Primitives
+import Synchronization
 import Testing
 
 @testable import RecoveryTools
@@ -8,11 +10,13 @@ import Testing
 @Suite struct RepositoryCopyTests {
     private let target = MemoryBucket()
 
-    private func copy(_ archive: Archive) async throws -> RepositoryCopy {
+    private func copy(_ archive: Archive, workspace: Workspace = quiet) async throws
+        -> RepositoryCopy
+    {
         try await RepositoryCopy(
             from: archive.bucket, to: ChainWriter(store: target),
             trust: Trust(signers: [archive.key.signer]),
-            lockMode: nil, now: epoch, workspace: quiet)
+            lockMode: nil, now: epoch, workspace: workspace)
     }
 
     @Test func eachRunAddsWhatIsNew() async throws {
@@ -45,6 +49,43 @@ import Testing
         try await archive.extend(points: 1)
         let next = try await copy(archive)
         #expect(next.manifests == 3 && next.problems.isEmpty)
+    }
+
+    @Test func damageIsReportedAlthoughTheRunFailsLater() async throws {
+        let archive = try Archive()
+        try await archive.extend(points: 2)
+        let pack = try await archive.packs(of: 2)[0].key
+        archive.bucket.destroy(pack)
+        target.overlay(try await archive.packs(of: 6)[0].key, [1])
+        let lines = Mutex<[String]>([])
+        await #expect(throws: BackupProblem.self) {
+            try await copy(
+                archive, workspace: Workspace { line in lines.withLock { $0.append(line) } })
+        }
+        #expect(target.keys.contains(ChainManifest.key(2)))
+        #expect(lines.withLock { $0.contains { $0.contains("not copied") && $0.contains(pack) } })
+    }
+
+    @Test func itReportsWhatWasPrunedBeforeItWasCopied() async throws {
+        let archive = try Archive()
+        archive.keepSeconds = 1
+        try await archive.extend(points: 1)
+        _ = try await copy(archive)
+        try await archive.extend(points: 2)
+        for sequence: UInt64 in 1...6 { archive.bucket.destroy(ChainManifest.key(sequence)) }
+        let next = try await copy(archive)
+        #expect(next.manifests == 3 && next.problems.map(\.kind) == [.gap])
+        #expect(next.problems.first?.reason.contains("4 to 6") == true)
+    }
+
+    @Test func anotherObjectDoesNotPassForTheAuditLog() async throws {
+        let archive = try Archive()
+        try await archive.extend(points: 1)
+        for key in ["audit/a.age", "audit/b.age"] { archive.bucket.overlay(key, [1, 2]) }
+        target.overlay("audit/a.age", nil)
+        target.overlay("audit/b.age", [3])
+        #expect(try await copy(archive).problems.map(\.object) == ["audit/b.age"])
+        #expect(target.read("audit/a.age", version: nil, limit: .max) == .bytes([1, 2]))
     }
 
     @Test func aPointWithAnotherSignerKeepsTheCopyLinked() async throws {

@@ -418,3 +418,31 @@ def test_a_password_secures_the_restore_of_a_backup_without_users(clusters):
         for cluster in (imported, site.offline(point), site.offline(database)):
             site.assert_secured(cluster, [])
             cluster.kill()
+
+
+def test_chosen_keyspaces_are_restored_only_into_an_empty_cluster(clusters):
+    site = Site(clusters, nodes=1)
+    site.start_source()
+    site.root.ok("keyspace", "create", "notes", "--replicas", 1, *site.at)
+    site.root.ok("put", "--keyspace", "notes", "a", "good", *site.at)
+    site.team.ok("backup", "enable", *site.at, "--repository", site.repository, *site.recipient, "--archive-interval", "1s")
+    wait_archived(site.team, site.source)
+    copy = site.path("copy")
+    assert site.team.json("backup", "copy", *site.at, "--to", copy)["manifests"] > 0
+    site.source.kill()
+    restore = ["snapshot", "restore", copy, *site.identity, "--latest", "--keyspace", "notes", "--first", "notes"]
+    live = site.cluster()
+    site.anonymous.ok("keyspace", "create", "other", "--replicas", 1, *endpoints(live))
+    for keyspace in ("other", "default"):
+        with check(f"records in {keyspace}: the cluster keeps its keyspaces and its access rules"):
+            site.anonymous.ok("put", "--keyspace", keyspace, "a", "live", *endpoints(live))
+            assert "not empty" in site.anonymous.fails(*restore, *new_root(live), *endpoints(live))
+            assert is_open(site, live)
+            assert "notes" not in site.anonymous.ok("keyspace", "list", *endpoints(live)).stdout
+    live.kill()
+    with check("an empty cluster gets the keyspace and the users, and its other keyspaces serve"):
+        target = site.cluster()
+        site.anonymous.ok(*restore, *new_root(target), *endpoints(target))
+        assert users(target) == {"root": "password"} | dict.fromkeys(USERS, "locked")
+        assert "good" in target.ctl("root").ok("get", "--keyspace", "notes", "a", *endpoints(target)).stdout
+        target.ctl("root").ok("put", "a", "new", *endpoints(target))

@@ -60,7 +60,7 @@ package struct SegmentPlanner<Part: Sendable>: Sendable {
         /// The member that was asked first for the last upload that failed.
         var member: NodeID?
         /// After so many segments, an upload that is still running is given up.
-        var patience = 12
+        var timeoutSegments = 12
 
         init(of group: ArchiveGroup) { id = group.id }
     }
@@ -167,18 +167,20 @@ package struct SegmentPlanner<Part: Sendable>: Sendable {
         return .upload(uploads)
     }
 
-    /// A member may hang on its way to the repository. The patience doubles, so that a long upload ends at last.
+    /// A member may hang on its way to the repository. The timeout doubles, so that a long upload ends at last.
     private mutating func giveUpOverdueUploads() {
         for (identity, attempt) in attempts where attempt.delivery == nil {
-            guard let stall = absences[identity], stall.segments == stall.patience else { continue }
+            guard let stall = absences[identity], stall.segments == stall.timeoutSegments else {
+                continue
+            }
             failed(attempt.upload, because: "its replica has not finished the upload")
         }
-        for (identity, stall) in absences where stall.segments == stall.patience {
-            absences[identity]?.patience = 2 * stall.patience
+        for (identity, stall) in absences where stall.segments == stall.timeoutSegments {
+            absences[identity]?.timeoutSegments = 2 * stall.timeoutSegments
         }
     }
 
-    /// For a planner that stands at a full point: where a differential point's part of a group begins.
+    /// For a planner with a full point's positions: where a differential point's part of a group begins.
     ///
     /// - Returns: nil if the group is new, or lacks some history since, and must be uploaded whole.
     package func origin(

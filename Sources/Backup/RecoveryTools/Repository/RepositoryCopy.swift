@@ -10,6 +10,7 @@ import Primitives
 package struct RepositoryCopy: Sendable {
     /// Covers the default schedule: later segments need a point for up to two days.
     private static let lockMarginSeconds: Int64 = 2 * 86_400 + 60
+    private static let warningsMax = 1_000
 
     package private(set) var manifests = 0
     package private(set) var packs = 0
@@ -24,12 +25,14 @@ package struct RepositoryCopy: Sendable {
     private let lockMode: ObjectLock.Mode?
     private let sourceHasLocks: Bool
     private let now: UTCTime
+    private let workspace: Workspace
 
     package init(
         from source: any ObjectStore, to writer: ChainWriter, trust: Trust,
         lockMode: ObjectLock.Mode?, now: UTCTime, workspace: Workspace
     ) async throws {
         (self.source, target, self.lockMode, self.now) = (source, writer.store, lockMode, now)
+        self.workspace = workspace
         sourceHasLocks = try await source.supportsLocks()
         var writer = writer
         try await writer.synchronize(
@@ -39,7 +42,7 @@ package struct RepositoryCopy: Sendable {
         try chain.requireNoFork()
         chain.warnings.forEach(workspace.warn)
         last = writer.head?.manifest.sequence ?? 0
-        problems = chain.problems.filter { $0.sequence > last }.map(\.problem)
+        for (sequence, problem) in chain.problems where sequence > last { report(problem) }
         let wanted = try await Self.manifests(of: chain, after: last)
         var prepared = Prefetcher(wanted, countMax: 8, bytes: \.bytes) { [self] in
             try await copyPacks(of: $0.listed, sha256: $0.sha256)
@@ -47,6 +50,23 @@ package struct RepositoryCopy: Sendable {
         for (index, (listed, sha256, _)) in wanted.enumerated() {
             workspace.progress("copying manifests", index, of: wanted.count)
             guard let (file, lock, outcomes) = try await prepared.next() else { break }
+            // Once the manifest is stored, no later run looks at it again.
+            for outcome in outcomes {
+                switch outcome {
+                case .success(let size): (packs, bytes) = (packs + 1, bytes + size)
+                case .failure(let problem): report(problem)
+                }
+            }
+            let skipped = last + 1..<listed.sequence
+            if writer.head != nil, let end = skipped.last,
+                !chain.problems.contains(where: { skipped.contains($0.sequence) })
+            {
+                report(
+                    BackupProblem(
+                        .gap,
+                        "manifests \(last + 1) to \(end) were pruned from \(source) first; copy more often"
+                    ))
+            }
             let key = ChainManifest.key(listed.sequence)
             if try await !target.create(key, file, lock: lock),
                 try await StoredManifest.find(listed.sequence, sha256: sha256, in: target) == nil
@@ -55,14 +75,13 @@ package struct RepositoryCopy: Sendable {
                     .swapped, object: key, "\(target) has another manifest under this number")
             }
             (manifests, last) = (manifests + 1, listed.sequence)
-            for outcome in outcomes {
-                switch outcome {
-                case .success(let size): (packs, bytes) = (packs + 1, bytes + size)
-                case .failure(let problem): problems.append(problem)
-                }
-            }
         }
         try await copyOthers(trust)
+    }
+
+    private mutating func report(_ problem: BackupProblem) {
+        problems.append(problem)
+        if problems.count <= Self.warningsMax { workspace.warn("not copied: \(problem)") }
     }
 
     /// The trusted ones, and the points with another signer that those link to.
@@ -161,17 +180,24 @@ package struct RepositoryCopy: Sendable {
     }
 
     /// The newest catalogue, and the sealed copy of the audit log. The latter can only be checked with an identity.
-    private func copyOthers(_ trust: Trust) async throws {
+    private mutating func copyOthers(_ trust: Trust) async throws {
         var wanted: [ObjectVersion] = []
         let head = try await trust.catalogue(in: source)?.head
         if let head, head.sequence <= last {
             wanted += try await source.versions(of: Catalogue.key(head.sequence)).originalFirst
                 .prefix(1)
         }
-        var present: Set<String> = []
-        try await target.list(prefix: AuditObject.prefix, after: nil) { present.insert($0[0].key) }
+        var sizes: [String: Int] = [:]
+        try await target.list(prefix: AuditObject.prefix, after: nil) {
+            sizes[$0[0].key] = $0.originalFirst.first?.bytes
+        }
         try await source.list(prefix: AuditObject.prefix, after: nil) { versions in
-            if !present.contains(versions[0].key) { wanted += versions.originalFirst.prefix(1) }
+            guard let original = versions.originalFirst.first else { return }
+            guard let size = sizes[original.key] else { return wanted.append(original) }
+            guard size != original.bytes else { return }
+            report(
+                BackupProblem(
+                    .swapped, object: original.key, "\(target) has another object under this name"))
         }
         let until = try await StoredManifest.find(last, in: target)?.manifest.keepUntil ?? now
         for version in wanted where trust.trustedBefore.map({ version.stored < $0 }) ?? true {

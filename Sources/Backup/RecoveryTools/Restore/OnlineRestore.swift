@@ -92,6 +92,11 @@ package final class OnlineRestore {
                     "this cluster was restored from \(name) already and is not empty; nothing was done"
             )
         }
+        if source.cluster != nil, source.keyspaces.allSatisfy(\.id.isPlaced),
+            !states.contains(where: { $0.restoreID == id })
+        {
+            try await requireEmptyCluster()
+        }
         let began = ContinuousClock.now
         let meter = RestoreMeter(
             zip(source.keyspaces, states).filter {
@@ -122,6 +127,20 @@ package final class OnlineRestore {
             }
         }
         return states
+    }
+
+    /// The cluster checks all its keyspaces only when a built-in one begins a restore, and this source has none.
+    private func requireEmptyCluster() async throws(SpineError) {
+        let keyspace = KeyspaceID.default.name
+        do {
+            _ = try await client.beginRestore(
+                keyspace: keyspace, restoreID: id, revision: UInt64(Revision.initial.rawValue),
+                compactRevision: 0, keepsOtherRestore: true)
+            _ = try await client.abortRestore(keyspace: keyspace, restoreID: id)
+        } catch {
+            if error.code != .refused { workspace.note(Self.howToContinue) }
+            throw error
+        }
     }
 
     /// A delayed abort or begin of an earlier run can undo a verified keyspace, which then refuses its activation.
@@ -296,7 +315,7 @@ package final class OnlineRestore {
     }
 
     private func begin(_ keyspace: RestoredKeyspace) async throws(SpineError) {
-        // The built-in keyspaces begin first, so a cluster that is not empty has refused by now.
+        // A built-in keyspace begins first, so a cluster that is not empty has refused by now.
         if absent.remove(keyspace.id) != nil, let replicas = keyspace.replicas {
             let map = shardMaps.first { $0.keyspace == keyspace.id.whole }
             absent.subtract(map?.groups ?? [])

@@ -22,8 +22,9 @@ enum ArchiveHold {
         )
     }
 
-    /// A time at or before `covered`, if that is too long ago for a hold's expiry to tell it. It changes rarely.
-    static func untold(_ covered: UTCTime, at now: UTCTime, _ settings: BackupSettings) -> UTCTime?
+    /// `covered`, rounded down so that it changes rarely; nil while it can be computed from a hold's expiry.
+    static func stalledSince(_ covered: UTCTime, at now: UTCTime, _ settings: BackupSettings)
+        -> UTCTime?
     {
         let age = now.seconds(since: covered)
         guard seconds(atAge: age, settings) > seconds - Int64(max(0, age).rounded()) else {

@@ -84,7 +84,7 @@ struct ArchiveSource: Sendable {
         return found
     }
 
-    /// - Parameter base: stands at the full point of a differential point.
+    /// - Parameter base: of a differential point: the groups' positions in its full point.
     func uploadPoint(
         of group: ArchiveGroup, on base: SegmentPlanner<ManifestPart>?, among groups: [ArchiveGroup]
     )

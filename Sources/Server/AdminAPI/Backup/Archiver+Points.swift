@@ -14,7 +14,7 @@ extension Archiver {
         /// The end of the chain when it was cut.
         let head: ChainManifest.Link?
         let policy: ArchivedPolicy?
-        /// Of a differential point: its full point, and a planner that stands at it.
+        /// Of a differential point: its full point, and the groups' positions in it.
         let base: (link: ChainManifest.Link, positions: Segments)?
         let uploads = Uploads<Points.Upload>()
     }
@@ -62,7 +62,10 @@ extension Archiver {
         let (now, ended) = (ContinuousClock.now - started, pending.uploads.takeEnded())
         for (upload, result) in ended {
             do {
-                guard case .uploaded(let part, _) = try result.get() else { continue }
+                guard case .uploaded(let part, _) = try result.get() else {
+                    throw ArchiveClient.Failure(
+                        keyspace: upload.group.id, reason: Segments.compacted)
+                }
                 pending.planner.delivered(part, bytes: part.bytes, for: upload)
             } catch {
                 let reason = Self.describe(error)

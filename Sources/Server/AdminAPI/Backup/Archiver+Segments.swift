@@ -121,7 +121,7 @@ extension Archiver {
         if !stalls.isEmpty, progress.failure != standingFailure {
             logger.error("alarm BACKUP raised", metadata: ["cause": "\(standingFailure ?? "")"])
         }
-        progress.stalledSince = ArchiveHold.untold(covered, at: store.now, settings)
+        progress.stalledSince = ArchiveHold.stalledSince(covered, at: store.now, settings)
         // Segments after a break restore nothing until the next point is complete.
         if !progress.isBroken { progress.archivedThrough = covered }
         progress.failure = standingFailure

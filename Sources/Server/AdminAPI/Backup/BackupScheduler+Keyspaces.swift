@@ -1,4 +1,5 @@
 import AccessControl
+import Logging
 import Primitives
 import RecordModel
 import StoreAPI
@@ -12,19 +13,27 @@ extension BackupScheduler {
 
     /// Keeps a new keyspace's history until its first segment, if backups are enabled.
     func holdHistory(of keyspace: KeyspaceID) async {
-        guard (try? await BackupRecords.read(.serializable, store, .system))?.settings != nil,
-            let groups = try? await archive.created().filter({ $0.id.whole == keyspace })
-        else { return }
-        _ = await groups.concurrentMap { [archive] group in
-            // Its replicas may still be opening.
-            for _ in 0..<40 {
-                if (try? await archive.hold(group, at: .initial, seconds: ArchiveHold.seconds))
-                    != nil
-                {
-                    return
+        do {
+            guard try await BackupRecords.read(.serializable, store, .system).settings != nil
+            else { return }
+            let groups = try await archive.created().filter { $0.id.whole == keyspace }
+            let failures = await groups.concurrentMap { [archive] group -> (any Error)? in
+                var failure: (any Error)?
+                // Its replicas may still be opening.
+                for _ in 0..<40 {
+                    do {
+                        try await archive.hold(group, at: .initial, seconds: ArchiveHold.seconds)
+                        return nil
+                    } catch { failure = error }
+                    try? await Task.sleep(for: .milliseconds(50))
                 }
-                try? await Task.sleep(for: .milliseconds(50))
+                return failure
             }
+            for case let failure? in failures { throw failure }
+        } catch {
+            logger.warning(
+                "the history of keyspace \(keyspace) is not held; a compaction before its first segment would break the archive: \(error)"
+            )
         }
     }
 

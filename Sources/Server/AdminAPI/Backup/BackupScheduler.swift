@@ -164,15 +164,14 @@ package final class BackupScheduler: Sendable {
         let archiveAge = now.seconds(since: max(archived ?? settings.requested, settings.requested))
         let pointAge = now.seconds(
             since: max(point?.covered ?? settings.requested, settings.requested))
+        let idleSeconds = store.clusterLevel >= .three ? settings.idleSeconds : 0
         if let failure = records.progress?.failure ?? startFailure {
             status.alarm = failure
         } else if records.progress?.isBroken == true {
             status.alarm =
                 "the chain is broken, and a new recovery point is being taken"
                 + (records.progress?.damage.map { ": \($0)" } ?? "")
-        } else if archiveAge
-            > Double(3 * settings.archiveIntervalSeconds + 15 + settings.idleSeconds)
-        {
+        } else if archiveAge > Double(3 * settings.archiveIntervalSeconds + 15 + idleSeconds) {
             status.alarm = "nothing has been archived for \(Int(archiveAge)) seconds"
         } else if pointAge > Double(2 * settings.fullEverySeconds + 60) {
             status.alarm = "no recovery point has been completed for \(Int(pointAge)) seconds"

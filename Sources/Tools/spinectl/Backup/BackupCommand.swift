@@ -184,9 +184,6 @@ struct BackupEnableCommand: AsyncParsableCommand {
     func validate() throws {
         try connection.rejectKeyspace(for: "backup enable")
         _ = try differentialSeconds()
-        guard keepArchive?.seconds ?? 1 > 0 else {
-            throw ValidationError("--keep-archive is 1s at least")
-        }
         guard !sealing.recipient.isEmpty else {
             throw ValidationError("give at least one --recipient (age1…)")
         }

@@ -72,7 +72,6 @@ struct BackupCopyCommand: AsyncParsableCommand {
                 json: Result(
                     manifests: copy.manifests, packs: copy.packs, bytes: copy.bytes,
                     lastManifest: copy.last), inSnakeCase: true)
-            for problem in copy.problems.prefix(1_000) { complain("not copied: \(problem)") }
             if !copy.problems.isEmpty { throw ExitCode(1) }
         }
     }
