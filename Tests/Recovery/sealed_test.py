@@ -368,3 +368,14 @@ def test_an_etcd_snapshot_restores(site, folder):
             file.write_bytes(changed)
             assert word in site.ctl.fails("snapshot", "restore", file, "--data-dir", site.path("data"))
     source.kill()
+
+
+def test_libcrypto_stays_usable_until_the_process_ends(site):
+    """A thread that ends during libcrypto's clean-up at exit crashes a command that has succeeded."""
+    probe = site.path("probe.so")
+    subprocess.run(["gcc", "-shared", "-fPIC", "-x", "c", "-", "-o", probe, "-lcrypto"], check=True, text=True, input="""
+        #include <openssl/crypto.h>
+        #include <unistd.h>
+        __attribute__((destructor)) static void last(void) { _exit(OPENSSL_init_crypto(0, NULL) ? 42 : 99); }""")
+    result = site.cluster().ctl(environment={"LD_PRELOAD": str(probe)}).run("snapshot", "create", site.path("point"), "--recipient", site.recipient)
+    assert result.returncode == 42, result.stderr

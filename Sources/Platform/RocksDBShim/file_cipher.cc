@@ -83,3 +83,9 @@ IOStatus FileCipher::apply(uint64_t offset, const char *input, char *output, siz
     ERR_clear_error();
     return IOStatus::IOError("AES-256-CTR failed in libcrypto");
 }
+
+/// By default libcrypto frees its state in `exit`, and a thread that ends meanwhile crashes on it
+/// (OPENSSL_init_crypto(3)). This must precede every other use of the library, and both programs link this file.
+__attribute__((constructor)) static void keep_libcrypto_at_exit() {
+    OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, nullptr);
+}
