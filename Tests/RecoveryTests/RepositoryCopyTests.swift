@@ -10,13 +10,14 @@ import Testing
 @Suite struct RepositoryCopyTests {
     private let target = MemoryBucket()
 
-    private func copy(_ archive: Archive, workspace: Workspace = quiet) async throws
+    private func copy(_ archive: Archive, workspace: Workspace = quiet, repairs: Bool = false)
+        async throws
         -> RepositoryCopy
     {
         try await RepositoryCopy(
             from: archive.bucket, to: ChainWriter(store: target),
             trust: Trust(signers: [archive.key.signer]),
-            lockMode: nil, now: epoch, workspace: workspace)
+            lockMode: nil, now: epoch, repairs: repairs, workspace: workspace)
     }
 
     @Test func eachRunAddsWhatIsNew() async throws {
@@ -49,6 +50,16 @@ import Testing
         try await archive.extend(points: 1)
         let next = try await copy(archive)
         #expect(next.manifests == 3 && next.problems.isEmpty)
+    }
+
+    @Test func aRepairAddsWhatTheCopyHasLost() async throws {
+        let archive = try Archive()
+        try await archive.extend(points: 2)
+        _ = try await copy(archive)
+        target.destroy(try await archive.packs(of: 2)[0].key)
+        target.destroy(ChainManifest.key(3))
+        #expect(try await copy(archive, repairs: true).problems.isEmpty)
+        #expect(target.keys == archive.bucket.keys)
     }
 
     @Test func damageIsReportedAlthoughTheRunFailsLater() async throws {

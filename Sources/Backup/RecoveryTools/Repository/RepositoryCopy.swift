@@ -27,9 +27,10 @@ package struct RepositoryCopy: Sendable {
     private let now: UTCTime
     private let workspace: Workspace
 
+    /// - Parameter repairs: go through the manifests that the copy has too, and add what they lack.
     package init(
         from source: any ObjectStore, to writer: ChainWriter, trust: Trust,
-        lockMode: ObjectLock.Mode?, now: UTCTime, workspace: Workspace
+        lockMode: ObjectLock.Mode?, now: UTCTime, repairs: Bool = false, workspace: Workspace
     ) async throws {
         (self.source, target, self.lockMode, self.now) = (source, writer.store, lockMode, now)
         self.workspace = workspace
@@ -38,10 +39,11 @@ package struct RepositoryCopy: Sendable {
         try await writer.synchronize(
             from: try await trust.catalogue(in: target)?.head?.sequence ?? 1)
         let chain = try await Self.chain(
-            of: source, after: writer.head, in: target, trust, workspace)
+            of: source, after: writer.head, isWhole: repairs, in: target, trust, workspace)
         try chain.requireNoFork()
         chain.warnings.forEach(workspace.warn)
-        last = writer.head?.manifest.sequence ?? 0
+        let copied = writer.head?.manifest.sequence ?? 0
+        last = repairs ? 0 : copied
         for (sequence, problem) in chain.problems where sequence > last { report(problem) }
         let wanted = try await Self.manifests(of: chain, after: last)
         var prepared = Prefetcher(wanted, countMax: 8, bytes: \.bytes) { [self] in
@@ -50,21 +52,21 @@ package struct RepositoryCopy: Sendable {
         for (index, (listed, sha256, _)) in wanted.enumerated() {
             workspace.progress("copying manifests", index, of: wanted.count)
             guard let (file, lock, outcomes) = try await prepared.next() else { break }
-            // Once the manifest is stored, no later run looks at it again.
+            // Once the manifest is stored, only a repair looks at it again.
             for outcome in outcomes {
                 switch outcome {
                 case .success(let size): (packs, bytes) = (packs + 1, bytes + size)
                 case .failure(let problem): report(problem)
                 }
             }
-            let skipped = last + 1..<listed.sequence
+            let skipped = min(max(last, copied) + 1, listed.sequence)..<listed.sequence
             if writer.head != nil, let end = skipped.last,
                 !chain.problems.contains(where: { skipped.contains($0.sequence) })
             {
                 report(
                     BackupProblem(
                         .gap,
-                        "manifests \(last + 1) to \(end) were pruned from \(source) first; copy more often"
+                        "manifests \(skipped.lowerBound) to \(end) were pruned from \(source) first; copy more often"
                     ))
             }
             let key = ChainManifest.key(listed.sequence)
@@ -110,11 +112,12 @@ package struct RepositoryCopy: Sendable {
 
     /// The source's chain from the target's last manifest on.
     private static func chain(
-        of source: any ObjectStore, after head: StoredManifest?, in target: any ObjectStore,
+        of source: any ObjectStore, after head: StoredManifest?, isWhole: Bool,
+        in target: any ObjectStore,
         _ trust: Trust, _ workspace: Workspace
     ) async throws -> Chain {
         var rest: Chain?
-        if let first = head?.manifest.sequence {
+        if !isWhole, let first = head?.manifest.sequence {
             rest = try await Chain(reading: source, only: [first...UInt64.max], trust, workspace)
         }
         let chain =

@@ -1,5 +1,6 @@
 import ArgumentParser
 import BackupRepository
+import Foundation
 import ObjectStorage
 import Primitives
 import RecoveryTools
@@ -29,6 +30,9 @@ struct BackupCopyCommand: AsyncParsableCommand {
             valueName: "mode"))
     var objectLock: String?
 
+    @Flag(help: "Go through all backups again, and add the objects that the copy lacks.")
+    var repair = false
+
     private struct Result: Encodable {
         var manifests: Int
         var packs: Int
@@ -52,7 +56,13 @@ struct BackupCopyCommand: AsyncParsableCommand {
             let (source, target) = (
                 try await repository.location(), try RepositoryLocation(parsing: to)
             )
-            guard source != target else { throw ValidationError("--to is the repository itself") }
+            let names = [source, target].map {
+                $0.isDirectory
+                    ? URL(fileURLWithPath: "\($0)").resolvingSymlinksInPath().path : "\($0)"
+            }
+            guard source != target, !source.isDirectory || names[0] != names[1] else {
+                throw ValidationError("--to is the repository itself")
+            }
             let mode =
                 objectLock.map(ObjectLock.Mode.init(rawValue:))
                 ?? (target.isDirectory ? nil : .compliance)
@@ -61,7 +71,8 @@ struct BackupCopyCommand: AsyncParsableCommand {
                 from: try source.open(reportingTo: workspace.warn),
                 to: try await ChainWriter.prepare(
                     target, locking: mode != nil, retries: .patient.reporting(to: workspace.warn)),
-                trust: try trust.trust(), lockMode: mode, now: .now, workspace: workspace)
+                trust: try trust.trust(), lockMode: mode, now: .now, repairs: repair,
+                workspace: workspace)
             try output.print(
                 columns: [],
                 rows: [
@@ -72,7 +83,11 @@ struct BackupCopyCommand: AsyncParsableCommand {
                 json: Result(
                     manifests: copy.manifests, packs: copy.packs, bytes: copy.bytes,
                     lastManifest: copy.last), inSnakeCase: true)
-            if !copy.problems.isEmpty { throw ExitCode(1) }
+            guard !copy.problems.isEmpty else { return }
+            complain(
+                "the copy is incomplete; once the source is whole again, run this command with --repair"
+            )
+            throw ExitCode(1)
         }
     }
 }
