@@ -244,7 +244,8 @@ let package = Package(
         api(
             "FHIRAPI",
             [
-                "AccessControl", "AccessModel", "BearerTokens", "Consensus", "FHIRServer",
+                "AccessControl", "AccessModel", "BearerTokens", "Consensus", "FHIRSearch",
+                "FHIRServer", "Threading",
                 "Primitives", "RecordModel", "RecordStore", "ResourceLimits", "RPC", "WireProtocol",
                 nioCore, log,
             ]),
@@ -321,7 +322,8 @@ let package = Package(
             name: "RecoveryTools",
             dependencies: [
                 "AccessModel", "AuditTrail",
-                "BackupRepository", "BoltFile", "Cryptography", "FHIRCore", "JSON", "MultiRaft",
+                "BackupRepository", "BoltFile", "Cryptography", "FHIRCore", "FHIRSearch", "JSON",
+                "MultiRaft",
                 "NodeRuntime",
                 "ObjectStorage", "Primitives", "RecordModel", "RecordStore", "SnapshotArchive",
                 "SpineClient", "StorageEngine", "Threading", "Transfers", "WireProtocol", heap,

@@ -13,6 +13,7 @@ consensus                 -       alone
 kubernetes                root    apart  Tests/Deployment/rehearsal_test.py
 helm-upgrades             root    apart  Tests/Deployment/upgrades_test.py
 archive                   -       apart  Tests/Recovery/archive_test.py
+live-restore              -       apart  Tests/Recovery/live_restore_test.py
 backup-coordination       -       apart  Tests/Recovery/coordination_test.py
 differential-points       -       apart  Tests/Recovery/increments_test.py
 damage                    -       apart  Tests/Recovery/damage_test.py

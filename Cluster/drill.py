@@ -298,7 +298,8 @@ class Story:
         shutil.rmtree(self.options.report_dir, ignore_errors=True)
         report = self.team.json(
             "drill", "run", "--repository", self.repository, *self.trust, "--to-time", moment, "--incident-time", incident,
-            "--signing-key", self.folder / "report-key.pem", "--report-dir", self.options.report_dir, "--rto", "10m", "--rpo", "1m")
+            "--signing-key", self.folder / "report-key.pem", "--report-dir", self.options.report_dir, "--rto", "10m", "--rpo", "1m",
+            "--first", "fhir")
         self.team.ok("drill", "verify", self.options.report_dir)
         for check in report["checks"]:
             say(f"   {check['status']:4}  {check['name']}: {check['detail']}")

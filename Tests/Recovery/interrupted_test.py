@@ -13,6 +13,7 @@ from Harness.calls import PATIENCE
 from Harness.checks import check
 from lib import processes, records
 from lib.backups import endpoints, now, wait_archived
+from Recovery.support import content, manifests
 
 KEYS = [b"a/1", b"m/1", b"t/1"]
 # The restore is killed when the cluster has executed this call for the nth time. It fills `default`, `fhir`, `later`
@@ -172,6 +173,78 @@ def test_the_first_keyspace_serves_while_the_others_stay_closed(module_site, bac
     assert "keyspace people serves, after" in site.ctl.ok(*words, *endpoints(target)).stderr
     assert state(site, target) == backup.latest
     target.kill()
+
+
+@pytest.mark.parametrize("stage", [("Create", 1), *(pytest.param(stage, marks=pytest.mark.full) for stage in [
+    ("BeginRestore", 2), ("ApplyRestoreRows", 2), ("FinishRestore", 3), ("ActivateRestore", 1)])], ids=str)
+def test_a_killed_restore_into_a_running_cluster(site, backup, stage):
+    target, repository, renaming = site.cluster(), site.path("repository"), ["--keyspace", "people", "--as", "past"]
+    write(target, "default", b"live")
+    live = state(site, target)
+    target.ok("backup", "enable", "--repository", repository, "--recipient", site.recipient, "--archive-interval", "1s")
+    wait_archived(site.ctl, target, PATIENCE)
+    kill_at(site, target, stage, [*backup.to_latest, *renaming])
+    first_point = site.ctl.json("backup", "list", "--repository", repository)["points"][0]["sequence"]
+    target.restart(target.nodes[0])
+    with check("it stays closed, and does not pass for an empty keyspace"):
+        target.refuses("get", "t/1", "--keyspace", "past", saying="being restored")
+        target.refuses("put", "t/1", "x", "--keyspace", "past", saying="being restored")
+    if stage[0] == "ActivateRestore":
+        target.refuses("snapshot", "abort", saying="already serves")
+        processes.wait_until("the alarm", lambda: "past" in target.json("backup", "status").get("alarm", ""), PATIENCE, 0.3)
+        partial = site.ctl.ok("snapshot", "restore", repository, *site.identity, "--latest", "--data-dir", site.path("data"))
+        assert "past is left out" in partial.stderr and "past" not in partial.stdout
+    else:
+        with check("it is reported, and backups continue without it"):
+            assert {row["name"]: row["status"] for row in target.json("keyspace", "list")}["past"] == "restoring"
+            assert "is being restored" in target.run("doctor", "--output", "json").stdout
+            wait_archived(site.ctl, target, PATIENCE)
+            assert "past" not in target.ok("snapshot", "create", site.path("point"))
+        with check("an abort deletes it"):
+            target.ok("snapshot", "abort")
+            processes.wait_until("the deletion", lambda: "past" not in target.ok("keyspace", "list"), PATIENCE, 0.3)
+        kill_at(site, target, ("BeginRestore", 1), [*backup.to_early, *renaming])
+        target.refuses(*backup.to_latest, *renaming, saying="--discard-interrupted")
+        kill_at(site, target, stage, [*backup.to_latest, *renaming, "--discard-interrupted"])
+    # The time that a run prints continues it. This one fails at once, because its name is taken.
+    target.ok("keyspace", "create", "taken", "--replicas", 1)
+    printed = target.refuses(*backup.to_latest, *renaming[:-1], "taken", saying="exists already")
+    target.ok("keyspace", "delete", "taken", "--confirm", "taken")
+    target.ok(*backup.to_latest[:-1], "--to-time", printed.split("--to-time ")[1].split()[0], *renaming)
+    target.ok("shard", "split", "past", "--at", "c/")
+    assert state(site, target) == live | {"past": backup.latest["people"]}
+    wait_archived(site.ctl, target, PATIENCE)
+    whole = {group["name"] for path in manifests(repository) for group in content(path)["keyspaces"] if group.get("isRestored")}
+    assert len(whole) == 3
+    with site.restored(repository, "--latest", "--point", first_point) as restored:
+        assert state(site, restored) == state(site, target)
+
+
+def test_each_member_loads_its_own_replicas(site, backup):
+    target = site.cluster()
+    target.add_storage("z2")
+    target.wait_serving()
+    target.refuses(*backup.to_latest, "--member", "n1", saying="--by-members")
+    with subprocess.Popen(target.ctl().command(*backup.to_latest, "--by-members"), stderr=subprocess.PIPE, text=True) as coordinator:
+        try:
+            assert next(line for line in coordinator.stderr if "waiting for" in line).endswith("n1, n2\n")
+            target.refuses(*backup.to_early, "--member", "n1", saying="the same target")
+            target.refuses(*backup.to_latest, "--member", "n9", saying="only n1, n2")
+            holders = {group["name"]: group["replicas"][0]["name"] for row in target.json("keyspace", "list")
+                       for group in row.get("shards") or [row] if row["name"] != "system"}
+            for member in ("n2", "n1"):
+                target.refuses("get", "a/1", "--keyspace", "people", saying="being restored")
+                own = {name for name, holder in holders.items() if holder == member}
+                # It cannot have read what this copy lacks.
+                copy = site.copy(backup.to_latest[2])
+                for group in (group for path in manifests(copy) for group in content(path)["keyspaces"]):
+                    for pack in group["packs"] if group["name"] in holders.keys() - own else []:
+                        (copy / "packs" / f"{pack['sha256']}.age").unlink()
+                assert {row["name"] for row in target.json("snapshot", "restore", copy, *backup.to_latest[3:], "--member", member)} == own
+            assert coordinator.wait(PATIENCE) == 0, coordinator.stderr.read()
+        finally:
+            coordinator.kill()
+    assert state(site, target) == backup.latest
 
 
 def test_only_the_chosen_keyspaces_are_restored(module_site, backup):

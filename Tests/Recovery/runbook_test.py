@@ -85,7 +85,7 @@ def incident(site):
 def test_the_commands_revert_damage(site, incident):
     """In a cluster that is still trusted, the page's commands revert the damage."""
     _, values, _ = incident
-    printed = bash(site, site.folder, incident_setup(**values, BREAK_IN="") + commands("Trust", "Find the damage", "Revert"))
+    printed = bash(site, site.folder, incident_setup(**values, BREAK_IN="") + commands("Trust", "Find the damage", "Revert", "Into a running cluster"))
     assert "done: 21 restored" in printed, printed
 
 
@@ -104,5 +104,5 @@ def test_the_practice_runs(isolated, site):
     """The practice runs from its setup to its drill."""
     folder = site.path("practice")
     folder.mkdir()
-    printed = bash(site, folder, commands("Practice setup", "Trust", "Find the damage", "Revert", *RESTORE, "Drills"), isolated)
+    printed = bash(site, folder, commands("Practice setup", "Trust", "Find the damage", "Revert", "Into a running cluster", *RESTORE, "Drills"), isolated)
     assert "done: 21 restored" in printed, printed

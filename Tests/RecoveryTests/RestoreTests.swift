@@ -42,17 +42,20 @@ import Testing
     }
 
     /// The loader writes the derived tables itself, so they must be those that apply writes.
-    @Test func anOfflineRestoreHasTheRowsOfAnOnlineOne() async throws {
+    @Test(arguments: [false, true]) func anOfflineRestoreHasTheRowsOfAnOnlineOne(startsClosed: Bool)
+        async throws
+    {
         var random = SeededGenerator(seed: 5)
         let archive = try Archive()
         try archive.shard.run(.lease(.grant(LeaseID(7), seconds: 60)))
-        try archive.shard.change([put("lock", [1], lease: 7)])
+        try archive.shard.change([put("lock", [1], lease: 7), put("freed", [1], lease: 7)])
+        try archive.shard.change([put("freed", [2])])
         try archive.shard.run(.retention(.set(.revisions(900), erasesHistory: false)))
         try archive.shard.run(.retention(.hold(name: [0x61], revision: nil, seconds: 9_000)))
         for _ in 0..<60 { try archive.shard.changeAtRandom(&random) }
         try await archive.point()
         let source = try await archive.source(.only)
-        let (keyspace, online) = (source.keyspaces[0], try Shard())
+        let (keyspace, online) = (source.keyspaces[0], try Shard(startsClosed: startsClosed))
         try online.run(.restore(.begin(restoreID: "r", keyspace.point, keepsOtherRestore: false)))
         let rows = try #require(try await source.rows(of: .default, skippingThrough: nil).next())
         try online.run(.restoreRows(restoreID: "r", sequence: 0, rows: rows))
@@ -78,6 +81,36 @@ import Testing
             while !export.isAtEnd { _ = try export.nextRows(maxBytes: 1 << 20) }
             #expect(export.digest == keyspace.digest)
         }
+    }
+
+    @Test func aShardThatStartsClosedServesNothingBeforeOrAfterAnAbort() throws {
+        let shard = try Shard(startsClosed: true)
+        #expect(throws: RecordReadFailure.self) { try shard.records() }
+        try shard.run(
+            .restore(
+                .begin(
+                    restoreID: "r", .init(revision: Revision(2), compactRevision: .none),
+                    keepsOtherRestore: true)))
+        #expect(shard.store.restoreProgress.restoreID == "r")
+        // Two keys with the same revision and sub-revision.
+        let rows = try ["a", "b"].flatMap { key in
+            let other = try Shard()
+            try other.change([put(key, [1])])
+            return try other.store.makeReader().exportChanges(after: .initial).chunks[0]
+        }
+        _ = try? shard.run(.restoreRows(restoreID: "r", sequence: 0, rows: rows))
+        #expect(shard.store.restoreProgress.rowCount == 0)
+        try shard.run(.restore(.abort(restoreID: "r")))
+        #expect(throws: RecordReadFailure.self) { try shard.records() }
+    }
+
+    @Test func indexingARestoreNeedsLevel3() throws {
+        let command = Command(
+            id: ProposalID(node: NodeID(1), incarnation: 1, sequence: 1),
+            body: .restore(
+                .index(restoreID: "r", .begin(generation: 1, definition: [1], replacing: 0))))
+        #expect(Command.semantics(ofEncoded: command.encode()) == ClusterLevel.three.semantics)
+        #expect(try Command(decoding: command.encode()) == command)
     }
 
     /// Fails once, after some pieces, and notes where each reading starts.

@@ -104,8 +104,12 @@ final class Shard {
     let store: RecordStore
     var now = epoch
 
-    init(_ engine: any StorageEngine = MemoryEngine(), keyspace: KeyspaceID = .default) throws {
-        store = try RecordStore(engine: engine, group: keyspace.group, keyspace: keyspace)
+    init(
+        _ engine: any StorageEngine = MemoryEngine(), keyspace: KeyspaceID = .default,
+        startsClosed: Bool = false
+    ) throws {
+        store = try RecordStore(
+            engine: engine, group: keyspace.group, keyspace: keyspace, startsClosed: startsClosed)
         now = max(now, UTCTime(microseconds: store.newestTimestamp.microseconds))
     }
 
@@ -280,18 +284,18 @@ final class Archive {
 func load(_ source: any RestoreSource, index: Int = 0, batchBytes: Int = 300) async throws -> Shard
 {
     let (engine, keyspace) = (MemoryEngine(), source.keyspaces[index])
-    let loader = ShardLoader(
-        engine: engine, keyspace: keyspace.id, checkpoint: nil, batchBytes: batchBytes)
-    let stream = try source.rows(of: keyspace.id, skippingThrough: nil)
-    while let rows = try await stream.next() { try loader.add(rows) }
-    try loader.flush()
-    var derived: [(key: Bytes, value: Bytes)] = []
-    let found = try loader.readBack(
-        restoreID: "r", point: keyspace.point, metadata: keyspace.metadata
-    ) { _ in
-    } emit: {
-        derived.append(($0, $1))
+    let loader = try ShardLoader(
+        engine: engine, keyspace: keyspace.id, point: keyspace.point, metadata: keyspace.metadata)
+    let batches = RowBatches(
+        try source.rows(of: keyspace.id, skippingThrough: nil), after: nil, bytesTarget: batchBytes)
+    var (found, derived) = (ShardLoader.Tally(), [(key: Bytes, value: Bytes)]())
+    while let batch = try await batches.next() {
+        try loader.ingest(batch.pieces, after: batch.lower)
+        found.append(
+            try loader.readBack(
+                after: batch.lower, through: batch.upper, emit: { derived.append(($0, $1)) }))
     }
+    derived += loader.stateRows(restoreID: "r", found)
     guard found.digest == keyspace.digest, found.rowCount == keyspace.rowCount else {
         throw BackupProblem(.digestMismatch, "the restored rows differ")
     }

@@ -446,3 +446,19 @@ def test_chosen_keyspaces_are_restored_only_into_an_empty_cluster(clusters):
         assert users(target) == {"root": "password"} | dict.fromkeys(USERS, "locked")
         assert "good" in target.ctl("root").ok("get", "--keyspace", "notes", "a", *endpoints(target)).stdout
         target.ctl("root").ok("put", "a", "new", *endpoints(target))
+
+
+def test_a_copy_in_a_running_cluster_keeps_its_auditing(clusters):
+    site = Site(clusters, nodes=1)
+    site.start_source()
+    site.root.ok("put", "a", "good", *site.at)
+    site.team.ok("snapshot", "create", site.repository, *site.recipient, *site.at)
+    restore = ["snapshot", "restore", site.repository, *site.identity, "--keyspace", "default", "--as", "past", *site.at]
+    read, before = ["get", "a", "--keyspace", "past", *site.at], users(site.source)
+    site.source.ctl("service").fails(*restore, saying="permission denied")
+    site.team.ok(*restore)
+    assert users(site.source) == before
+    assert "good" in site.root.ok(*read).stdout
+    processes.wait_until("the read's audit entry", lambda: "past" in site.root.ok("audit", "search", "--kind", "read", *site.at).stdout, 30, 0.3)
+    for user in ("service", "team"):
+        site.source.ctl(user).fails(*read, saying="permission denied")

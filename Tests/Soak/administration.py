@@ -7,10 +7,11 @@ from typing import Any
 
 import grpc
 
-from .apis import stored_key
+from .apis import is_fhir, stored_key
 from .client import PARTITIONS
 from .connections import TRANSIENT, Unavailable
 from .model import History, Revert, format_time, now
+from .restoring import contents
 from .timing import POLL_SECONDS, REQUEST_SECONDS
 from .waiting import Failure, eventually, require
 from .workload import Workload
@@ -155,5 +156,29 @@ def compact_and_back_up(world: World, chance: Random) -> None:
     world.insist("backup", "now")
 
 
+def restore_beside(world: World, chance: Random) -> None:
+    """Restores a keyspace's past under another name, while its clients carry on."""
+    def attempt() -> None:
+        try:
+            world.ctl("snapshot", "restore", *world.trust[1:], "--identity", world.identity, "--to-time", format_time(moment),
+                      "--keyspace", name, "--as", copy)
+        except Unavailable as error:
+            # An earlier attempt may have opened it.
+            if "give --as another name" not in str(error):
+                raise
+
+    name = chance.choice(sorted(world.workloads))
+    copy = f"{'fhir-' if is_fhir(name) else ''}past{len(world.copies)}"
+    world.log(f"  restoring {name} as {copy}")
+    workload, moment = world.workloads[name], now()
+    world.await_archive(moment)
+    eventually(f"the restore of {name}", attempt, pause=POLL_SECONDS)
+    world.is_calm.wait()
+    workload.catch_up()
+    world.copies[copy] = found = contents(world.deployment, world.root_connections, copy)
+    if found != (expected := workload.history.state_at(moment)):
+        world.report(f"{copy} holds {found}, but {name} had {expected} at {format_time(moment)}")
+
+
 ADMINISTRATION: list[Callable[[World, Random], None]] = [
-    create_or_delete, recreate, split, merge, drain, revert, compact_and_back_up]
+    create_or_delete, recreate, split, merge, drain, revert, compact_and_back_up, restore_beside]

@@ -35,6 +35,9 @@ def check_restores(world: World, chance: Random, count: int, first: int, last: i
         count -= 1
         if isinstance(restore, Restore):
             world.log(f"restored {' '.join(words)}: {sum(map(len, restore.keyspaces.values()))} records in {', '.join(restore.keyspaces)}")
+            for name, expected in world.copies.items():
+                if (found := restore.keyspaces.pop(name, None if moment >= last else expected)) != expected:
+                    yield f"restore {' '.join(words)}: {name} holds {found}, and should hold {expected}"
             yield from (f"restore {' '.join(words)}: {problem}" for problem in check_restore(world.histories, manifests, restore))
         else:
             yield f"restore {' '.join(words)} failed, although backup list calls that time restorable: {restore}"
@@ -61,12 +64,12 @@ def _restore(world: World, moment: int, words: list[str]) -> Restore | str:
         cluster.wait_serving()
         connections = Connections(cluster, "root")
         names = [row["name"] for row in cluster.ctl("root").json("keyspace", "list", *cluster.connection) if row["name"] != "system"]
-        return Restore(moment, {name: _contents(cluster, connections, name) for name in names}, result.stderr)
+        return Restore(moment, {name: contents(cluster, connections, name) for name in names}, result.stderr)
     finally:
         cluster.kill()
 
 
-def _contents(cluster: SecuredCluster, connections: Connections, name: str) -> Contents:
+def contents(cluster: SecuredCluster, connections: Connections, name: str) -> Contents:
     node = cluster.nodes[0]
     stored = eventually(f"the restored {name}", lambda: KeyValues(connections, name, Random()).everything(node))
     if is_fhir(name):

@@ -90,7 +90,7 @@ class Scenario:
         """Stops the load, and waits until the cluster is healthy. Returns a time after the last write."""
         def is_placed() -> None:
             statuses = {name: row["status"] for name, row in world.keyspaces().items()}
-            require(statuses == dict.fromkeys(["system", *world.workloads], "ready"), statuses)
+            require(statuses == dict.fromkeys(["system", *world.workloads, *world.copies], "ready"), statuses)
 
         world = self.world
         workloads = list(world.workloads.values())

@@ -36,6 +36,8 @@ class World:
         self.histories: list[History] = []
         # Of the keyspaces that exist and are not being deleted.
         self.workloads: dict[str, Workload] = {}
+        # The contents of the keyspaces that were restored into the running cluster. Nothing writes to them.
+        self.copies: dict[str, Any] = {}
         self.problems: list[str] = []
         # Set while no fault is in progress or about to begin.
         self.is_calm = threading.Event()

@@ -74,8 +74,12 @@ package struct ChainManifest: Codable, Hashable, Sendable {
         package var covered: UTCTime?
         /// True if the group could not be read. Only its name, revision and `covered` then mean anything.
         package var isStalled: Bool?
+        /// True if a restore has filled the group, and this part of a segment has all its rows. The last gap is that restore's.
+        package var isRestored: Bool?
 
-        var needsVersion3: Bool { ancestors != nil || covered != nil || isStalled != nil }
+        var needsVersion3: Bool {
+            ancestors != nil || covered != nil || isStalled != nil || isRestored != nil
+        }
         package var identity: String { KeyspaceCreation.identity(of: name, created) }
         package var isAgreed: Bool { agreeing > voters / 2 }
 
@@ -184,6 +188,12 @@ extension ChainManifest {
             guard !keyspace.needsVersion3 || kind == .segment && formatVersion >= 3 else {
                 return
                     "keyspace \(keyspace.name) has fields that only a segment of version 3 can have"
+            }
+            guard
+                keyspace.isRestored != true
+                    || keyspace.afterRevision == 0 && keyspace.skippedRevisions?.isEmpty == false
+            else {
+                return "the restored keyspace \(keyspace.name) lacks rows or its revision jump"
             }
             guard keyspace.packs.allSatisfy(\.isValid),
                 keyspace.packs.reduce(0, { $0 + UInt64($1.rowCount) }) == keyspace.rowCount

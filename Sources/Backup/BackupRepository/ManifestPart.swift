@@ -10,6 +10,14 @@ package struct ManifestPart: Sendable {
 
     package var bytes: Int { keyspace.packs.reduce(0) { $0 + $1.bytes } }
 
+    /// For a segment's part with all rows of a restored group. Their timestamps are older than the keyspace, so its first
+    /// write is its activation, whose time is the revision at which it resumed.
+    package mutating func markRestored() {
+        let activation = UTCTime(
+            microseconds: UInt64(keyspace.skippedRevisions?.last?.resumed ?? 0))
+        (keyspace.isRestored, keyspace.firstWrite) = (true, min(activation, keyspace.lastWrite))
+    }
+
     /// Whether a segment's part says nothing that the part before it did not.
     package func repeats(_ earlier: ManifestPart) -> Bool {
         keyspace.rowCount == 0 && keyspace.point == earlier.keyspace.point

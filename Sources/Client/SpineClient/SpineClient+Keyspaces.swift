@@ -22,7 +22,7 @@ extension SpineClient {
 
     package func createKeyspace(
         _ name: String, replicas: UInt32, allowsFewer: Bool = false,
-        sharding: Spine_V1_Sharding? = nil, shardMap: [UInt8] = []
+        sharding: Spine_V1_Sharding? = nil, shardMap: [UInt8] = [], restoredFrom: String = ""
     )
         async throws(SpineError) -> [Spine_V1_KeyspaceState]
     {
@@ -30,6 +30,7 @@ extension SpineClient {
         (request.name, request.replicas, request.allowFewer) = (name, replicas, allowsFewer)
         if let sharding { request.sharding = sharding }
         request.shardMap = Data(shardMap)
+        request.restoredFrom = restoredFrom
         return try await call(
             MethodPath.Keyspaces.create, request, Spine_V1_KeyspacesResponse.self,
             repetition: .harmful

@@ -40,6 +40,8 @@ package struct RestoreState: Hashable, Sendable {
     package var resumedRevision: UInt64
     /// False while the cluster level, or the server's release, does not allow a safe restore.
     package var supportsRevisionJump: Bool
+    /// Set while the search index of a verified FHIR base is being built.
+    package var recordsIndexed: UInt64?
 
     package static let none = RestoreState(
         phase: "none", restoreID: "", nextSequence: 0, rowCount: 0, digest: [], resumedRevision: 0,
@@ -284,6 +286,7 @@ extension SpineClient {
         return RestoreState(
             phase: wire.state, restoreID: wire.restoreID, nextSequence: wire.nextSequence,
             rowCount: wire.rowCount, digest: [UInt8](wire.digest),
-            resumedRevision: wire.resumedRevision, supportsRevisionJump: wire.supportsRevisionJump)
+            resumedRevision: wire.resumedRevision, supportsRevisionJump: wire.supportsRevisionJump,
+            recordsIndexed: wire.hasRecordsIndexed ? wire.recordsIndexed : nil)
     }
 }

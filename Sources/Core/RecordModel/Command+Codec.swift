@@ -83,6 +83,8 @@ extension Command {
         }
         guard at < bytes.count else { return .first }
         switch bytes[at] {
+        case BodyTag.restore where bytes.dropFirst(at + 1).first == RestoreCommand.Tag.index:
+            return ClusterLevel.three.semantics
         case BodyTag.restore, BodyTag.derived, BodyTag.expunge, BodyTag.actor, BodyTag.transfer:
             return ClusterLevel.two.semantics
         default: return .first

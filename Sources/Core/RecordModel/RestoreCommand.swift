@@ -35,15 +35,18 @@ package enum RestoreCommand: Hashable, Sendable {
         metadata: KeyspaceMetadata = KeyspaceMetadata())
     /// Returns the keyspace to its state before `begin`.
     case abort(restoreID: String)
+    /// A `begin` or `step` of the derived index, between the finish and the activation. Needs cluster level 3.
+    case index(restoreID: String, DerivedCommand)
 }
 
 /// The encoding is in docs/formats/command.md.
 extension RestoreCommand {
-    private enum Tag {
+    enum Tag {
         static let begin: UInt8 = 1
         static let activate: UInt8 = 2
         static let abort: UInt8 = 3
         static let activateWithMetadata: UInt8 = 4
+        static let index: UInt8 = 5
     }
 
     func encode(into writer: inout ByteWriter) {
@@ -62,6 +65,10 @@ extension RestoreCommand {
             writer.writeLengthPrefixed(restoreID.utf8)
             writer.writeVarint(clockMicroseconds)
             if !metadata.isEmpty { writer.writeLengthPrefixed(metadata.encoded) }
+        case .index(let restoreID, let command):
+            writer.write(Tag.index)
+            writer.writeLengthPrefixed(restoreID.utf8)
+            command.encode(into: &writer)
         case .abort(let restoreID):
             writer.write(Tag.abort)
             writer.writeLengthPrefixed(restoreID.utf8)
@@ -92,6 +99,7 @@ extension RestoreCommand {
                 restoreID: restoreID, clockMicroseconds: try reader.readVarint("clock"),
                 metadata: try KeyspaceMetadata(decoding: try reader.readLengthPrefixed("metadata")))
         case Tag.abort: self = .abort(restoreID: restoreID)
+        case Tag.index: self = .index(restoreID: restoreID, try DerivedCommand(decoding: &reader))
         default: throw .invalid(field: "restore", offset: offset)
         }
     }

@@ -146,6 +146,9 @@ package struct RestoreProgress: Hashable, Sendable {
         /// Restored, and serving.
         case active
     }
+    /// The `restoreID` of a keyspace that was created for a restore which has not begun.
+    package static let awaitedID = "not begun"
+
     package var phase: Phase
     package var restoreID: String
     /// The next sequence number of `restoreRows` that will be taken.

@@ -40,7 +40,7 @@ extension Command.Body {
         case .operation(let operation): operation.puts
         case .write(let batch, _): batch.puts
         case .derived(.txn(let txn, _, _, _)): Operation.txn(txn).puts
-        case .derived: true
+        case .derived, .restore(.index): true
         case .transfer(let command): command.addsRecords
         case .lease(.grant), .restoreBegin, .restoreRows, .restore(.begin): true
         case .restore(.activate), .restore(.abort), .expunge: false
@@ -53,7 +53,7 @@ extension Command.Body {
         switch self {
         case .operation(let operation): operation.changesState
         case .write, .compact, .restoreBegin, .restoreRows, .restoreFinish, .restoreActivate: true
-        case .restore(.begin), .restore(.activate), .derived, .expunge: true
+        case .restore(.begin), .restore(.activate), .restore(.index), .derived, .expunge: true
         case .transfer(let command): command.addsRecords
         // A restore that an alarm has stopped must be able to roll back.
         case .restore(.abort): false

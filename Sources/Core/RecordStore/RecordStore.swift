@@ -37,12 +37,13 @@ package final class RecordStore: Sendable {
     ///
     /// - Parameters:
     ///   - startRevision: the same for all replicas of the group, at every start.
+    ///   - startsClosed: likewise. The shard serves nothing until a restore has filled it.
     ///   - limits: what entries of this level mean. Others than the default are for tests:
     ///     replicas of a group must have the same.
     ///   - counting: of this replica alone.
     package init(
         engine: any StorageEngine, group: GroupID, keyspace: KeyspaceID,
-        startRevision: Revision = .initial,
+        startRevision: Revision = .initial, startsClosed: Bool = false,
         limits: CommandLimits = .first, counting: KeyCountLimits = KeyCountLimits()
     ) throws(RecordStoreError) {
         self.limits = limits
@@ -50,7 +51,7 @@ package final class RecordStore: Sendable {
         self.group = group
         self.keyspace = keyspace
         self.startRevision = startRevision
-        layout = KeyLayout(group: group, keyspace: keyspace)
+        layout = KeyLayout(group: group, keyspace: keyspace, startsClosed: startsClosed)
         let view = try storage { () throws(StorageError) in try engine.makeReadView() }
         let state = try AppliedState.load(from: view, layout)
         shared = Mutex(Shared(state: state, trail: DigestTrail([state.mark])))
@@ -283,7 +284,9 @@ extension AppliedState {
         let raw = try storage { () throws(StorageError) in
             try view.value(for: KeyLayout.applied(layout.group))
         }
-        guard let raw else { return AppliedState(keyspace: layout.keyspace) }
+        guard let raw else {
+            return AppliedState(keyspace: layout.keyspace, restore: layout.firstRestoreState)
+        }
         let state = try AppliedState(decoding: raw, group: layout.group)
         guard state.keyspace == layout.keyspace else {
             throw .keyspaceMismatch(

@@ -12,16 +12,19 @@ package struct ArchiveGroup: Hashable, Sendable {
     package var unreachable: Set<NodeID>
     /// Of a shard.
     package var map: ShardMap?
+    /// It was filled by a restore into the running cluster, so its first part in the archive has all its rows.
+    package var isRestored: Bool
 
     package init(
         id: KeyspaceID, created: KeyspaceCreation?, holders: [NodeID],
-        unreachable: Set<NodeID> = [], map: ShardMap? = nil
+        unreachable: Set<NodeID> = [], map: ShardMap? = nil, isRestored: Bool = false
     ) {
         self.id = id
         self.created = created
         self.holders = holders
         self.unreachable = unreachable
         self.map = map
+        self.isRestored = isRestored
     }
 
     package var identity: String { KeyspaceCreation.identity(of: id.name, created) }

@@ -71,6 +71,9 @@ package struct SegmentPlanner<Part: Sendable>: Sendable {
         case restart(damage: String?)
     }
 
+    /// The first timeout of an upload of all rows.
+    private static var wholeUploadSegments: Int { 768 }
+
     package static var compacted: String { "history was compacted before it was archived" }
 
     /// In the order of the last manifest.
@@ -140,7 +143,7 @@ package struct SegmentPlanner<Part: Sendable>: Sendable {
                     return .restart(damage: "the keys of a replaced shard are no longer known")
                 }
                 let ranges =
-                    found.isEmpty
+                    found.isEmpty && !group.isRestored
                     ? [ArchivedRange(keys: shard.keys, revision: .initial)] : found.map(\.archived)
                 guard ranges.allSatisfy({ shard.floor(of: $0.keys) <= $0.revision }) else {
                     return .restart(damage: Self.compacted)
@@ -173,6 +176,8 @@ package struct SegmentPlanner<Part: Sendable>: Sendable {
             guard let stall = absences[identity], stall.segments == stall.timeoutSegments else {
                 continue
             }
+            let isWhole = attempt.upload.group.isRestored && attempt.upload.after == .initial
+            if isWhole, stall.segments < Self.wholeUploadSegments { continue }
             failed(attempt.upload, because: "its replica has not finished the upload")
         }
         for (identity, stall) in absences where stall.segments == stall.timeoutSegments {

@@ -10,6 +10,60 @@ package enum Reindexing {
     package static let recordsMax = 500
     static let bytesMax = 4 << 20
 
+    /// The index that an offline restore builds, at the latest cluster level.
+    ///
+    /// - Parameter parameters: the live SearchParameters.
+    package static func index(restoring parameters: [Record]) -> ShardLoader.Index {
+        let active = parameters.sorted { $0.modRevision < $1.modRevision }.compactMap(\.resource)
+            .filter { $0["status"]?.string == "active" }
+        let definition = IndexDefinition(
+            Array(ParameterSpec.all(in: active) { $0 }.prefix(Parameter.customIndexedMax)),
+            version: IndexDefinition.extractorVersion(at: .latest), inherited: nil,
+            inheritsWords: false)
+        return ShardLoader.Index(generation: definition.generation, definition: definition.encoded)
+        { definition.terms(of: $0) }
+    }
+
+    /// The records of one step of a pass, and the key at which the next begins.
+    package static func records(of reader: RecordReader, from key: Bytes) throws -> (
+        records: [Record], next: Bytes?
+    ) {
+        var (records, bytes, next) = ([Record](), 0, Bytes?.none)
+        try reader.forEachRecord(in: KeyRange(lower: key, end: .unbounded)) { record in
+            if records.count >= recordsMax || bytes >= bytesMax {
+                next = record.key
+            } else {
+                records.append(record)
+                bytes += record.key.count + record.value.count
+            }
+            return next == nil
+        }
+        return (records, next)
+    }
+
+    /// Indexes these records, in several steps if their terms are large.
+    package static func steps(
+        of pass: UInt64, _ definition: IndexDefinition, over records: [Record],
+        _ advance: DerivedCommand.Advance
+    ) -> [DerivedCommand] {
+        var (steps, entries, bytes, from) = (
+            [DerivedCommand](), [DerivedCommand.Entry](), 0, advance.from
+        )
+        for record in records {
+            if bytes >= bytesMax {
+                steps.append(
+                    .step(pass: pass, entries: entries, advance: .init(from: from, to: record.key)))
+                (entries, bytes, from) = ([], 0, record.key)
+            }
+            let terms = definition.terms(of: record)
+            bytes += (terms.terms ?? []).reduce(record.key.count) { $0 + $1.count }
+            entries.append(DerivedCommand.Entry(revision: record.modRevision, terms: terms))
+        }
+        return steps + [
+            .step(pass: pass, entries: entries, advance: .init(from: from, to: advance.to))
+        ]
+    }
+
     /// nil if the index is complete.
     ///
     /// - Parameters:
@@ -43,12 +97,7 @@ package enum Reindexing {
         var bytes = 0
         var isFull: Bool { entries.count >= recordsMax || bytes >= bytesMax }
         func add(_ record: Record) {
-            let resource = ResourceKey(record.key).flatMap {
-                Resource.parse(record.value, as: $0, revision: record.modRevision)
-            }
-            var terms = current.terms(of: resource, key: record.key)
-            // Searches then read it and report the damage, instead of taking it for absent.
-            if resource == nil, !record.matchesChecksum { terms.terms = nil }
+            let terms = current.terms(of: record)
             bytes +=
                 record.key.count + record.value.count
                 + (terms.terms ?? []).reduce(0) { $0 + $1.count }
@@ -73,5 +122,21 @@ package enum Reindexing {
         return .step(
             pass: state.pass, entries: entries,
             advance: DerivedCommand.Advance(from: from, to: next))
+    }
+}
+
+extension Record {
+    fileprivate var resource: JSONObject? {
+        ResourceKey(key).flatMap { Resource.parse(value, as: $0, revision: modRevision) }
+    }
+}
+
+extension IndexDefinition {
+    fileprivate func terms(of record: Record) -> DerivedTerms {
+        let resource = record.resource
+        var terms = terms(of: resource, key: record.key)
+        // Searches then read it and report the damage, instead of taking it for absent.
+        if resource == nil, !record.matchesChecksum { terms.terms = nil }
+        return terms
     }
 }

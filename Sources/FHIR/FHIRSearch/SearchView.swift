@@ -236,19 +236,30 @@ package final class SearchView {
     func customSpecs(code: String?) throws -> [ParameterSpec] {
         var criteria = [try criterion(equal: "active", "status", of: "SearchParameter")]
         if let code { criteria.append(try criterion(equal: code, "code", of: "SearchParameter")) }
-        var specs: [[String]: ParameterSpec] = [:]
         // Definitions apply to every caller.
-        for hit in try confined(to: nil, { try findAll("SearchParameter", criteria) }) {
-            let definition = JSONValue.object(try hit.resource(in: self).tree)
-            for spec in (try? Parameter.specs(of: definition)) ?? [] {
-                specs[[spec.type, spec.code]] = spec
-            }
-        }
-        return specs.values.sorted { ($0.type, $0.code) < ($1.type, $1.code) }
+        return try ParameterSpec.all(
+            in: try confined(to: nil) { try findAll("SearchParameter", criteria) }
+        ) { try $0.resource(in: self).tree }
     }
 
     func isIndexed(_ parameter: Parameter) -> Bool {
         !parameter.isCustom
             || indexed?.contains { parameter.id.suffix(8).elementsEqual(Term.bytes($0)) } == true
+    }
+}
+
+extension ParameterSpec {
+    /// The parameters that SearchParameters define. A later definition replaces an earlier one.
+    static func all<Source>(in sources: [Source], _ definition: (Source) throws -> JSONObject)
+        rethrows -> [ParameterSpec]
+    {
+        var specs: [[String]: ParameterSpec] = [:]
+        for source in sources {
+            let json = JSONValue.object(try definition(source))
+            for spec in (try? Parameter.specs(of: json)) ?? [] {
+                specs[[spec.type, spec.code]] = spec
+            }
+        }
+        return specs.values.sorted { ($0.type, $0.code) < ($1.type, $1.code) }
     }
 }

@@ -7,19 +7,21 @@ import WireProtocol
 
 /// The audit settings of created FHIR bases.
 extension AccessController {
-    /// Gives a base that is about to be created the audit settings of `fhir`, unless its name has settings. Every
-    /// member has them before the base exists, so none of its requests is missed.
-    func inheritAuditing(for base: KeyspaceID, _ context: RequestContext) async -> EtcdError? {
+    /// Gives a keyspace that is about to be created the audit settings of `source`, unless its name has settings. Every
+    /// member has them before it exists, so none of its requests is missed.
+    func inheritAuditing(for base: KeyspaceID, from source: KeyspaceID, _ context: RequestContext)
+        async -> EtcdError?
+    {
         do {
             let policy = try await cache.confirm().mapError(Self.beforeWrite).get().policy
-            guard policy.audits(.fhir), !policy.audits(base) else { return nil }
+            guard policy.audits(source), !policy.audits(base) else { return nil }
             let report = try await store.keyspaces(linearizable: true, context)
                 .mapError(Self.beforeWrite).get()
-            guard !report.placements.contains(where: { $0.keyspace == base && !$0.isDeleted })
+            guard !report.placements.contains(where: { $0.keyspace.whole == base && !$0.isDeleted })
             else { return nil }
             let change = PolicyChange.setAuditing(
-                base, reads: policy.auditedReads.contains(.fhir),
-                writes: policy.auditedWrites.contains(.fhir))
+                base, reads: policy.auditedReads.contains(source),
+                writes: policy.auditedWrites.contains(source))
             try await apply([change], named: "", context)
             return nil
         } catch {

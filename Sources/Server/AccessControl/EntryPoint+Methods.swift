@@ -135,7 +135,9 @@ extension EntryPoint {
             MethodPath.Keyspaces.create,
             EntryPoint(operate, Spine_V1_CreateKeyspaceRequest.self) { $0.shardMap = Data() }
                 .refined(Spine_V1_CreateKeyspaceRequest.self) { entry, request, _ in
-                    if request.allowFewer { entry.requirement = recover }
+                    if request.allowFewer || !request.restoredFrom.isEmpty {
+                        entry.requirement = recover
+                    }
                 }
         ),
         (

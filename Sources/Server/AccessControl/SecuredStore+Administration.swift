@@ -76,10 +76,14 @@ extension SecuredStore {
         guard !controller.isEnabled || isForDuty(context) else {
             return .failure(EtcdError(denied(.permissionDenied, [], context)))
         }
-        if case .create(let keyspace, _, _) = request, keyspace.isFHIR,
-            let error = await controller.inheritAuditing(for: keyspace, context)
-        {
-            return .failure(error)
+        if let (keyspace, restored) = request.creation {
+            for source in [restored, keyspace.isFHIR ? .fhir : nil].compactMap(\.self) {
+                if let error = await controller.inheritAuditing(
+                    for: keyspace, from: source, context)
+                {
+                    return .failure(error)
+                }
+            }
         }
         return await store.change(request, context)
     }

@@ -34,13 +34,25 @@ package struct KeyspacesService: StoreService {
                 guard Placement.replicaCounts.contains(Int(wire.replicas)) else {
                     throw .malformed("a keyspace has 1, 3 or 5 replicas, not \(wire.replicas)")
                 }
+                let source = KeyspaceID(name: wire.restoredFrom)
+                guard wire.restoredFrom.isEmpty || source?.isFHIR == keyspace.isFHIR else {
+                    throw .malformed(
+                        "restored_from must name a keyspace, and a FHIR base only for a FHIR base")
+                }
+                guard source == nil || store.clusterLevel >= .three else {
+                    throw .precondition(
+                        "a restore into a running cluster needs cluster level 3; see spinectl upgrade status"
+                    )
+                }
                 let sharded = try ShardMap(wire, keyspace).map {
-                    KeyspaceRequest.createSharded($0, allowsFewer: wire.allowFewer)
+                    KeyspaceRequest.createSharded(
+                        $0, allowsFewer: wire.allowFewer, restoring: source)
                 }
                 change(
                     sharded
                         ?? .create(
-                            keyspace, replicas: Int(wire.replicas), allowsFewer: wire.allowFewer),
+                            keyspace, replicas: Int(wire.replicas), allowsFewer: wire.allowFewer,
+                            restoring: source),
                     of: keyspace, call)
             },
             MethodPath.Keyspaces.delete: unary(Spine_V1_DeleteKeyspaceRequest.self) {
@@ -71,7 +83,7 @@ package struct KeyspacesService: StoreService {
             switch await store.change(request, context) {
             case .failure(let error): call.fail(error)
             case .success:
-                if case .create = request { await backups.holdHistory(of: keyspace) }
+                if case .create(_, _, _, nil) = request { await backups.holdHistory(of: keyspace) }
                 await respond(
                     to: call, only: keyspace.name, linearizable: false, mustExist: false,
                     warning: unarchived.map { "keyspace \(keyspace) is deleted, and \($0)" })
@@ -123,6 +135,7 @@ package struct KeyspacesService: StoreService {
         var state = Spine_V1_KeyspaceState()
         (state.name, state.deleting) = (placement.name, placement.isDeleted)
         state.incarnation = placement.incarnation
+        state.restoring = placement.origin == .restoring
         state.servedHere = store.location(of: placement.keyspace) == .here
         state.replicasWanted = UInt32(placement.replicasWanted)
         state.replicas = placement.replicas.map {
@@ -147,6 +160,7 @@ package struct KeyspacesService: StoreService {
         )
         whole.incarnation = report.shardMap(of: keyspace)?.incarnation ?? 0
         whole.shards = (serving ?? placements).map { state(of: $0, report) }
+        whole.restoring = whole.shards.contains(where: \.restoring)
         return whole
     }
 

@@ -80,7 +80,19 @@ extension RecoveryService {
         store.auditRequest(operation, call.context(keyspace))
         Task {
             do throws(EtcdError) {
-                if case .begin = command { try await requireEmptyCluster(for: keyspace, call) }
+                var command = command
+                let live = try await LiveRestore(of: keyspace, in: archive.store)
+                switch command {
+                case .begin where live == nil: try await requireEmptyCluster(for: keyspace, call)
+                case .activate(let id, let clock, var metadata):
+                    guard let hold = try await live?.prepareActivation(of: id) else { break }
+                    metadata.holds = [hold] + metadata.holds.prefix(RetentionHold.countMax - 1)
+                    command = .activate(restoreID: id, clockMicroseconds: clock, metadata: metadata)
+                case .abort(let id):
+                    guard try await live?.abort(id) == true else { break }
+                    return call.succeed(Spine_V1_RestoreStatus.with { $0.state = "none" })
+                case .begin, .index: break
+                }
                 guard await store.awaitLevel(.two, call.context(keyspace)) else {
                     throw EtcdError.precondition(
                         "a restore needs cluster level 2: every member must be upgraded and "
@@ -170,7 +182,15 @@ extension RecoveryService {
         context.readsWhileClosed = true
         store.read(.linearizable, context) { result in
             switch result {
-            case .success(let reader): call.succeed(message(reader.restoreProgress))
+            case .success(let reader):
+                do throws(RecordReadFailure) {
+                    var status = message(reader.restoreProgress)
+                    if store.clusterLevel >= .three, let count = try reader.restoredRecordsIndexed()
+                    {
+                        status.recordsIndexed = count
+                    }
+                    call.succeed(status)
+                } catch { call.fail(store.failed(error, of: reader)) }
             case .failure(let error): call.fail(error)
             }
         }

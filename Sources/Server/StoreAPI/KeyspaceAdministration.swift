@@ -80,11 +80,23 @@ package struct KeyspaceAvailability: Hashable, Sendable {
 
 package enum KeyspaceRequest: Hashable, Sendable {
     /// - Parameter allowsFewer: start with fewer replicas if there are too few members.
-    case create(KeyspaceID, replicas: Int, allowsFewer: Bool)
+    /// - Parameter restoring: keep it closed until a backup of this keyspace has been restored into it.
+    case create(KeyspaceID, replicas: Int, allowsFewer: Bool, restoring: KeyspaceID? = nil)
     case delete(KeyspaceID)
-    case createSharded(ShardMap, allowsFewer: Bool)
+    case createSharded(ShardMap, allowsFewer: Bool, restoring: KeyspaceID? = nil)
+    /// Keeps or deletes a keyspace whose origin is `restoring`. A kept one is never deleted this way.
+    case endRestore(KeyspaceID, keeps: Bool)
     /// Compare-and-swap. It also creates and deletes the shards that only one of the maps lists.
     case replace(ShardMap, with: ShardMap)
+
+    /// The keyspace that it creates, and the one whose backup will fill it.
+    package var creation: (keyspace: KeyspaceID, restoring: KeyspaceID?)? {
+        switch self {
+        case .create(let keyspace, _, _, let source): (keyspace, source)
+        case .createSharded(let map, _, let source): (map.keyspace, source)
+        case .delete, .endRestore, .replace: nil
+        }
+    }
 }
 
 extension EtcdError {

@@ -4,6 +4,7 @@ import FHIRAPI
 import FHIRServer
 import Logging
 import NodeRuntime
+import RecordModel
 import ResourceLimits
 import StoreAPI
 import TransportSecurity
@@ -28,7 +29,7 @@ struct FHIRListeners {
             member: FHIRBases.Member(
                 keyspaces: { node.createdKeyspaces }, replica: { node.servingReplica(of: $0) },
                 connection: { node.forwarding.client(of: $0, isLasting: false) }),
-            work: try work(given, logger: logger))
+            work: try work(given, store, logger: logger))
         node.addMetrics { given.metrics.text(indexes: bases.caches) }
         let records = StoreRecordService(store: SecuredStore(access), publicStore: store)
         var common = given
@@ -83,7 +84,8 @@ struct FHIRListeners {
     }
 
     /// The indexer and the Subscription dispatcher of a base.
-    private static func work(_ common: FHIRServerSettings, logger: Logger) throws -> FHIRBases.Work
+    private static func work(_ common: FHIRServerSettings, _ store: any Store, logger: Logger)
+        throws -> FHIRBases.Work
     {
         let client: HTTPHookClient
         do { client = try HTTPHookClient(settings: common.subscriptions, logger: logger) } catch {
@@ -97,10 +99,14 @@ struct FHIRListeners {
             let settings = common.of(base)
             let indexer = FHIRIndexer(records: records, settings: settings, logger: logger)
             async let indexing: Void = indexer.run()
+            let restored = KeyspaceID(name: base.name).map {
+                RestoreIndexer(store: store, keyspace: $0)
+            }
+            async let restoring: Void? = { [logger] in await restored?.run(logger: logger) }()
             await SubscriptionDispatcher(
                 records: records, settings: settings, client: client, logger: logger
             ).run()
-            await indexing
+            _ = await (indexing, restoring)
         }
     }
 

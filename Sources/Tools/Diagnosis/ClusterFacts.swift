@@ -56,6 +56,8 @@ package struct KeyspaceFacts: Sendable {
     package var voters: Int
     /// The members whose replicas are to vote, and are unreachable or quarantined.
     package var missing: [String]
+    /// A restore into the running cluster has not opened it yet.
+    package var isRestoring = false
 
     package init(name: String, replicasWanted: Int, voters: Int, missing: [String]) {
         (self.name, self.replicasWanted, self.voters, self.missing) = (

@@ -55,6 +55,14 @@ extension Examination {
                 "the list of keyspaces is unavailable: \(facts.keyspaces.reason ?? "")")
         }
         for keyspace in keyspaces {
+            if keyspace.isRestoring {
+                report(
+                    .warning, nil,
+                    "keyspace \(keyspace.name) is being restored, and does not serve",
+                    action:
+                        "If spinectl snapshot restore has stopped, run it again, or run spinectl snapshot abort.",
+                    .recovery)
+            }
             let running = keyspace.voters - keyspace.missing.count
             let missing =
                 keyspace.missing.isEmpty ? "" : "; missing: \(Words.list(keyspace.missing))"

@@ -89,6 +89,7 @@ extension KeyspaceFacts {
             missing: voters.filter { !$0.reachable || $0.quarantined }.map {
                 $0.memberName.isEmpty ? String($0.memberID, radix: 16) : $0.memberName
             }.sorted())
+        isRestoring = wire.restoring
     }
 }
 

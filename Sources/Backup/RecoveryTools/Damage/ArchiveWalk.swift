@@ -108,6 +108,7 @@ final class ArchiveWalk {
             let counter = earlier?.counter ?? ChangeCounter(keyspace.id, grid, selection.actors)
             try await counter.count(
                 keyspace.cursor { try source.rows(at: $0) }, after: earlier?.keyspace,
+                restoredThrough: source.restoredThrough(in: keyspace),
                 comparingWith: beforeGap, workspace)
             let family = source.parts[keyspace.shards[0].index].family
             let last = manifests.lastIndex { !$0.parts(of: family).isEmpty } ?? 0

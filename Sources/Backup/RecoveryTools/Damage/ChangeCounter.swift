@@ -67,6 +67,7 @@ final class ChangeCounter {
     ///     A change whose time is lost is dated just after that.
     func count(
         _ rows: RowCursor, after counted: WholeKeyspace?,
+        restoredThrough: (ArraySlice<UInt8>) -> Revision,
         comparingWith beforeGap: (rows: RowCursor, time: UTCTime)?, _ workspace: Workspace
     ) async throws {
         let undated = beforeGap?.time.adding(microseconds: 1).microseconds ?? 0
@@ -104,7 +105,9 @@ final class ChangeCounter {
                 let time = version.microseconds
                 if isUndated, !version.isExpunge {
                     try note(version, after: past, at: undated)
-                } else if time < grid.from.microseconds {
+                } else if time < grid.from.microseconds
+                    || version.modRevision <= restoredThrough(key)
+                {
                     current?.records += (version.isDeletion ? 0 : 1) - (past.live == nil ? 0 : 1)
                 } else if time <= grid.to.microseconds {
                     try note(version, after: past, at: time)

@@ -14,6 +14,7 @@ struct RevertScan {
     private let keyspace: KeyspaceID
     private let period: ClosedRange<UTCTime>
     private let selection: RecordScope
+    private let restoredThrough: (ArraySlice<UInt8>) -> Revision
 
     init(
         _ source: any RestoreSource, _ keyspace: KeyspaceID, undoing period: ClosedRange<UTCTime>,
@@ -22,6 +23,8 @@ struct RevertScan {
         cursor = try RowCursor.whole(keyspace, of: source)
         self.keyspace = keyspace
         self.period = period
+        restoredThrough = source.restoredThrough(
+            in: try WholeKeyspace.all(in: source).first { $0.id == keyspace })
         self.selection = selection
     }
 
@@ -37,6 +40,7 @@ struct RevertScan {
                 let isSelected =
                     period.contains(UTCTime(microseconds: row.microseconds))
                     && selection.actors.includes(row.actor)
+                    && row.modRevision > restoredThrough(row.key)
                 if isSelected, !isInRun { before = previous }
                 if isSelected || endsLease {
                     last = row

@@ -53,6 +53,18 @@ struct WholeKeyspace {
     }
 }
 
+extension RestoreSource {
+    /// `RestoredKeyspace.restoredThrough` of the shard that has a key.
+    func restoredThrough(in keyspace: WholeKeyspace?) -> (ArraySlice<UInt8>) -> Revision {
+        guard let keyspace else { return { _ in .none } }
+        let shards = keyspace.shards.map {
+            WholeKeyspace.Shard(
+                index: $0.index, keys: $0.keys, revision: keyspaces[$0.index].restoredThrough)
+        }
+        return WholeKeyspace(id: keyspace.id, shards: shards, map: keyspace.map).revision(of:)
+    }
+}
+
 extension RowCursor {
     /// The rows of all shards. Empty if the source lacks the keyspace.
     static func whole(_ keyspace: KeyspaceID, of source: any RestoreSource) throws -> RowCursor {

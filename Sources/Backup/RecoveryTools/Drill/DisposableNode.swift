@@ -57,9 +57,9 @@ final class DisposableNode {
     }
 
     /// Returns when a linearizable read succeeds.
-    func waitUntilServing() async throws {
+    func waitUntilServing(isSecured: Bool = true) async throws {
         var settings = SpineClient.Settings()
-        settings.credentials = credentials
+        if isSecured { settings.credentials = credentials }
         let client = try SpineClient(endpoints: [endpoint], settings: settings)
         let deadline = ContinuousClock.now + .seconds(600)
         while (try? await client.retention()) == nil {

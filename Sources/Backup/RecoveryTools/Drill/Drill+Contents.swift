@@ -62,12 +62,13 @@ extension Drill {
         }
     }
 
-    private func using<Value>(
-        _ node: DisposableNode, _ keyspace: KeyspaceID, _ body: (SpineClient) async throws -> Value
+    func using<Value>(
+        _ node: DisposableNode, _ keyspace: KeyspaceID, isSecured: Bool = true,
+        _ body: (SpineClient) async throws -> Value
     ) async throws -> Value {
         var settings = SpineClient.Settings()
         settings.timeout = .seconds(3_600)
-        settings.credentials = node.credentials
+        if isSecured { settings.credentials = node.credentials }
         let client = try SpineClient(
             endpoints: [node.endpoint], keyspace: keyspace.whole.name, settings: settings)
         do {

@@ -21,6 +21,8 @@ package final class Drill {
         package var rpoSeconds = 0.0
         /// When the cluster was damaged or lost; nil for the start of the drill.
         package var incident: UTCTime?
+        /// Restore online, and open these keyspaces first.
+        package var first: KeyspaceSelection?
 
         package init(identities: [AgeIdentity], server: String) {
             self.identities = identities
@@ -113,20 +115,48 @@ package final class Drill {
             "The offline identity opens the backups, which are sealed with age.")
         try await workspace.withDirectory { directory in
             let root = try Administrator(password: Hex.encode(try Crypto.randomBytes(32)))
-            try await OfflineRestore(source, administrator: root, workspace: workspace).run(into: [
-                "\(directory)/data"
-            ])
+            if settings.first == nil {
+                try await OfflineRestore(source, administrator: root, workspace: workspace).run(
+                    into: ["\(directory)/data"])
+            }
             let node = try DisposableNode(
                 program: settings.server, dataDirectory: "\(directory)/data",
                 log: "\(directory)/log", credentials: root.credentials)
             defer { node.stop() }
+            var opened: ContinuousClock.Instant?
+            if let first = settings.first {
+                try await node.waitUntilServing(isSecured: false)
+                opened = try await restoreOnline(source, first, into: node, as: root)
+            }
             try await node.waitUntilServing()
-            report.rto.achievedSeconds = ((.now - began) / .milliseconds(1)).rounded() / 1_000
+            func seconds(_ end: ContinuousClock.Instant) -> Double {
+                ((end - began) / .milliseconds(1)).rounded() / 1_000
+            }
+            report.rto.achievedSeconds = seconds(.now)
+            if let opened, let name = settings.first?.keyspaces.first?.name {
+                report.firstService = .init(keyspace: name, achievedSeconds: seconds(opened))
+            }
             record(
                 "Restore", .pass, principle: 2,
                 "Point \(plan.point.sequence) and \(plan.segments.count) archive segments were restored without the source cluster."
             )
             try await inspect(node, restoredFrom: source)
+        }
+    }
+
+    /// - Returns: when the first keyspace opened.
+    private func restoreOnline(
+        _ source: any RestoreSource, _ first: KeyspaceSelection, into node: DisposableNode,
+        as root: Administrator
+    ) async throws -> ContinuousClock.Instant? {
+        try await using(node, .default, isSecured: false) { client in
+            try await using(node, .default) { asRoot in
+                let restore = OnlineRestore(
+                    source, named: store.description, client: client, root: (root, asRoot),
+                    discardsInterrupted: false, first: first, workspace: workspace)
+                _ = try await restore.run(timeout: .seconds(60))
+                return restore.firstService
+            }
         }
     }
 
@@ -139,7 +169,10 @@ package final class Drill {
         let achieved = report.rto.achievedSeconds ?? .infinity
         record(
             "RTO", achieved <= settings.rtoSeconds ? .pass : .fail, principle: 2,
-            "The first read succeeded \(spoken(achieved)) after the drill began; the target is \(spoken(settings.rtoSeconds))."
+            (report.firstService.map {
+                "Keyspace \($0.keyspace) served first, after \(spoken($0.achievedSeconds)). "
+            } ?? "")
+                + "All keyspaces served \(spoken(achieved)) after the drill began; the target is \(spoken(settings.rtoSeconds))."
         )
         record(
             "RPO", lost <= settings.rpoSeconds ? .pass : .fail, principle: 3,

@@ -50,6 +50,9 @@ package struct DrillPage {
             "<tr><th scope=row>\(name)<td>"
                 + values.map { "<code>\(escaped($0))</code>" }.joined(separator: "<br>")
         }
+        let first = report.firstService.map {
+            "<p>Time to first service<b>\(spoken($0.achievedSeconds))</b>Keyspace \(escaped($0.keyspace))</p>"
+        }
         let principles = DrillReport.principles.enumerated().map {
             "<li id=principle-\($0 + 1)>\($1)"
         }
@@ -64,7 +67,7 @@ package struct DrillPage {
             <h1>Recovery drill \(verdict)</h1>
             <p class=note>Started \(report.started.wholeSeconds). \
             \(report.restoredTo.map { "The target was the state at \($0)." } ?? "Nothing was restored.")</p>
-            <div class=figures>\(figure("Time to restore (RTO)", report.rto))\(figure("Writes lost (RPO)", report.rpo))</div>
+            <div class=figures>\(first ?? "")\(figure("Time to restore (RTO)", report.rto))\(figure("Writes lost (RPO)", report.rpo))</div>
             <h2>Timeline</h2>
             \(plot)
             <h2>Findings</h2>

@@ -20,6 +20,11 @@ package struct DrillReport: Codable, Sendable {
         package var targetSeconds: Double
     }
 
+    package struct FirstService: Codable, Sendable {
+        package var keyspace: String
+        package var achievedSeconds: Double
+    }
+
     package struct Keyspace: Codable, Sendable {
         package var name: String
         package var revision: Int64
@@ -69,6 +74,8 @@ package struct DrillReport: Codable, Sendable {
     package var roles: [String]?
     package var rto: Objective
     package var rpo: Objective
+    /// nil unless a keyspace was restored first. `rto` is the time to full service.
+    package var firstService: FirstService?
     package var checks: [Check] = []
     package var intervalSeconds: Int64?
     package var timeline: [Interval] = []

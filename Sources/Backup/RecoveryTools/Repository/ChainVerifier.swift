@@ -171,7 +171,9 @@ package struct ChainVerifier {
         for (index, keyspace) in manifest.keyspaces.enumerated() {
             let keys = details == nil ? [] : identities
             // A differential point has changes, in the order of a segment.
-            let kind: ChainManifest.Kind = keyspace.afterRevision > 0 ? .segment : manifest.kind
+            let kind: ChainManifest.Kind =
+                keyspace.afterRevision > 0
+                ? .segment : keyspace.isRestored == true ? .point : manifest.kind
             var packs = Prefetcher(keyspace.packs, bytes: \.uncompressedBytes) { pack in
                 do {
                     let file = try await pack.fetch(from: chain.store)

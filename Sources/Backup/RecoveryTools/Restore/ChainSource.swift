@@ -51,12 +51,19 @@ package final class ChainSource: RestoreSource {
     private(set) var groups: [GroupHistory] = []
 
     /// - Parameter selection: nil for all keyspaces.
+    /// - Parameter share: the names of the groups to read; nil for all that are selected.
     package init(
         _ plan: RestorePlan, in chain: Chain, only selection: KeyspaceSelection? = nil,
+        share: Set<String>? = nil,
         identities: [AgeIdentity], workspace: Workspace
     ) async throws {
         let all = plan.keepsErased ? plan.keyspacesEver : plan.keyspaces
-        let parts = all.filter { selection?.includes($0.keyspaceName) ?? true }
+        let parts = all.filter {
+            selection?.includes($0.keyspaceName) != false && share?.contains($0.name) != false
+        }
+        // A shard that is none of these has been replaced, perhaps by a wanted one.
+        let unwanted = Set(all.map(\.identity)).subtracting(parts.map(\.identity))
+        let names = Set(parts.map(\.keyspaceName))
         self.parts = parts
         if !plan.keepsErased {
             (plan.warnings + plan.keyspaceWarnings(keeping: all, in: chain))
@@ -78,20 +85,23 @@ package final class ChainSource: RestoreSource {
         }
         var families: [Family] = []
         for (name, own) in Dictionary(grouping: parts, by: \.family) {
-            var groups = try await Self.groups(of: name, in: point, on: base, plan, makeGroup) {
+            var groups = try await Self.groups(
+                of: name, in: point, on: base, without: unwanted, plan, makeGroup
+            ) {
                 try await $0.rows(from: chain, with: identities)
             }
             if groups.isEmpty, !own[0].isShard { groups = [try makeGroup(own[0])] }
             families.append(
                 Family(
-                    name: name, target: own.generation,
+                    name: name, target: all.filter { $0.family == name }.generation,
                     generation: plan.point.parts(of: name).generation, groups: groups))
         }
         let wanted = plan.segmentsToRead
         var segments = Prefetcher(wanted, bytes: \.uncompressedBytes) { entry in
             var segment = try await Opened(entry, chain, identities)
             let groups = segment.manifest.keyspaces.filter {
-                selection?.includes(String($0.name.prefix { $0 != "." })) ?? true
+                names.contains(String($0.name.prefix { $0 != "." }))
+                    && !unwanted.contains($0.identity)
             }
             for pack in groups.flatMap(\.packs)
             where entry.uncompressedBytes <= Self.prefetchedBytesMax {
@@ -103,7 +113,7 @@ package final class ChainSource: RestoreSource {
         while let segment = try await segments.next() {
             for index in families.indices {
                 try Self.replaceShards(of: &families[index], by: segment, makeGroup)
-                for group in families[index].groups {
+                for group in families[index].groups where !unwanted.contains(group.identity) {
                     guard let stated = segment.stated[group.identity] else { continue }
                     try await group.apply(stated, of: segment.manifest, plan) { pack in
                         if let rows = segment.prefetched[pack.key] { return rows }
@@ -136,7 +146,8 @@ package final class ChainSource: RestoreSource {
     ///
     /// - Parameter base: of a differential point.
     private static func groups(
-        of family: String, in point: Opened, on base: Opened?, _ plan: RestorePlan,
+        of family: String, in point: Opened, on base: Opened?, without unwanted: Set<String>,
+        _ plan: RestorePlan,
         _ makeGroup: (Chain.Part) throws -> GroupHistory, read: (Pack) async throws -> Bytes
     ) async throws -> [GroupHistory] {
         func whole(_ part: Chain.Part, in opened: Opened?) throws -> GroupHistory {
@@ -149,7 +160,9 @@ package final class ChainSource: RestoreSource {
             .filter { point.stated[$0.identity] == nil }.map { try whole($0, in: base) }
         var groups: [GroupHistory] = []
         for part in parts {
-            guard let stated = point.stated[part.identity], stated.keyspace.afterRevision > 0 else {
+            guard let stated = point.stated[part.identity], stated.keyspace.afterRevision > 0,
+                !unwanted.contains(part.identity)
+            else {
                 groups.append(try whole(part, in: point))
                 continue
             }

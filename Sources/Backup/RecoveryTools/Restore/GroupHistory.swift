@@ -69,6 +69,7 @@ final class GroupHistory {
             revision: points.map(\.revision).max() ?? .initial, compactRevision: compacted,
             historyFloor: floor == compacted ? nil : floor)
         keyspace.metadata = first.metadata
+        keyspace.restoredThrough = ancestors.map(\.history.keyspace.restoredThrough).max() ?? .none
         // Frees the sorters' memory.
         for old in ancestors { _ = try old.history.changes.cursor() }
     }
@@ -92,6 +93,7 @@ final class GroupHistory {
             ? [ArchivedRange(keys: .everything, revision: keyspace.point.revision)]
             : ancestors.map(\.archived)
         hasParts = true
+        if part.isRestored == true, keyspace.point.revision == .initial { start(restored: stated) }
         let leases = Dictionary(uniqueKeysWithValues: sealed.metadata.leases.map { ($0.id, $0) })
         var digest = LogicalDigest()
         for pack in part.packs {
@@ -124,6 +126,15 @@ final class GroupHistory {
         }
     }
 
+    /// Moves to the moment at which a restore opened the group. The part's rows follow.
+    private func start(restored stated: Stated) {
+        guard var point = stated.keyspace.point else { return }
+        point.revision = point.skippedRevisions.end
+        point.compactRevision = min(point.compactRevision, point.revision)
+        (keyspace.point, keyspace.restoredThrough) = (point, point.revision)
+        adoptMetadata(of: stated)
+    }
+
     private func take(
         _ piece: Bytes, beyond archived: [ArchivedRange], _ plan: RestorePlan,
         _ leases: [LeaseID: Lease]
@@ -137,8 +148,9 @@ final class GroupHistory {
         while !rest.isEmpty {
             let row = try RowView(taking: &rest)
             guard !archived.includes(row),
-                lastRevision.map({ row.modRevision <= $0 })
-                    ?? (row.microseconds <= plan.cutTime?.microseconds ?? .max)
+                row.modRevision <= keyspace.restoredThrough
+                    || lastRevision.map({ row.modRevision <= $0 })
+                        ?? (row.microseconds <= plan.cutTime?.microseconds ?? .max)
             else { continue }
             if run.endIndex != row.encoded.startIndex {
                 keyspace.rowCount += keyspace.digest.add(rows: run)

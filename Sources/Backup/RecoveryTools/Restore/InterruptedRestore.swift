@@ -13,6 +13,8 @@ package struct InterruptedRestore {
         /// The name of the keyspace that it belongs to.
         var keyspace: String
         var isBuiltIn: Bool
+        /// It was created for a restore into the running cluster, and an abort deletes it.
+        package var isProvisional: Bool
         package var state: RestoreState
     }
 
@@ -20,18 +22,22 @@ package struct InterruptedRestore {
     /// The built-in keyspaces first.
     private let parts: [Part]
 
-    package init(in client: SpineClient) async throws {
+    package init(in client: SpineClient, only: KeyspaceID? = nil) async throws {
         self.client = client
         let listed =
             try await client.keyspaces()?.filter { !$0.deleting }
             ?? KeyspaceID.all.map { id in .with { ($0.name, $0.builtIn) = (id.name, true) } }
         var parts: [Part] = []
-        for keyspace in listed where keyspace.name != KeyspaceID.system.name {
+        for keyspace in listed
+        where keyspace.name != KeyspaceID.system.name
+            && keyspace.name == only?.name ?? keyspace.name
+        {
             for part in keyspace.shards.isEmpty ? [keyspace] : keyspace.shards where !part.deleting
             {
                 parts.append(
                     Part(
                         name: part.name, keyspace: keyspace.name, isBuiltIn: keyspace.builtIn,
+                        isProvisional: keyspace.restoring,
                         state: try await client.restoreState(keyspace: part.name)))
             }
         }
@@ -42,7 +48,7 @@ package struct InterruptedRestore {
 
     /// The cluster does not record whether the restore or an operator has created these.
     package var createdKeyspaces: [String] {
-        Set(parts.filter { !$0.isBuiltIn }.map(\.keyspace)).sorted()
+        Set(parts.filter { !$0.isBuiltIn && !$0.isProvisional }.map(\.keyspace)).sorted()
     }
 
     func requireNoneServes(of abandoned: [Part]) throws(SpineError) {
@@ -62,7 +68,9 @@ package struct InterruptedRestore {
 
     /// The built-in keyspaces open last, so that an interrupted abort does not look like an empty cluster.
     private func abort(_ aborted: [Part]) async throws {
-        for part in aborted.reversed() {
+        var deleted: Set<String> = []
+        for part in aborted.reversed()
+        where !part.isProvisional || deleted.insert(part.keyspace).inserted {
             _ = try await client.abortRestore(keyspace: part.name, restoreID: part.state.restoreID)
         }
     }
@@ -90,6 +98,11 @@ package struct InterruptedRestore {
             )
             return
         }
+        try await awaitDeletion(of: keyspace, timeout: timeout)
+        workspace.note("keyspace \(keyspace) of the interrupted restore deleted")
+    }
+
+    func awaitDeletion(of keyspace: String, timeout: Duration) async throws {
         let deadline = ContinuousClock.now + timeout
         while try await client.keyspaces()?.contains(where: { $0.name == keyspace }) == true {
             guard ContinuousClock.now < deadline else {
@@ -100,7 +113,6 @@ package struct InterruptedRestore {
             }
             try await Task.sleep(for: .milliseconds(100))
         }
-        workspace.note("keyspace \(keyspace) of the interrupted restore deleted")
     }
 }
 

@@ -9,6 +9,8 @@ package struct KeyspaceSelection: Sendable {
     /// In the order given.
     package let keyspaces: [KeyspaceID]
     private let option: String
+    /// Warn of the keyspaces that are left out.
+    package var namesOthers = true
 
     /// - Parameter text: names with commas between them.
     package init(parsing text: String, of option: String) throws(BackupProblem) {
@@ -43,7 +45,7 @@ package struct KeyspaceSelection: Sendable {
     }
 
     func warn(of leftOut: [String], _ workspace: Workspace) {
-        guard !leftOut.isEmpty else { return }
+        guard namesOthers, !leftOut.isEmpty else { return }
         workspace.warn("\(option) leaves out \(leftOut.joined(separator: ", "))")
     }
 

@@ -7,34 +7,41 @@ import SpineClient
 import Transfers
 import WireProtocol
 
-/// Restores into a running, empty cluster through `spine.v1.Recovery`.
+/// Restores through `spine.v1.Recovery`: into an empty cluster, or with a `RenamedSource` into one that is in use.
 ///
 /// No keyspace serves before the cluster's own count and digest equal the source's, in it and in all that open with it. An
 /// interrupted restore continues when it is run again. A refused one is rolled back in every keyspace.
 /// Authentication is turned on after the keyspaces have proved to be empty and before the first row is sent.
 package final class OnlineRestore {
+    /// A base opens without its index once that has not grown for so long.
+    private static let indexStallMax: Duration = .seconds(60)
     private static let howToContinue =
         "the restore is not finished: run this command again, or `spinectl snapshot abort`"
 
-    private let source: any RestoreSource
+    let source: any RestoreSource
     private let name: String
-    private var client: SpineClient
-    private let root: (administrator: Administrator, client: SpineClient)?
-    private let discardsInterrupted: Bool
-    private let first: KeyspaceSelection?
-    private let workspace: Workspace
+    var client: SpineClient
+    let root: (administrator: Administrator, client: SpineClient)?
+    let discardsInterrupted: Bool
+    let first: KeyspaceSelection?
+    let workspace: Workspace
     /// The created keyspaces of the source that the cluster does not have yet.
     private var absent: Set<KeyspaceID> = []
     private var shardMaps: [ShardMap] = []
-    private var id: String { source.id }
+    private let shared: SharedRestore?
+    /// When the first of the `first` keyspaces opened.
+    package private(set) var firstService: ContinuousClock.Instant?
+    var id: String { shared?.id ?? source.id }
+    private var renamed: RenamedSource? { source as? RenamedSource }
 
     /// - Parameter name: of the source, for messages.
     /// - Parameter root: the new administrator, and an unused client with those credentials.
     /// - Parameter first: open one by one, each as soon as it is verified.
+    /// - Parameter shared: `run` leaves the rows to the members' `loadShare`.
     package init(
         _ source: any RestoreSource, named name: String, client: SpineClient,
         root: (administrator: Administrator, client: SpineClient)? = nil, discardsInterrupted: Bool,
-        first: KeyspaceSelection? = nil, workspace: Workspace
+        first: KeyspaceSelection? = nil, shared: SharedRestore? = nil, workspace: Workspace
     ) {
         self.source = source
         self.name = name
@@ -42,6 +49,7 @@ package final class OnlineRestore {
         self.root = root
         self.discardsInterrupted = discardsInterrupted
         self.first = first
+        self.shared = shared
         self.workspace = workspace
     }
 
@@ -50,10 +58,14 @@ package final class OnlineRestore {
     package func run(timeout: Duration) async throws -> [RestoreState] {
         try first?.check(among: source.keyspaces.map(\.id.name))
         let isSecured = try await checkAuthentication()
-        try await refuseSource()
-        try await requireRevisionJump(within: timeout)
         shardMaps = try source.shardMaps()
-        try await discardOtherRestores(within: timeout)
+        if let renamed {
+            try await prepare(for: renamed.target, within: timeout)
+        } else {
+            try await refuseSource()
+            try await requireRevisionJump(within: timeout)
+            try await discardOtherRestores(within: timeout)
+        }
         if source.keyspaces.contains(where: \.id.isPlaced) {
             let listed = try await client.keyspaces()?.filter { !$0.deleting } ?? []
             let existing = listed + listed.flatMap(\.shards)
@@ -97,6 +109,13 @@ package final class OnlineRestore {
         {
             try await requireEmptyCluster()
         }
+        if shared != nil {
+            // The plan skips the check of a verified group, but a member has made that with its own digest.
+            try await finish(
+                zip(source.keyspaces, states).filter {
+                    $1.restoreID == id && $1.progress.phase == .verified
+                }.map(\.0))
+        }
         let began = ContinuousClock.now
         let meter = RestoreMeter(
             zip(source.keyspaces, states).filter {
@@ -108,6 +127,7 @@ package final class OnlineRestore {
             do {
                 try await perform(batch, &states, meter, isSecured: isSecured)
                 if case .activate(let index) = step, stages.contains(where: { $0.last == index }) {
+                    firstService = firstService ?? .now
                     workspace.note(
                         "keyspace \(source.keyspaces[index].id.whole) serves, after \(spoken((.now - began) / .seconds(1)))"
                     )
@@ -116,7 +136,13 @@ package final class OnlineRestore {
                 let code = error is BackupProblem ? .refused : (error as? SpineError)?.code
                 let failure: OnlineRestorePlan.Failure =
                     code == .refused ? .refused : code == .outcomeUnknown ? .outcomeUnknown : .other
-                if let aborted = plan.rollback(after: failure, of: step) {
+                if let renamed {
+                    if failure == .refused, !absent.contains(source.keyspaces[0].id) {
+                        await rollBack(renamed.target)
+                    } else if failure != .refused {
+                        workspace.note(Self.howToContinue)
+                    }
+                } else if let aborted = plan.rollback(after: failure, of: step) {
                     await rollBack(aborted.map { source.keyspaces[$0].id })
                 } else if case .activate(let index) = step, failure == .refused {
                     throw activationRefused(at: index, states, cause: error)
@@ -204,7 +230,7 @@ package final class OnlineRestore {
     }
 
     /// - Returns: whether authentication is on. With a password, an interrupted restore then continues as root.
-    private func checkAuthentication() async throws -> Bool {
+    func checkAuthentication() async throws -> Bool {
         guard try await client.isAuthenticationEnabled() == true else {
             guard root != nil || source.policy == nil else { throw Administrator.missing }
             return false
@@ -286,24 +312,16 @@ package final class OnlineRestore {
                 guard case .send(let index, let resumes) = step else { return nil }
                 return (source.keyspaces[index], resumes ? states[index] : nil)
             }
-            try await RowSender(client: client, restoreID: id, meter: meter).send(jobs) {
-                try await open($0, resuming: $1)
-            }
+            guard let shared else { return try await send(jobs, meter) }
+            try await awaitMembers(shared, loading: jobs.map(\.0), meter)
         case .finish:
-            let keyspaces = batch.compactMap {
-                if case .finish(let index) = $0 { source.keyspaces[index] } else { nil }
-            }
-            var checks = Prefetcher(keyspaces, countMax: RowSender.groupsMax) {
-                [client, id, workspace] keyspace in
-                try await Self.patiently(keyspace, workspace) {
-                    try await client.finishRestore(
-                        keyspace: keyspace.id.name, restoreID: id, rowCount: keyspace.rowCount,
-                        digest: keyspace.digest.bytes)
-                }
-            }
-            while try await checks.next() != nil {}
+            try await finish(
+                batch.compactMap {
+                    if case .finish(let index) = $0 { source.keyspaces[index] } else { nil }
+                })
         case .activate(let index):
             let keyspace = source.keyspaces[index]
+            if keyspace.id.isFHIR { try await awaitIndex(of: keyspace) }
             // With leases, the activation reads every record.
             states[index] = try await Self.patiently(
                 keyspace, workspace, isPatient: !keyspace.metadata.leases.isEmpty
@@ -314,14 +332,49 @@ package final class OnlineRestore {
         }
     }
 
+    func send(_ jobs: [(RestoredKeyspace, RestoreState?)], _ meter: RestoreMeter) async throws {
+        try await RowSender(client: client, restoreID: id, meter: meter).send(jobs) {
+            try await open($0, resuming: $1)
+        }
+    }
+
+    func finish(_ keyspaces: [RestoredKeyspace]) async throws {
+        var checks = Prefetcher(keyspaces, countMax: RowSender.groupsMax) {
+            [client, id, workspace] keyspace in
+            try await Self.patiently(keyspace, workspace) {
+                try await client.finishRestore(
+                    keyspace: keyspace.id.name, restoreID: id, rowCount: keyspace.rowCount,
+                    digest: keyspace.digest.bytes)
+            }
+        }
+        while try await checks.next() != nil {}
+    }
+
+    /// The base's leader builds its search index once the restore is verified.
+    private func awaitIndex(of base: RestoredKeyspace) async throws {
+        var last = (count: UInt64(0), time: ContinuousClock.now)
+        while let count = try await Self.patiently(
+            base, workspace, { try await client.restoreState(keyspace: base.id.name) }
+        ).recordsIndexed {
+            if count != last.count { last = (count, .now) }
+            guard .now - last.time < Self.indexStallMax else {
+                return workspace.warn(
+                    "the search index of \(base.id) has stopped at \(count) records, so the base opens without it; see its leader's log and GET $reindex"
+                )
+            }
+            workspace.progress("indexing the records of \(base.id)", count, of: 0)
+            try await Task.sleep(for: .milliseconds(100))
+        }
+    }
+
     private func begin(_ keyspace: RestoredKeyspace) async throws(SpineError) {
         // A built-in keyspace begins first, so a cluster that is not empty has refused by now.
-        if absent.remove(keyspace.id) != nil, let replicas = keyspace.replicas {
+        if absent.contains(keyspace.id), let replicas = keyspace.replicas {
             let map = shardMaps.first { $0.keyspace == keyspace.id.whole }
-            absent.subtract(map?.groups ?? [])
             _ = try await client.createKeyspace(
                 keyspace.id.whole.name, replicas: UInt32(replicas), allowsFewer: true,
-                shardMap: map?.encoded ?? [])
+                shardMap: map?.encoded ?? [], restoredFrom: renamed?.original.name ?? "")
+            absent.subtract(map?.groups ?? [keyspace.id])
             workspace.note("keyspace \(keyspace.id.whole) created")
         }
         let point = keyspace.point
@@ -348,7 +401,7 @@ package final class OnlineRestore {
     }
 
     /// Repeats a step for which the cluster reads a whole keyspace, and responds to nothing meanwhile.
-    private static func patiently(
+    static func patiently(
         _ keyspace: RestoredKeyspace, _ workspace: Workspace, isPatient: Bool = true,
         _ step: () async throws -> RestoreState
     ) async throws -> RestoreState {

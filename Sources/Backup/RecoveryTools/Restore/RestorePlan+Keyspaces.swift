@@ -31,8 +31,24 @@ extension RestorePlan {
         }
         // The others were deleted before the point was cut.
         let begun = segments.flatMap { $0.parts.filter { $0.revisions.lowerBound <= 1 } }
+        let unarchived = unarchived
         let whole = Set((point.parts + begun).map(\.family))
-        return parts.filter { whole.contains($0.family) }.flatMap(groups(of:))
+        return parts.filter { whole.contains($0.family) && !unarchived.contains($0.family) }
+            .flatMap(groups(of:))
+    }
+
+    /// The families of the new keyspaces whose first upload had not ended. Unless one is known to have begun empty, a
+    /// restore may have filled it, and it would come back without some or all of its records.
+    private var unarchived: Set<String> {
+        guard cutTime == nil else { return [] }
+        let waiting = (segments.last?.parts ?? []).filter {
+            $0.isStalled && $0.revisions.upperBound == 1 && point.parts(of: $0.family).isEmpty
+        }
+        return Set(waiting.map(\.family)).filter { family in
+            !segments.contains {
+                $0.parts(of: family).contains { !$0.isStalled && $0.revisions.lowerBound == 1 }
+            }
+        }
     }
 
     /// The part itself, or for a shard, the first shards of its keyspace that have every write up to the plan's time.
@@ -63,7 +79,7 @@ extension RestorePlan {
                 hasLastMetadata = hasLastMetadata || seen[part.identity, default: 0] <= 3
             }
             return hasLastMetadata || segment.rowCount > 0
-                || segment.parts.contains { $0.ancestors != nil }
+                || segment.parts.contains { $0.ancestors != nil || $0.revisions.lowerBound == 0 }
         }.reversed()
     }
 
@@ -81,6 +97,9 @@ extension RestorePlan {
             }
         }
         let deleted = lastSeen.compactMap { family, seen -> String? in
+            if !families.contains(family), unarchived.contains(family) {
+                return "keyspace \(seen.name) is left out, because its first upload had not ended"
+            }
             guard families.contains(family) else {
                 return
                     "keyspace \(seen.name) was deleted after \(seen.time); --to-time \(seen.time) restores it"

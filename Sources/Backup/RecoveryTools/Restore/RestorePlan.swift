@@ -166,6 +166,14 @@ package struct RestorePlan: Sendable {
             guard let stated = manifest.keyspaces.first(where: { $0.identity == identity }) else {
                 continue
             }
+            if stated.isRestored == true, let gap = stated.point?.skippedRevisions.gaps.last,
+                revision <= gap.resumed
+            {
+                throw BackupProblem(
+                    .unreachable,
+                    "keyspace \(keyspace) was restored at revision \(gap.resumed); choose a later one, or use --to-time"
+                )
+            }
             let time =
                 isInPoint
                 ? stated.lastWrite : try await timestamp(of: revision, stated, chain, identities)

@@ -14,6 +14,8 @@ package struct RestoredKeyspace: Sendable {
     package var digest: LogicalDigest
     /// Of a created keyspace: how many it is to have.
     package var replicas: Int?
+    /// The versions up to this revision came with a restore after the recovery point. They are no changes of this keyspace.
+    var restoredThrough = Revision.none
 
     /// Tells the shards of a deleted keyspace from those of a later one with its name.
     var family: String { metadata.shardMap?.identity ?? id.whole.name }

@@ -87,6 +87,16 @@ final class MergedRows: RowStream {
                 rest = []
                 rest = try await earlier?.next()?[...] ?? []
             }
+            if change == nil, keys == nil, expunged.isEmpty, !rest.isEmpty {
+                // Nothing is merged or left out, so only the rows' lengths are read.
+                var reader = ByteReader(rest)
+                while reader.remaining > 0,
+                    piece.count + rest.count - reader.remaining < Self.pieceBytes
+                { _ = try reader.readLengthPrefixed("row") }
+                piece += rest.dropLast(reader.remaining)
+                rest = rest.suffix(reader.remaining)
+                continue
+            }
             var remainder = rest
             let row = remainder.isEmpty ? nil : try RowView(taking: &remainder)
             if let (key, value) = change, row.map({ compareBytes(key, $0.key) < 0 }) ?? true {

@@ -35,10 +35,16 @@ final class ExternalSorter {
     }
 
     /// Reads all entries added so far, in order. It may be called again.
-    func cursor() throws -> Cursor {
-        try spill()
-        (arena, places) = ([], [])
-        return try Cursor(file, mergedRuns + runs)
+    func cursor() throws -> Cursor { try Self.cursor(merging: [self]) }
+
+    /// Equal keys of different sorters come in any order.
+    static func cursor(merging sorters: [ExternalSorter]) throws -> Cursor {
+        try Cursor(
+            sorters.flatMap { sorter in
+                try sorter.spill()
+                (sorter.arena, sorter.places) = ([], [])
+                return (sorter.mergedRuns + sorter.runs).map { (sorter.file, $0) }
+            })
     }
 
     private func spill() throws {
@@ -59,7 +65,7 @@ final class ExternalSorter {
         arena.removeAll(keepingCapacity: true)
         places = []
         guard runs.count >= runsMax else { return }
-        let merging = try Cursor(file, runs)
+        let merging = try Cursor(runs.map { (file, $0) })
         mergedRuns.append(try write(merging.next))
         runs = []
     }
@@ -83,15 +89,18 @@ final class ExternalSorter {
     final class Cursor {
         /// A run at its next entry.
         private final class Head: Comparable {
+            let file: ScratchFile?
             var offset: Int
             let end: Int
             var block = ByteReader([])
             var entry: Entry = ([], [])
 
-            init(_ run: Range<Int>) { (offset, end) = (run.lowerBound, run.upperBound) }
+            init(_ file: ScratchFile?, _ run: Range<Int>) {
+                (self.file, offset, end) = (file, run.lowerBound, run.upperBound)
+            }
 
             /// False at the end of the run.
-            func advance(in file: ScratchFile?) throws -> Bool {
+            func advance() throws -> Bool {
                 if block.remaining == 0 {
                     guard offset < end, let file else { return false }
                     block = ByteReader(try file.block(at: &offset))
@@ -109,18 +118,23 @@ final class ExternalSorter {
             }
         }
 
-        private let file: ScratchFile?
-        private var heads = Heap<Head>()
+        /// The run with the next entry. It often has the following ones too, so it stays outside the heap.
+        private var first: Head?
+        private var others = Heap<Head>()
 
-        fileprivate init(_ file: ScratchFile?, _ runs: [Range<Int>]) throws {
-            self.file = file
-            for head in runs.map(Head.init) where try head.advance(in: file) { heads.insert(head) }
+        fileprivate init(_ runs: [(ScratchFile?, Range<Int>)]) throws {
+            for head in runs.map(Head.init) where try head.advance() { others.insert(head) }
+            first = others.popMin()
         }
 
         func next() throws -> Entry? {
-            guard let head = heads.popMin() else { return nil }
+            guard let head = first else { return nil }
             let entry = head.entry
-            if try head.advance(in: file) { heads.insert(head) }
+            if try !head.advance() {
+                first = others.popMin()
+            } else if let other = others.min, other < head {
+                first = others.replaceMin(with: head)
+            }
             return entry
         }
     }

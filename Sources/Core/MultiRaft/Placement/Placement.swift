@@ -34,6 +34,15 @@ package struct Placement: Hashable, Sendable {
         }
     }
 
+    /// Where the keyspace's first records come from. All but `writes` need cluster level 3.
+    package enum Origin: UInt8, Sendable {
+        case writes
+        /// A restore into the running cluster. Replicas start closed, and backups leave the keyspace out.
+        case restoring
+        /// That restore is verified, and the keyspace may serve.
+        case restored
+    }
+
     package static let replicaCounts = [1, 3, 5]
     /// Every node reads all placements whenever group 0 changes.
     package static let keyspacesMax = 250
@@ -49,6 +58,7 @@ package struct Placement: Hashable, Sendable {
     /// The keyspace's first write gets the next revision. It is above 1 if the name may have been used before, which
     /// needs cluster level 3.
     package var startRevision: UInt64 = 1
+    package var origin = Origin.writes
 
     /// - Parameter revision: of group 0, which makes the replicas' IDs unique.
     /// - Parameter wanted: nil for as many as there are nodes.
@@ -100,10 +110,14 @@ package struct Placement: Hashable, Sendable {
 extension Placement {
     private static let version: UInt8 = 1
     private static let versionWithStart: UInt8 = 2
+    private static let versionWithOrigin: UInt8 = 3
 
     package func encoded() -> Bytes {
         var writer = ByteWriter()
-        writer.write(startRevision > 1 ? Self.versionWithStart : Self.version)
+        let version =
+            origin != .writes
+            ? Self.versionWithOrigin : startRevision > 1 ? Self.versionWithStart : Self.version
+        writer.write(version)
         writer.writeLengthPrefixed(Bytes(name.utf8))
         writer.write(group.rawValue)
         writer.write(UInt8(replicasWanted))
@@ -120,14 +134,15 @@ extension Placement {
             writer.write(replica.state.rawValue)
             writer.write(replica.replaces?.rawValue ?? 0)
         }
-        if startRevision > 1 { writer.write(startRevision) }
+        if version == Self.versionWithStart { writer.write(startRevision) }
+        if version == Self.versionWithOrigin { writer.write(origin.rawValue) }
         return writer.bytes
     }
 
     package init(decoding bytes: Bytes) throws(DecodingFailure) {
         var reader = ByteReader(bytes)
         let version = try reader.read(UInt8.self, "version")
-        guard version == Self.version || version == Self.versionWithStart else {
+        guard Self.version...Self.versionWithOrigin ~= version else {
             throw .unsupportedVersion(UInt64(version))
         }
         name = String(decoding: try reader.readLengthPrefixed("name"), as: UTF8.self)
@@ -157,6 +172,13 @@ extension Placement {
             guard 2..<(1 << 53) ~= startRevision else {
                 throw .invalid(field: "start revision", offset: offset)
             }
+        }
+        if version == Self.versionWithOrigin {
+            let offset = reader.offset
+            guard let stated = Origin(rawValue: try reader.read("origin")), stated != .writes else {
+                throw .invalid(field: "origin", offset: offset)
+            }
+            origin = stated
         }
         try reader.expectEnd()
     }

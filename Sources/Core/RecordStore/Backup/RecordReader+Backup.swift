@@ -27,6 +27,15 @@ extension RecordReader {
         restoreProgress.phase == .none ? .none : skippedRevisions.end
     }
 
+    /// The records that the derived index of a verified restore has so far; nil if it needs none, or is complete.
+    package func restoredRecordsIndexed() throws(RecordReadFailure) -> UInt64? {
+        guard keyspace.isFHIR, restoreProgress.rowCount > 0, let open = verifiedRestore else {
+            return nil
+        }
+        guard let index = try open.derivedState() else { return 0 }
+        return index.cursor == nil ? nil : index.visited
+    }
+
     /// Whether the records have come through a restore, here or at a mirror's source. The gap before the first write of
     /// a re-created keyspace is no sign of one.
     package var hasRestoredRecords: Bool {

@@ -96,6 +96,7 @@ extension ShardWriter {
             let previous = try reading { () throws(RecordStoreError) in
                 isSameKey ? try shard.newest(row.key) : nil
             }
+            if layout.startsClosed { try prepareWithoutScan(row, over: previous) }
             install(row, over: previous)
             restore.take(row)
         }
@@ -104,6 +105,24 @@ extension ShardWriter {
         state.restore = restore
         note(Effect.restoreRows, Int64(bitPattern: sequence))
         return restore.progress
+    }
+
+    /// Apply serves the other keyspaces of a running cluster too, so neither the finish nor the activation may read the
+    /// whole shard. This does their work for one row.
+    private func prepareWithoutScan(_ row: RecordVersion, over previous: StoredRow?)
+        throws(RecordReadFailure)
+    {
+        let change = layout.change(row, over: nil).row
+        guard try reading({ () throws(RecordStoreError) in try tables.value(for: change) }) == nil
+        else {
+            throw .mismatch("two rows share revision \(row.modRevision).\(row.subRevision)")
+        }
+        if let lease = previous?.record.lease, lease != 0 {
+            pending.delete(layout.leaseKey(LeaseID(lease), row.key))
+        }
+        if let lease = row.record?.lease, lease != 0 {
+            pending.put(layout.leaseKey(LeaseID(lease), row.key), StoredLeaseKey.value)
+        }
     }
 
     func restoreFinish(
@@ -118,6 +137,14 @@ extension ShardWriter {
             throw .mismatch("digest of the rows taken is \(progress.digest), not \(digest)")
         }
         if progress.phase != .loading { return progress }
+        if !layout.startsClosed { try checkStored(rowCount, digest) }
+        state.finish(&restore)
+        note(Effect.restoreFinish, restore.revision.rawValue)
+        return restore.progress
+    }
+
+    private func checkStored(_ rowCount: UInt64, _ digest: LogicalDigest) throws(RecordReadFailure)
+    {
         let stored = try reading { () throws(RecordStoreError) in try tallyStored() }
         guard stored.rows == rowCount, stored.digest == digest else {
             throw .mismatch(
@@ -128,9 +155,6 @@ extension ShardWriter {
         guard stored.changes == rowCount else {
             throw .mismatch("\(rowCount) rows share \(stored.changes) revisions")
         }
-        state.finish(&restore)
-        note(Effect.restoreFinish, restore.revision.rawValue)
-        return restore.progress
     }
 
     func restoreActivate(
@@ -170,10 +194,15 @@ extension ShardWriter {
         var rows: UInt64 = 0
         var digest = LogicalDigest()
         let scan = try RowScan(layout, tables)
+        // Several rows are hashed almost as fast as one.
+        var batch = ByteWriter()
         while let row = try scan.next() {
-            _ = digest.add(row)
-            rows += 1
+            VersionRow.encode(key: row.key, fields: row.fields, into: &batch)
+            guard batch.count >= 64 << 10 else { continue }
+            rows += digest.add(rows: batch.bytes[...])
+            batch = ByteWriter(reserving: 80 << 10)
         }
+        rows += digest.add(rows: batch.bytes[...])
         var changes: UInt64 = 0
         let cursor = try tables.cursor(layout.revisionsRange)
         while cursor.key != nil {

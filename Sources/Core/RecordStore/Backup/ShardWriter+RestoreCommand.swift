@@ -13,6 +13,15 @@ extension ShardWriter {
         case .activate(let restoreID, let clock, let metadata):
             return try activateRestore(restoreID, clock: clock, metadata, at: timestamp)
         case .abort(let restoreID): return try abortRestore(restoreID)
+        case .index(let restoreID, let command):
+            guard state.restoreProgress.phase == .verified,
+                state.restoreProgress.restoreID == restoreID
+            else {
+                throw .mismatch("only a verified restore can be indexed")
+            }
+            if case .txn = command { throw .mismatch("a restore cannot be written to") }
+            _ = try performWhileClosed(command, at: timestamp)
+            return state.restoreProgress
         }
     }
 
@@ -20,7 +29,9 @@ extension ShardWriter {
         _ restoreID: String, _ point: RestoreCommand.Point, keepsOtherRestore: Bool
     ) throws(RecordReadFailure) -> RestoreProgress {
         let unfinished = state.refusal == nil ? nil : state.restore
-        if keepsOtherRestore, let other = unfinished?.progress.restoreID, other != restoreID {
+        if keepsOtherRestore, let other = unfinished?.progress.restoreID, other != restoreID,
+            !(layout.startsClosed && other == RestoreProgress.awaitedID)
+        {
             throw .mismatch("another restore (\(other)) is in progress")
         }
         try checkRoomForJump(from: point.revision, after: point.skippedRevisions)
@@ -34,7 +45,8 @@ extension ShardWriter {
         auditEvents.append(
             .restoreBegun(
                 restoreID: restoreID, revision: point.revision,
-                discardedID: unfinished?.progress.restoreID))
+                discardedID: unfinished == layout.firstRestoreState
+                    ? nil : unfinished?.progress.restoreID))
         return progress
     }
 
@@ -92,7 +104,7 @@ extension ShardWriter {
         }
         try wipeRecords(keepsLeases: true)
         state.floors = restore.floorsBefore ?? .init()
-        state.restore = nil
+        state.restore = layout.firstRestoreState
         note(Effect.restoreAbort)
         auditEvents.append(
             .restoreAborted(restoreID: restoreID, rowsDropped: restore.progress.rowCount))
@@ -101,6 +113,16 @@ extension ShardWriter {
 
     private func note(_ gap: SkippedRevisions.Gap) {
         note(Effect.revisionsSkipped, gap.point.rawValue, gap.resumed.rawValue)
+    }
+}
+
+extension KeyLayout {
+    /// Before a restore begins, and after it is aborted.
+    var firstRestoreState: RestoreState? {
+        startsClosed
+            ? RestoreState(
+                RestoreProgress.awaitedID, to: .init(revision: .initial, compactRevision: .none))
+            : nil
     }
 }
 

@@ -36,6 +36,21 @@ extension DerivedEntry {
     }
 }
 
+extension KeyLayout {
+    /// A live version's entry, or its `oversized` row.
+    func derivedRow(
+        of record: DerivedTerms, at position: VersionPosition, _ timestamp: HybridTimestamp
+    ) -> (key: Bytes, value: Bytes) {
+        guard let terms = record.terms else {
+            return (derived(.oversized, key: record.key), StoredIndexEntry.value)
+        }
+        let row = derived(entry: position)
+        let entry = DerivedEntry(
+            key: record.key, microseconds: timestamp.microseconds, terms: terms)
+        return (row, entry.encode(under: row))
+    }
+}
+
 extension DerivedIndexState {
     func encode(under row: Bytes) -> Bytes {
         DerivedValue.encode(under: row) { writer in

@@ -10,6 +10,12 @@ extension ShardWriter {
         _ command: DerivedCommand, at timestamp: HybridTimestamp
     ) throws(RecordReadFailure) -> CommandResult {
         if let refusal = state.refusal { throw .refused(refusal) }
+        return try performWhileClosed(command, at: timestamp)
+    }
+
+    func performWhileClosed(_ command: DerivedCommand, at timestamp: HybridTimestamp)
+        throws(RecordReadFailure) -> CommandResult
+    {
         guard layout.keyspace.isFHIR else {
             throw .refused(.malformed("only keyspace fhir has a derived index"))
         }
@@ -82,14 +88,9 @@ extension ShardWriter {
     private func addDerived(
         _ record: DerivedTerms, at position: VersionPosition, _ timestamp: HybridTimestamp
     ) {
-        guard let terms = record.terms else {
-            return putDerived(layout.derived(.oversized, key: record.key), StoredIndexEntry.value)
-        }
-        let row = layout.derived(entry: position)
-        let entry = DerivedEntry(
-            key: record.key, microseconds: timestamp.microseconds, terms: terms)
-        putDerived(row, entry.encode(under: row))
-        for term in terms {
+        let row = layout.derivedRow(of: record, at: position, timestamp)
+        putDerived(row.key, row.value)
+        for term in record.terms ?? [] {
             pending.put(layout.derived(term: term, position), StoredIndexEntry.value)
         }
     }

@@ -10,7 +10,7 @@ package struct RecordReader: Sendable {
     /// For size estimates only.
     let engine: any StorageEngine
     let layout: KeyLayout
-    private let state: AppliedState
+    private var state: AppliedState
     private let startRevision: Revision
     let counter: KeyCounter
     /// `RecordStore.generation` of what is read.
@@ -57,6 +57,14 @@ package struct RecordReader: Sendable {
     }
 
     var tables: TableView { TableView(view: view, pending: nil) }
+
+    /// Reads a verified restore before it serves, to index it; nil in any other phase.
+    package var verifiedRestore: RecordReader? {
+        guard restoreProgress.phase == .verified else { return nil }
+        var open = self
+        open.state.restore?.progress.phase = .active
+        return open
+    }
 
     /// What every read starts with.
     func shard() throws(RecordReadFailure) -> ShardView {

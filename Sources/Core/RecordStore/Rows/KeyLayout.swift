@@ -35,6 +35,8 @@ struct RawRange: Hashable, Sendable {
 struct KeyLayout: Hashable, Sendable {
     let group: GroupID
     let keyspace: KeyspaceID
+    /// The shard was created for a restore into a running cluster. Without an `applied` row, it awaits that restore.
+    var startsClosed = false
     /// Owner of `revisions` and `index` rows. One segment a group, until a shard can split.
     var segment: UInt32 { group.rawValue }
 

@@ -16,7 +16,14 @@ extension ShardWriter {
 
         var attached: [Bytes] = []
         let ids = Set(kept.leases.map(\.id))
-        if !ids.isEmpty {
+        if layout.startsClosed {
+            // The rows have attached themselves, also to leases that the backup lacks.
+            for (row, _) in try storedRows(in: [layout.leaseKeysRange]) {
+                let id = try reading { () throws(RecordStoreError) in try layout.id(ofLeaseKey: row)
+                }
+                if !ids.contains(id) { pending.delete(row) }
+            }
+        } else if !ids.isEmpty {
             try reading { () throws(RecordStoreError) in
                 try shard.forEachNewest(in: .everything) { record in
                     let id = LeaseID(record.lease)

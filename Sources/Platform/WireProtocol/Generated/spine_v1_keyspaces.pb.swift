@@ -67,6 +67,10 @@ package nonisolated struct Spine_V1_CreateKeyspaceRequest: Sendable {
   /// For a restore: the shard map of the backup, which replaces `sharding`.
   package var shardMap: Data = Data()
 
+  /// For a restore into a running cluster: the keyspace's name in the backup. The new keyspace gets that name's audit
+  /// settings, and serves nothing until ActivateRestore. Needs cluster level 3.
+  package var restoredFrom: String = String()
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -359,6 +363,9 @@ package nonisolated struct Spine_V1_KeyspaceState: Sendable {
   /// Tells a created keyspace from others that have had its name in this cluster. 0 from release 0.2.0.
   package var incarnation: UInt64 = 0
 
+  /// It was created with `restored_from`, and is neither open nor backed up yet.
+  package var restoring: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -420,7 +427,7 @@ nonisolated extension Spine_V1_ListKeyspacesRequest: SwiftProtobuf.Message, Swif
 
 nonisolated extension Spine_V1_CreateKeyspaceRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CreateKeyspaceRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}replicas\0\u{3}allow_fewer\0\u{1}sharding\0\u{3}shard_map\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}replicas\0\u{3}allow_fewer\0\u{1}sharding\0\u{3}shard_map\0\u{3}restored_from\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -433,6 +440,7 @@ nonisolated extension Spine_V1_CreateKeyspaceRequest: SwiftProtobuf.Message, Swi
       case 3: try { try decoder.decodeSingularBoolField(value: &self.allowFewer) }()
       case 4: try { try decoder.decodeSingularMessageField(value: &self._sharding) }()
       case 5: try { try decoder.decodeSingularBytesField(value: &self.shardMap) }()
+      case 6: try { try decoder.decodeSingularStringField(value: &self.restoredFrom) }()
       default: break
       }
     }
@@ -458,6 +466,9 @@ nonisolated extension Spine_V1_CreateKeyspaceRequest: SwiftProtobuf.Message, Swi
     if !self.shardMap.isEmpty {
       try visitor.visitSingularBytesField(value: self.shardMap, fieldNumber: 5)
     }
+    if !self.restoredFrom.isEmpty {
+      try visitor.visitSingularStringField(value: self.restoredFrom, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -467,6 +478,7 @@ nonisolated extension Spine_V1_CreateKeyspaceRequest: SwiftProtobuf.Message, Swi
     if lhs.allowFewer != rhs.allowFewer {return false}
     if lhs._sharding != rhs._sharding {return false}
     if lhs.shardMap != rhs.shardMap {return false}
+    if lhs.restoredFrom != rhs.restoredFrom {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -849,7 +861,7 @@ nonisolated extension Spine_V1_KeyspaceReplica.State: SwiftProtobuf._ProtoNamePr
 
 nonisolated extension Spine_V1_KeyspaceState: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".KeyspaceState"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}built_in\0\u{3}replicas_wanted\0\u{1}replicas\0\u{1}deleting\0\u{3}served_here\0\u{1}shards\0\u{1}incarnation\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{3}built_in\0\u{3}replicas_wanted\0\u{1}replicas\0\u{1}deleting\0\u{3}served_here\0\u{1}shards\0\u{1}incarnation\0\u{1}restoring\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -865,6 +877,7 @@ nonisolated extension Spine_V1_KeyspaceState: SwiftProtobuf.Message, SwiftProtob
       case 6: try { try decoder.decodeSingularBoolField(value: &self.servedHere) }()
       case 7: try { try decoder.decodeRepeatedMessageField(value: &self.shards) }()
       case 8: try { try decoder.decodeSingularUInt64Field(value: &self.incarnation) }()
+      case 9: try { try decoder.decodeSingularBoolField(value: &self.restoring) }()
       default: break
       }
     }
@@ -895,6 +908,9 @@ nonisolated extension Spine_V1_KeyspaceState: SwiftProtobuf.Message, SwiftProtob
     if self.incarnation != 0 {
       try visitor.visitSingularUInt64Field(value: self.incarnation, fieldNumber: 8)
     }
+    if self.restoring != false {
+      try visitor.visitSingularBoolField(value: self.restoring, fieldNumber: 9)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -907,6 +923,7 @@ nonisolated extension Spine_V1_KeyspaceState: SwiftProtobuf.Message, SwiftProtob
     if lhs.servedHere != rhs.servedHere {return false}
     if lhs.shards != rhs.shards {return false}
     if lhs.incarnation != rhs.incarnation {return false}
+    if lhs.restoring != rhs.restoring {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

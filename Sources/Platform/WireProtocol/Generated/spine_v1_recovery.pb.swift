@@ -359,9 +359,21 @@ package nonisolated struct Spine_V1_RestoreStatus: Sendable {
   /// True if the cluster level allows a restore.
   package var supportsRevisionJump: Bool = false
 
+  /// From Status, while the search index of a verified FHIR base is being built: the records that it has so far.
+  package var recordsIndexed: UInt64 {
+    get {_recordsIndexed ?? 0}
+    set {_recordsIndexed = newValue}
+  }
+  /// Returns true if `recordsIndexed` has been explicitly set.
+  package var hasRecordsIndexed: Bool {self._recordsIndexed != nil}
+  /// Clears the value of `recordsIndexed`. Subsequent reads from it will return its default value.
+  package mutating func clearRecordsIndexed() {self._recordsIndexed = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+
+  fileprivate var _recordsIndexed: UInt64? = nil
 }
 
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
@@ -1014,7 +1026,7 @@ nonisolated extension Spine_V1_RestoreStatusRequest: SwiftProtobuf.Message, Swif
 
 nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".RestoreStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{3}next_sequence\0\u{1}digest\0\u{3}row_count\0\u{3}restore_id\0\u{3}resumed_revision\0\u{3}supports_revision_jump\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{3}next_sequence\0\u{1}digest\0\u{3}row_count\0\u{3}restore_id\0\u{3}resumed_revision\0\u{3}supports_revision_jump\0\u{3}records_indexed\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1029,12 +1041,17 @@ nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtob
       case 5: try { try decoder.decodeSingularStringField(value: &self.restoreID) }()
       case 6: try { try decoder.decodeSingularUInt64Field(value: &self.resumedRevision) }()
       case 7: try { try decoder.decodeSingularBoolField(value: &self.supportsRevisionJump) }()
+      case 8: try { try decoder.decodeSingularUInt64Field(value: &self._recordsIndexed) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.state.isEmpty {
       try visitor.visitSingularStringField(value: self.state, fieldNumber: 1)
     }
@@ -1056,6 +1073,9 @@ nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtob
     if self.supportsRevisionJump != false {
       try visitor.visitSingularBoolField(value: self.supportsRevisionJump, fieldNumber: 7)
     }
+    try { if let v = self._recordsIndexed {
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 8)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1067,6 +1087,7 @@ nonisolated extension Spine_V1_RestoreStatus: SwiftProtobuf.Message, SwiftProtob
     if lhs.restoreID != rhs.restoreID {return false}
     if lhs.resumedRevision != rhs.resumedRevision {return false}
     if lhs.supportsRevisionJump != rhs.supportsRevisionJump {return false}
+    if lhs._recordsIndexed != rhs._recordsIndexed {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

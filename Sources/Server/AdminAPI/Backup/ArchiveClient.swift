@@ -48,7 +48,7 @@ package struct ArchiveClient: Sendable {
     private static let timeout: Duration = .seconds(10)
 
     /// Without access control.
-    private let store: any Store
+    let store: any Store
     private let connections: @Sendable (NodeID) -> RPCClient?
 
     /// - Parameter connections: to each member's server for forwarded calls, this member's included.
@@ -62,7 +62,10 @@ package struct ArchiveClient: Sendable {
     /// The built-in keyspaces that a backup holds, then the created keyspaces and the shards that serve, by name.
     func groups(linearizable: Bool = true) async throws(NodeError) -> [ArchiveGroup] {
         let report = try await store.keyspaces(linearizable: linearizable, .system).get()
-        func group(_ id: KeyspaceID, _ created: KeyspaceCreation?, on holders: [NodeID])
+        func group(
+            _ id: KeyspaceID, _ created: KeyspaceCreation?, on holders: [NodeID],
+            isRestored: Bool = false
+        )
             -> ArchiveGroup
         {
             let unreachable = Set(holders).subtracting(report.reachable)
@@ -72,18 +75,20 @@ package struct ArchiveClient: Sendable {
                     (unreachable.contains($0) ? 2 : $0 == store.member ? 0 : 1, $0)
                 }
                 .sorted { $0 < $1 }.map(\.1),
-                unreachable: unreachable, map: report.shardMap(of: id.whole))
+                unreachable: unreachable, map: report.shardMap(of: id.whole), isRestored: isRestored
+            )
         }
         let voters = report.membership.members.filter { $0.role != .learner && !$0.isStorage }
         let serving = Set(report.shardMaps.flatMap(\.settled.groups))
         return RecoveryService.keyspaces.map { group($0, nil, on: voters.map(\.node)) }
             + report.placements.filter {
-                !$0.isDeleted && (!$0.keyspace.isShard || serving.contains($0.keyspace))
+                !$0.isDeleted && $0.origin != .restoring
+                    && (!$0.keyspace.isShard || serving.contains($0.keyspace))
             }.map {
                 group(
                     $0.keyspace,
                     KeyspaceCreation(replicas: $0.replicasWanted, incarnation: $0.incarnation),
-                    on: $0.nodes(.serving))
+                    on: $0.nodes(.serving), isRestored: $0.origin == .restored)
             }
     }
 

@@ -4,6 +4,7 @@ import RecordModel
 import RecordStore
 import StoreAPI
 import Transfers
+import WireProtocol
 
 /// The hold that keeps changes from being compacted before they are archived.
 ///
@@ -43,6 +44,14 @@ enum ArchiveHold {
     ) async {
         await attempt("move", group.id, logger) {
             try await archive.hold(group, at: revision, seconds: seconds)
+        }
+    }
+
+    /// Renews it at the group's history floor. Only logs failures.
+    static func keepAll(in group: ArchiveGroup, _ archive: ArchiveClient, _ logger: Logger) async {
+        await attempt("renew", group.id, logger) {
+            let floor = Revision(try await archive.position(of: group).historyFloor)
+            try await archive.hold(group, at: max(floor, .initial), seconds: seconds)
         }
     }
 

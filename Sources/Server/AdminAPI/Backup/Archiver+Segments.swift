@@ -106,6 +106,16 @@ extension Archiver {
         // Not awaited, because a group may have stalled since. A late move only keeps more history.
         for group in groups {
             let position = positions[group.identity]
+            if position == nil, group.isRestored, !released.contains(group.id),
+                segments?.positions.contains(where: {
+                    $0.identity == group.identity && $0.revision == .initial
+                }) == true
+            {
+                // Its first upload may take longer than a hold lasts.
+                _ = TaskScope.spawn { [archive = source.archive, logger] in
+                    await ArchiveHold.keepAll(in: group, archive, logger)
+                }
+            }
             guard position != nil || released.contains(group.id) else { continue }
             // The other members tell the age of the whole archive from the hold of `fhir`.
             let age = store.now.seconds(

@@ -1,7 +1,9 @@
 import AccessControl
 import Logging
+import MultiRaft
 import Primitives
 import RecordModel
+import RecordStore
 import StoreAPI
 import Transfers
 import WireProtocol
@@ -35,6 +37,27 @@ extension BackupScheduler {
                 "the history of keyspace \(keyspace) is not held; a compaction before its first segment would break the archive: \(error)"
             )
         }
+    }
+
+    /// Whether a restore has filled one of these shards, and the archive may not have its rows yet. A shard that replaces
+    /// it could deliver only changes.
+    ///
+    /// - Parameter time: by when they were open.
+    func lacksRestoredRows(of shards: [KeyspaceID], asOf time: UTCTime) async throws -> Bool {
+        let placements = try await store.keyspaces(linearizable: false, .system).get().placements
+        guard
+            let restored = placements.first(where: {
+                $0.origin == .restored && shards.contains($0.keyspace)
+            })
+        else { return false }
+        let written = try await store.reading(.serializable, .system) {
+            try $0.record(Bytes("keyspace/\(restored.name)".utf8))?.timestamp
+        }
+        // The backups list the keyspace once that record has committed, which is later than its timestamp.
+        let listed = written.map { UTCTime(microseconds: $0.microseconds).adding(seconds: 60) }
+        let (_, status) = try await status(.serializable, .system)
+        return status.hasSettings && !status.paused
+            && status.archivedThroughUs <= min(listed ?? time, time).microseconds
     }
 
     /// Waits for a while until the archive has the writes that have been acknowledged so far.

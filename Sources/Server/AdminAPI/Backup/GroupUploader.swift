@@ -51,12 +51,14 @@ final class GroupUploader: Sendable {
         }
     }
 
-    func writer(_ kind: ChainManifest.Kind, _ settings: BackupSettings) throws -> PartWriter {
+    func writer(_ kind: ChainManifest.Kind, _ settings: BackupSettings, isWhole: Bool = false)
+        throws -> PartWriter
+    {
         let repository = try repository(at: settings.repository)
         // A segment that fails is made again at once, but a point would lose all that the group has uploaded.
         return PartWriter(
             kind, origin: .scheduled,
-            store: kind == .point ? repository.retrying(.patient) : repository,
+            store: kind == .point || isWhole ? repository.retrying(.patient) : repository,
             policy: try settings.policy(), now: store.now)
     }
 
@@ -69,7 +71,14 @@ final class GroupUploader: Sendable {
         -> RecordReader
     {
         if context.keyspace.isPlaced {
-            return try await store.reader(of: request.incarnation, linearizable: true, context).0
+            let reader = try await store.reader(
+                of: request.incarnation, linearizable: true, context
+            ).0
+            guard [.none, .active].contains(reader.restoreProgress.phase) else {
+                throw BackupProblem(
+                    .refused, "its restore is not finished; run spinectl snapshot restore again")
+            }
+            return reader
         }
         let reader = try await store.value(.linearizable, context) { $0 }.get()
         // The scheduler is about to pause the backups.
@@ -107,6 +116,9 @@ final class GroupUploader: Sendable {
     {
         for _ in 0..<Self.readsMax {
             let reader = try await reader(request, context)
+            if request.after == .initial, context.keyspace.isPlaced, reader.restoreMark > .none {
+                return request.isPoint ? .compacted : try await restoredRows(request, context)
+            }
             if let result = try await changes(of: reader, request, context, hold) { return result }
         }
         throw BackupProblem(
@@ -114,11 +126,26 @@ final class GroupUploader: Sendable {
             "expunges in keyspace \(context.keyspace) keep its changes from being confirmed")
     }
 
+    /// A restore's rows are no changes since revision 1, so the group's first part in the archive has all its rows.
+    private func restoredRows(_ request: GroupUpload.Request, _ context: RequestContext)
+        async throws -> GroupUpload.Result
+    {
+        let hold = await PointHold(store, context)
+        defer { Task { await hold.release() } }
+        let reader = try await reader(request, context)
+        guard reader.historyFloor <= reader.restoreMark,
+            case .uploaded(var part, _) = try await point(of: reader, hold, request, context)
+        else { return .compacted }
+        part.markRestored()
+        return .uploaded(part, nextWrite: nil)
+    }
+
     func point(
         of reader: RecordReader, _ hold: PointHold, _ request: GroupUpload.Request,
         _ context: RequestContext
     ) async throws -> GroupUpload.Result {
-        var writer = try writer(.point, request.settings)
+        var writer = try writer(
+            request.isPoint ? .point : .segment, request.settings, isWhole: true)
         let (export, metadata) = try await work(on: reader) { [store] in
             (try ConfirmedExport(reader, holds: [hold], store, context), try reader.metadata())
         }

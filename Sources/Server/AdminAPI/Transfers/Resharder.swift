@@ -22,6 +22,7 @@ package final class Resharder: Sendable {
     private let store: any Store
     private let connections: @Sendable (NodeID) -> RPCClient?
     private let balancing: BalancingService
+    private let backups: BackupScheduler
     private let logger: Logger
     private let isStopping = Atomic(false)
     /// The keyspaces that have a task.
@@ -30,9 +31,10 @@ package final class Resharder: Sendable {
     /// - Parameter store: without access control.
     package init(
         store: any Store, connections: @escaping @Sendable (NodeID) -> RPCClient?,
-        balancing: BalancingService, logger: Logger
+        balancing: BalancingService, backups: BackupScheduler, logger: Logger
     ) {
         self.balancing = balancing
+        self.backups = backups
         self.store = store
         self.connections = connections
         self.logger = logger
@@ -111,6 +113,11 @@ package final class Resharder: Sendable {
             isWanted && store.shards(of: map.keyspace)?.transferID == map.transferID
         }
         do {
+            let (sources, began) = (map.sources.map { map.keyspace.shard($0.number) }, store.now)
+            while client.isWanted(), try await backups.lacksRestoredRows(of: sources, asOf: began) {
+                backups.wakeCoordinator()
+                try await Task.sleep(for: Self.pollInterval)
+            }
             guard let pause = try await offload({ [client] in try Self.attempt(map, client) })
             else { return false }
             logger.notice(

@@ -211,7 +211,8 @@ extension NodeStorage {
             stores.insert(
                 try RecordStore(
                     engine: engine, group: keyspace.group, keyspace: keyspace,
-                    startRevision: replicas.startRevision(of: keyspace)))
+                    startRevision: replicas.startRevision(of: keyspace),
+                    startsClosed: replicas.startsClosed(keyspace)))
         }
         return (engine, stores)
     }

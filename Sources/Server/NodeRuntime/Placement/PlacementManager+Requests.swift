@@ -10,6 +10,9 @@ import WireProtocol
 extension PlacementManager {
     private static let pollInterval: Duration = .milliseconds(20)
 
+    /// How the groups that a request creates begin.
+    private typealias Start = (revision: UInt64, origin: Placement.Origin)
+
     func report(linearizable: Bool) async -> Result<KeyspaceReport, NodeError> {
         await refresh(linearizable: linearizable).map { records in
             var report = KeyspaceReport()
@@ -26,8 +29,11 @@ extension PlacementManager {
         do throws(EtcdError) {
             while true {
                 let records = try await refresh(linearizable: true).mapError { EtcdError($0) }.get()
-                let (placements, txn) = try granting(
-                    request, records, startRevision: try await startRevision(for: request, records))
+                // A restore skips the revisions of earlier keyspaces by itself.
+                let start: Start =
+                    request.creation?.restoring != nil
+                    ? (1, .restoring) : (try await startRevision(for: request, records), .writes)
+                let (placements, txn) = try granting(request, records, start: start)
                 if try await write(txn).mapError({ EtcdError($0) }).get() {
                     for placement in placements {
                         logger.notice(
@@ -53,12 +59,12 @@ extension PlacementManager {
     {
         let name: String
         switch request {
-        case .create(let keyspace, _, _): name = keyspace.name
-        case .createSharded(let map, _): name = map.keyspace.name
+        case .create(let keyspace, _, _, _): name = keyspace.name
+        case .createSharded(let map, _, _): name = map.keyspace.name
         case .replace(let old, _):
             return old.groups.compactMap { records.placement(of: $0.group)?.startRevision }.max()
                 ?? 1
-        case .delete: return 1
+        case .delete, .endRestore: return 1
         }
         let read = await membership.reads.read(.system, linearizable: false, isProbe: true) {
             reader throws(RecordReadFailure) in
@@ -79,7 +85,7 @@ extension PlacementManager {
 
     /// - Returns: the placements that are created or deleted, and the write.
     private func granting(
-        _ request: KeyspaceRequest, _ records: PlacementRecords, startRevision: UInt64
+        _ request: KeyspaceRequest, _ records: PlacementRecords, start: Start
     ) throws(EtcdError)
         -> ([Placement], TxnRequest)
     {
@@ -91,32 +97,55 @@ extension PlacementManager {
             }
             if let map = records.shardMaps.first(where: { $0.keyspace.name == keyspace.name }) {
                 return try replacing(
-                    map, with: nil, allowsFewer: false, startRevision: startRevision, records)
+                    map, with: nil, allowsFewer: false, start: start, records)
             }
             guard let found = records.placement(of: keyspace.group), found.name == keyspace.name
             else {
                 throw .unknownKeyspace(keyspace.name)
             }
             placement = found.deleted()
-        case .create(let keyspace, let replicas, let allowsFewer):
+        case .endRestore(let keyspace, let keeps):
+            var own = records.placements.filter {
+                $0.keyspace.whole.name == keyspace.name && !$0.isDeleted
+            }
+            guard !own.isEmpty else { throw .unknownKeyspace(keyspace.name) }
+            guard keeps else {
+                guard own.allSatisfy({ $0.origin == .restoring }) else {
+                    throw .precondition("keyspace \(keyspace) may serve the restored data already")
+                }
+                return try granting(.delete(keyspace), records, start: start)
+            }
+            for index in own.indices where own[index].origin == .restoring {
+                own[index].origin = .restored
+            }
+            return ([], records.writing(nil, over: nil, with: own))
+        case .create(let keyspace, let replicas, let allowsFewer, _):
             try checkFree(keyspace, records)
             placement = try placing(
                 keyspace, replicas: replicas, allowsFewer: allowsFewer,
-                startRevision: startRevision, records)
-        case .createSharded(let map, let allowsFewer):
+                start: start, records)
+        case .createSharded(let map, let allowsFewer, _):
             try checkFree(map.keyspace, records)
             return try replacing(
-                nil, with: map, allowsFewer: allowsFewer, startRevision: startRevision, records)
+                nil, with: map, allowsFewer: allowsFewer, start: start, records)
         case .replace(let old, let new):
             guard records.shardMaps.contains(old) else { throw .shardMapChanged }
+            guard
+                !old.groups.contains(where: {
+                    records.placement(of: $0.group)?.origin == .restoring
+                })
+            else {
+                throw .precondition(
+                    "keyspace \(old.keyspace) is being restored; its shards cannot change yet")
+            }
             return try replacing(
-                old, with: new, allowsFewer: false, startRevision: startRevision, records)
+                old, with: new, allowsFewer: false, start: start, records)
         }
         return ([placement], records.writing(placement, addsReplicas: !placement.isDeleted))
     }
 
     private func replacing(
-        _ old: ShardMap?, with new: ShardMap?, allowsFewer: Bool, startRevision: UInt64,
+        _ old: ShardMap?, with new: ShardMap?, allowsFewer: Bool, start: Start,
         _ records: PlacementRecords
     )
         throws(EtcdError) -> ([Placement], TxnRequest)
@@ -138,7 +167,7 @@ extension PlacementManager {
             try checkFree(shard, planned)
             let placement = try placing(
                 shard, replicas: new?.replicas ?? 0, allowsFewer: allowsFewer,
-                startRevision: startRevision, copying: copied, planned)
+                start: start, copying: copied, planned)
             planned.placements.append(placement)
             changed.append(placement)
         }
@@ -167,7 +196,7 @@ extension PlacementManager {
     }
 
     private func placing(
-        _ keyspace: KeyspaceID, replicas: Int, allowsFewer: Bool, startRevision: UInt64,
+        _ keyspace: KeyspaceID, replicas: Int, allowsFewer: Bool, start: Start,
         copying bytes: UInt64? = nil, _ records: PlacementRecords
     )
         throws(EtcdError) -> Placement
@@ -185,7 +214,7 @@ extension PlacementManager {
         var placement = Placement(
             name: keyspace.name, group: keyspace.group, on: nodes, wanted: replicas,
             revision: records.revision)
-        placement.startRevision = startRevision
+        (placement.startRevision, placement.origin) = start
         return placement
     }
 

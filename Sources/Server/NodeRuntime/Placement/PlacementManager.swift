@@ -143,9 +143,10 @@ final class PlacementManager: NodeComponent {
         }
         await introduceReplicas(records)
         let isJoining = await abandonJoinsWithoutSpace(records)
+        let isRestoring = await abandonRestoresWithoutSpace(records)
         let isErasing = await acknowledgeErasures(records)
         let isChanging = await reconcileLedGroups(records)
-        return await plan(records) || isJoining || isErasing || isChanging
+        return await plan(records) || isJoining || isRestoring || isErasing || isChanging
     }
 
     /// Tells a joining replica where the others are, so that it can fetch its snapshot from the nearest.
@@ -160,6 +161,26 @@ final class PlacementManager: NodeComponent {
             }
             return true
         }
+    }
+
+    /// A restore into the running cluster must not raise NOSPACE, which would stop every keyspace's writes.
+    ///
+    /// - Returns: whether a replica is being restored here.
+    private func abandonRestoresWithoutSpace(_ records: PlacementRecords) async -> Bool {
+        let filled = records.placements.filter {
+            $0.origin == .restoring && $0.replica(on: id)?.state == .serving
+        }
+        guard let keyspace = filled.first?.keyspace.whole, !context.isStopping else { return false }
+        guard !gauge.admitsCopy(of: 1) else { return true }
+        if case .failure(let error) = await change(.endRestore(keyspace, keeps: false)) {
+            logger.warning(
+                "failed to give up the restore of keyspace \(keyspace): \(error)")
+        } else {
+            logger.warning(
+                "a restore was given up for lack of space; free disk space or raise the quota",
+                metadata: ["keyspace": "\(keyspace)"])
+        }
+        return true
     }
 
     /// The planner's measurements are seconds old, so the member that runs short ends the move itself.

@@ -106,7 +106,7 @@ final class ReplicaHost: NodeComponent {
 
         let store = try RecordStore(
             engine: storage.engine, group: group, keyspace: entry.keyspace,
-            startRevision: entry.startRevision)
+            startRevision: entry.startRevision, startsClosed: entry.startsClosed)
         var generator = SystemRandomNumberGenerator()
         let raft = try GroupSetup.openGroup(
             known, replica: entry.replica, bootstrap: entry.bootstrap,

@@ -16,6 +16,7 @@ struct ReplicaList: Hashable, Sendable {
         /// False while it is being created or erased. It then takes no part, and a start erases it.
         var isLive = false
         var startRevision = Revision.initial
+        var startsClosed = false
 
         /// Above the terms of an earlier keyspace with this name, whose forwarded proposals may still be in flight.
         var firstTerm: Term { Term((founders.first?.replica.rawValue ?? 0) / 16 * 65_536) }
@@ -36,6 +37,10 @@ struct ReplicaList: Hashable, Sendable {
         entries.first { $0.keyspace == keyspace }?.startRevision ?? .initial
     }
 
+    func startsClosed(_ keyspace: KeyspaceID) -> Bool {
+        entries.contains { $0.keyspace == keyspace && $0.startsClosed }
+    }
+
     static func read(in path: String) throws(ConfigurationError) -> ReplicaList {
         guard let text = try DataDirectory.readFile("\(path)/\(fileName)") else {
             return ReplicaList()
@@ -46,6 +51,9 @@ struct ReplicaList: Hashable, Sendable {
             if words[0] == "revision" { list.revision = UInt64(words[1]) ?? 0 }
             if words[0] == "start", let last = list.entries.indices.last {
                 list.entries[last].startRevision = Revision(Int64(words[1]) ?? 0)
+            }
+            if words == ["starts", "closed"], let last = list.entries.indices.last {
+                list.entries[last].startsClosed = true
             }
             guard words[0] == "replica", words.count >= 4,
                 let keyspace = KeyspaceID(nameOrShard: String(words[1]))
@@ -83,6 +91,7 @@ struct ReplicaList: Hashable, Sendable {
             return text
                 + "replica \(entry.keyspace) \(entry.isLive ? "live" : "unused") \(entry.replica)\(founders)\n"
                 + (entry.startRevision > .initial ? "start \(entry.startRevision.rawValue)\n" : "")
+                + (entry.startsClosed ? "starts closed\n" : "")
         }
     }
 }
@@ -93,6 +102,7 @@ extension ReplicaList.Entry {
         guard let own = placement.replica(on: node), own.state != .retired else { return nil }
         self.init(
             keyspace: placement.keyspace, replica: own.id, founders: placement.founders,
-            isLive: isLive, startRevision: Revision(Int64(placement.startRevision)))
+            isLive: isLive, startRevision: Revision(Int64(placement.startRevision)),
+            startsClosed: placement.origin != .writes)
     }
 }

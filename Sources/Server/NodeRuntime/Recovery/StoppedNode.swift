@@ -50,7 +50,9 @@ package final class StoppedNode {
 
     /// The placements of the created keyspaces that exist, as the node knew them.
     package func placements(in system: RecordReader) throws -> [Placement] {
-        try PlacementRecords.read(system).get().placements.filter { !$0.isDeleted }
+        try PlacementRecords.read(system).get().placements.filter {
+            !$0.isDeleted && $0.origin != .restoring
+        }
     }
 
     package func shardMaps(in system: RecordReader) throws -> [ShardMap] {
@@ -81,7 +83,8 @@ package final class StoppedNode {
         let stores = try keyspaces.map {
             try RecordStore(
                 engine: engine, group: $0.group, keyspace: $0,
-                startRevision: replicas.startRevision(of: $0))
+                startRevision: replicas.startRevision(of: $0),
+                startsClosed: replicas.startsClosed($0))
         }
         do {
             try replay(onto: stores)

@@ -56,7 +56,13 @@ struct DrillRunCommand: AsyncParsableCommand {
             valueName: "file"))
     var signingKey: String?
 
-    @Option(help: "The target for the time until the first read.")
+    @Option(
+        help: ArgumentHelp(
+            "Restore online, open these keyspaces first, and report the time to first service.",
+            valueName: "name,…"))
+    var first: String?
+
+    @Option(help: "The target for the time until all keyspaces serve.")
     var rto = TimeSpan(duration: .seconds(4 * 3_600))
 
     @Option(help: "The target for the age of the restored state at the incident.")
@@ -91,6 +97,7 @@ struct DrillRunCommand: AsyncParsableCommand {
             (settings.target, settings.base) = (
                 target.isGiven ? target.target : .latest, target.point
             )
+            settings.first = try first.map { try KeyspaceSelection(parsing: $0, of: "--first") }
             (settings.trust, settings.incident) = (try trust.trust(), incidentTime)
             (settings.rtoSeconds, settings.rpoSeconds) = (Double(rto.seconds), Double(rpo.seconds))
             let key =

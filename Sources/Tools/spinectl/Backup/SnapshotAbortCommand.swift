@@ -8,7 +8,8 @@ struct SnapshotAbortCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "abort",
         abstract: "Abandon an interrupted restore.",
-        discussion: "Its keyspaces are left empty and serve requests again.",
+        discussion:
+            "Its keyspaces are left empty and serve requests again. One that --as has created is deleted.",
         examples: ["spinectl snapshot abort --endpoints new:2379"])
 
     @OptionGroup var connection: ConnectionOptions
@@ -31,7 +32,9 @@ struct SnapshotAbortCommand: AsyncParsableCommand {
             let aborted = interrupted.unfinished.map {
                 Aborted(name: $0.name, manifestSha256: $0.state.restoreID)
             }
-            if !aborted.isEmpty, !interrupted.createdKeyspaces.isEmpty {
+            if !interrupted.unfinished.allSatisfy(\.isProvisional),
+                !interrupted.createdKeyspaces.isEmpty
+            {
                 complain(
                     "these keyspaces remain: \(interrupted.createdKeyspaces.map(printable).joined(separator: ", ")). "
                         + "Before you restore another target, remove those that it lacks with `spinectl keyspace delete`"

@@ -7,13 +7,14 @@ import RecordModel
 import RecoveryTools
 import SnapshotArchive
 import SpineClient
+import WireProtocol
 
 /// Restores a repository, a clear-text point or an etcd snapshot: into a running, empty cluster through
 /// `spine.v1.Recovery`, or into data directories.
 struct SnapshotRestoreCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "restore",
-        abstract: "Restore a backup into an empty cluster or into data directories.",
+        abstract: "Restore a backup into a cluster or into data directories.",
         discussion: """
             The source is a repository, a clear-text recovery point, or a file from `etcdctl snapshot save`. Run the \
             same command again to continue after an interruption. --keyspace restores only the keyspaces that it names, \
@@ -21,6 +22,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             """,
         examples: [
             "spinectl snapshot restore backup --endpoints new:2379",
+            "spinectl snapshot restore backup --keyspace notes --as old --endpoints db:2379",
             #"""
             spinectl snapshot restore s3://backups/prod --data-dir restored \
             --to-time 2026-03-01T09:30:00Z --admin-password-file password.txt \
@@ -52,6 +54,23 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             valueName: "name,…"))
     var first: String?
 
+    @Option(
+        name: .customLong("as"),
+        help: ArgumentHelp(
+            "Restore the one --keyspace into a cluster that is in use, as a new keyspace with this name.",
+            valueName: "name"))
+    var newName: String?
+
+    @Flag(
+        help: "Prepare, check and open the keyspaces, but leave their rows to runs with --member.")
+    var byMembers = false
+
+    @Option(
+        help: ArgumentHelp(
+            "Load only this member's share of a restore that --by-members has begun.",
+            valueName: "name"))
+    var member: String?
+
     @OptionGroup var encryption: EncryptionKeyOptions
     @OptionGroup var target: TargetOptions
     @OptionGroup var point: RecoveryPointOptions
@@ -82,6 +101,22 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
                 "--first is for a running cluster; a data directory serves only once it is complete"
             )
         }
+        guard
+            [newName != nil, byMembers, member != nil, !dataDir.isEmpty].count(where: \.self) <= 1
+        else {
+            throw ValidationError("give only one of --as, --by-members, --member and --data-dir")
+        }
+        guard newName == nil || first == nil && adminPasswordFile == nil else {
+            throw ValidationError(
+                "--as restores one keyspace and no users: omit --first and --admin-password-file")
+        }
+        guard newName == nil || connection.namedKeyspace?.contains(",") == false else {
+            throw ValidationError(
+                "--as needs --keyspace, with the name of one keyspace in the backup")
+        }
+        guard member == nil || !discardInterrupted else {
+            throw ValidationError("give --discard-interrupted to the run with --by-members")
+        }
         let isDefault = [nil, ConnectionOptions.defaultEndpoints].contains(
             connection.namedEndpoints)
         guard dataDir.isEmpty || isDefault else {
@@ -104,61 +139,99 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             }
             let first = try first.map { try KeyspaceSelection(parsing: $0, of: "--first") }
             let workspace = point.trust.workspace
-            let (source, time) = try await source(workspace)
-            var restored = source.keyspaces.map {
-                Restored(
-                    name: $0.id.name, revision: $0.point.revision.rawValue, versions: $0.rowCount,
-                    digest: "\($0.digest)",
-                    leases: $0.metadata.leases.count, time: time, users: source.policy?.users.count,
-                    roles: source.policy?.roles.count)
-            }
+            let renamed = try newKeyspace()
+            if member != nil, let administrator { ConnectionOptions.use(administrator.credentials) }
+            let (read, time, shared) = try await source(first, workspace)
+            let source = try await renaming(read, to: renamed)
+            var states: [RestoreState] = []
             if dataDir.isEmpty {
-                for (index, state) in try await online(source, administrator, first, workspace)
-                    .enumerated()
-                {
-                    restored[index].resumedRevision = state.resumedRevision
-                }
+                states = try await online(source, administrator, first, shared, workspace)
             } else {
                 try await OfflineRestore(source, administrator: administrator, workspace: workspace)
-                    .run(
-                        into: dataDir, encryption: keys)
+                    .run(into: dataDir, encryption: keys)
             }
-            let notes = [
-                time.map { "state as of \($0)" },
-                source.policy.map {
-                    "the backup has \($0.users.count.counting("user")) and \($0.roles.count.counting("role")); a restored user is locked until `spinectl user passwd`, or `user unlock` for one with only a certificate"
-                },
-                administrator.map { _ in
-                    "authentication is on; log in as root with the new password"
-                },
-                "FHIR Subscriptions and archiving stay off until `spinectl snapshot release`",
-                dataDir.isEmpty
-                    ? "restored, and serving"
-                    : "restored; start each member of a new cluster on one directory",
-            ]
-            try output.print(
-                columns: ["KEYSPACE", "REVISION", "VERSIONS", "DIGEST"]
-                    + (dataDir.isEmpty ? ["RESUMED AT"] : []),
-                rows: restored.map {
-                    [$0.name, "\($0.revision)", "\($0.versions)", $0.digest]
-                        + ($0.resumedRevision.map { ["\($0)"] } ?? [])
-                }
-                    + notes.compactMap { $0.map { [$0] } }, json: restored, inSnakeCase: true)
+            try report(source, at: time, states, as: renamed, administrator)
         }
+    }
+
+    // Swift 6.3.1's optimiser crashes on `run` with the next three functions inside it.
+    @inline(never) private func newKeyspace() throws -> KeyspaceID? {
+        guard let newName else { return nil }
+        return try RenamedSource.target(
+            named: newName, for: try selection()?.keyspaces[0] ?? .default)
+    }
+
+    @inline(never) private func renaming(_ source: any RestoreSource, to name: KeyspaceID?)
+        async throws -> any RestoreSource
+    {
+        guard let name else { return source }
+        var voters: UInt32 = 0
+        try await connection.run(keyspace: "default") { client in
+            voters = try await client.keyspaces(named: "default")?.first?.replicasWanted ?? 0
+        }
+        return try RenamedSource(source, as: name, replicas: voters >= 3 ? 3 : 1)
+    }
+
+    @inline(never) private func report(
+        _ source: any RestoreSource, at time: UTCTime?, _ states: [RestoreState],
+        as renamed: KeyspaceID?, _ administrator: Administrator?
+    ) throws {
+        var restored = source.keyspaces.map {
+            Restored(
+                name: $0.id.name, revision: $0.point.revision.rawValue, versions: $0.rowCount,
+                digest: "\($0.digest)",
+                leases: $0.metadata.leases.count, time: time, users: source.policy?.users.count,
+                roles: source.policy?.roles.count)
+        }
+        for (index, state) in states.enumerated() {
+            restored[index].resumedRevision = state.resumedRevision
+        }
+        var notes = [
+            time.map { "state as of \($0)" },
+            source.policy.map {
+                "the backup has \($0.users.count.counting("user")) and \($0.roles.count.counting("role")); a restored user is locked until `spinectl user passwd`, or `user unlock` for one with only a certificate"
+            },
+            administrator.map { _ in
+                "authentication is on; log in as root with the new password"
+            },
+            renamed.map {
+                "the permissions for the name \($0) apply"
+                    + ($0.isFHIR
+                        ? "; its Subscriptions stay off until `spinectl snapshot release`" : "")
+            } ?? "FHIR Subscriptions and archiving stay off until `spinectl snapshot release`",
+            dataDir.isEmpty
+                ? "restored, and serving"
+                : "restored; start each member of a new cluster on one directory",
+        ]
+        if let member {
+            notes = [
+                "the share of \(printable(member)) is loaded; the run with --by-members opens it"
+            ]
+        }
+        try output.print(
+            columns: ["KEYSPACE", "REVISION", "VERSIONS", "DIGEST"]
+                + (dataDir.isEmpty && member == nil ? ["RESUMED AT"] : []),
+            rows: restored.map {
+                [$0.name, "\($0.revision)", "\($0.versions)", $0.digest]
+                    + ($0.resumedRevision.map { ["\($0)"] } ?? [])
+            }
+                + notes.compactMap { $0.map { [$0] } }, json: restored, inSnakeCase: true)
     }
 
     private func online(
         _ source: any RestoreSource, _ administrator: Administrator?, _ first: KeyspaceSelection?,
-        _ workspace: Workspace
+        _ shared: SharedRestore?, _ workspace: Workspace
     ) async throws -> [RestoreState] {
         var states: [RestoreState] = []
         try await connection.run(keyspace: "default") { client in
             func restore(_ root: (administrator: Administrator, client: SpineClient)?) async throws
             {
-                states = try await OnlineRestore(
+                let restore = OnlineRestore(
                     source, named: point.path, client: client, root: root,
-                    discardsInterrupted: discardInterrupted, first: first, workspace: workspace
-                ).run(timeout: .seconds(connection.timeout))
+                    discardsInterrupted: discardInterrupted, first: first, shared: shared,
+                    workspace: workspace)
+                guard member == nil else { return try await restore.loadShare() }
+                states = try await restore.run(timeout: .seconds(connection.timeout))
             }
             guard let administrator else { return try await restore(nil) }
             ConnectionOptions.use(administrator.credentials)
@@ -167,9 +240,16 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
         return states
     }
 
-    private func source(_ workspace: Workspace) async throws -> (any RestoreSource, UTCTime?) {
+    private func source(_ first: KeyspaceSelection?, _ workspace: Workspace) async throws -> (
+        any RestoreSource, UTCTime?, SharedRestore?
+    ) {
         let kind = try point.kind()
         guard case .repository(let location) = kind else {
+            guard !byMembers, member == nil else {
+                throw BackupProblem(
+                    .refused,
+                    "--by-members and --member need a repository, and \(point.path) is none")
+            }
             guard target.toTime == nil, target.toRevision == nil, target.point == nil else {
                 throw BackupProblem(
                     .unreachable,
@@ -180,10 +260,12 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
                 let (selection, whole) = (try selection(), try clearTextSource())
                 return (
                     try selection.map { try SelectedSource(whole, $0, workspace: workspace) }
-                        ?? whole, nil
+                        ?? whole, nil, nil
                 )
             }
-            return (try point.etcdSource(keyspace: connection.backedUpKeyspace() ?? .default), nil)
+            return (
+                try point.etcdSource(keyspace: connection.backedUpKeyspace() ?? .default), nil, nil
+            )
         }
         let selection = try selection()
         let identities = try point.trust.identities()
@@ -196,23 +278,42 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
         {
             chosen = .manifest(pinned.sequence)
         }
-        let plan = try await RestorePlan(
-            chosen, in: chain.focused(on: selection?.keyspaces), base: target.point,
-            identities: identities)
+        let focused = chain.focused(on: selection?.keyspaces)
+        var plan = try await RestorePlan(
+            chosen, in: focused, base: target.point, identities: identities)
+        if newName != nil, case .latest = chosen {
+            // The archive of a running cluster grows, so a second run needs a fixed target.
+            plan = try await RestorePlan(
+                .time(plan.time), in: focused, base: target.point, identities: identities)
+            workspace.note(
+                "to continue after an interruption, replace --latest with --to-time \(plan.time)")
+        }
         for entry in ([plan.point] + plan.segments).filter({ !$0.isAgreed }).prefix(3) {
             workspace.warn(
                 "\(entry.key): no majority of replicas confirmed its state digest, and later writes may be missing"
             )
         }
+        let shared = byMembers || member != nil ? try SharedRestore(plan, only: selection) : nil
+        var share: Set<String>?
+        if let member, let shared {
+            try first?.check(among: shared.groups)
+            try await connection.run(keyspace: "default") {
+                share = try await shared.share(of: member, $0)
+            }
+        }
         return (
             try await ChainSource(
-                plan, in: chain, only: selection, identities: identities, workspace: workspace),
-            plan.time
+                plan, in: chain, only: selection, share: share, identities: identities,
+                workspace: workspace), plan.time, shared
         )
     }
 
     private func selection() throws -> KeyspaceSelection? {
-        try connection.namedKeyspace.map { try KeyspaceSelection(parsing: $0, of: "--keyspace") }
+        var selection = try connection.namedKeyspace.map {
+            try KeyspaceSelection(parsing: $0, of: "--keyspace")
+        }
+        selection?.namesOthers = newName == nil
+        return selection
     }
 
     /// The whole point is checked before the cluster is told anything.

@@ -176,6 +176,8 @@ struct KeyspaceCommand: AsyncParsableCommand {
                     "deleting"
                 } else if running <= serving.count / 2 {
                     "unavailable"
+                } else if state.restoring {
+                    "restoring"
                 } else if running < replicasWanted {
                     "degraded"
                 } else {
@@ -186,7 +188,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
             let parts = state.shards.map(Row.init)
             shards = parts
             status =
-                ["deleting", "unavailable", "degraded", "moving"].first(
+                ["deleting", "unavailable", "restoring", "degraded", "moving"].first(
                     where: parts.map(\.status).contains) ?? "ready"
         }
 
