@@ -48,6 +48,8 @@ struct LoadGenerator: ParsableCommand {
     var zipf = 0.0
     @Option(help: "Bytes of a value.")
     var valueBytes = 256
+    @Flag(help: "Use values that compress to half.")
+    var compressible = false
     @Option(help: "Keys that a request of load and load-records writes; 1: a put.")
     var batch = 1
     @Option(help: "Of the random numbers that choose keys and values.")
@@ -93,6 +95,7 @@ struct LoadGenerator: ParsableCommand {
         let requests = Requests(
             Requests.Settings(
                 operation: operation, keys: keys, firstKey: firstKey, valueBytes: valueBytes,
+                isCompressible: compressible,
                 batch: batch, exponent: zipf, seed: seed))
         let load = try Load(
             Load.Settings(

@@ -10,6 +10,7 @@ struct Requests {
         /// The first one to load.
         var firstKey = 0
         var valueBytes: Int
+        var isCompressible: Bool
         var batch = 1
         /// Of Zipf's law.
         var exponent = 0.0
@@ -39,7 +40,8 @@ struct Requests {
         chance = SeededGenerator(seed: settings.seed)
         let isRecords = settings.operation == .loadRecords
         values = Values(
-            isRecords ? .documents : .noise, bytes: settings.valueBytes, using: &chance)
+            isRecords ? .documents : settings.isCompressible ? .digits : .noise,
+            bytes: settings.valueBytes, using: &chance)
         choice = KeyChoice(keys: settings.keys, exponent: settings.exponent)
         if isRecords || settings.operation == .load {
             let all = UInt32(settings.firstKey)..<UInt32(settings.keys)

@@ -7,6 +7,8 @@ struct Values {
         case noise
         /// Text that compresses like FHIR JSON: fixed names, drawn contents.
         case documents
+        /// Random hexadecimal digits, which compress to half.
+        case digits
     }
 
     private static let storeBytes = 8 << 20
@@ -21,6 +23,7 @@ struct Values {
             switch kind {
             case .noise:
                 withUnsafeBytes(of: chance.next()) { store.append(contentsOf: $0) }
+            case .digits: store += String(chance.next(), radix: 16).utf8
             case .documents:
                 store += Self.document(bytes: valueBytes, using: &chance)
             }

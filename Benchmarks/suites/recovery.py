@@ -1,4 +1,4 @@
-"""Sealed backups and restores of 1 KB records on one node, beside `tar | zstd | age` and etcd's snapshots."""
+"""Sealed backups and restores of compressible 1 KB records on one node, beside `tar | zstd | age` and etcd's snapshots."""
 
 import argparse
 import itertools
@@ -30,6 +30,7 @@ FIGURES = {
     "etcd_backup": "etcd snapshot save, s",
     "pipeline_restore": "age -d | zstd -d | tar, s",
     "restore": "offline restore to first read, s",
+    "online_restore": "online restore to first read, s",
     "etcd_restore": "etcd restore to first read, s",
     "backup_mib": "peak memory of the backup, MiB",
     "restore_mib": "peak memory of the restore, MiB",
@@ -72,7 +73,7 @@ def shell(script: str, *arguments: object) -> None:
 def fill(options: argparse.Namespace, store: stores.Store, megabytes: int) -> None:
     store.start()
     load.finish(load.start(load.words(options.tools, [store.leader().endpoint], "load", 4, keys=megabytes * 1000,
-                                      value_bytes=VALUE_BYTES, batch=100, seconds=7200)), "loading keys")
+                                      value_bytes=VALUE_BYTES, batch=100, compressible=True, seconds=7200)), "loading keys")
     store.cpu_at_rest()
 
 
@@ -121,6 +122,17 @@ def measure_spined(options: argparse.Namespace, folder: Path, megabytes: int, re
 
     figures["restore"] = timed(restore)
     target.stop()
+    if megabytes <= ETCD_MEGABYTES_MAX:
+        online = stores.Store(folder / "online", options.bin / "spined", 1)
+
+        def restore_online() -> None:
+            online.start()
+            execute(spinectl, "snapshot", "restore", repository, "--identity", identity, *endpoints(online.cluster))
+            if first_key(online) != key:
+                raise ClusterError("spined lacks a record after its online restore")
+
+        figures["online_restore"] = timed(restore_online)
+        online.stop()
     shutil.rmtree(repository)
     return figures | memory
 
@@ -215,12 +227,15 @@ def bars(measured: dict[int, Figures], archive: dict[str, float]) -> list[tuple[
     rows: list[tuple[str, float | None, str, float]] = []
     for step in ("backup", "restore"):
         for size, figures in measured.items():
-            rows.append((f"{step} over the pipeline's, {size:,} MB", ratio(figures[step], figures[f"pipeline_{step}"]), "<=", 2))
+            rows.append((f"{step} over the pipeline's, {size:,} MB", ratio(figures[step], figures[f"pipeline_{step}"]), "<=",
+                         2 if step == "backup" else 1.5))
             if figures[f"etcd_{step}"]:
-                rows.append((f"{step} over etcd's, {size:,} MB", ratio(figures[step], figures[f"etcd_{step}"]), "<=", 1))
+                rows.append((f"{step} over etcd's, {size:,} MB", ratio(figures[step], figures[f"etcd_{step}"]), "<=", 0.75))
         if large > small:
             rows.append((f"{step} at {large / small:g} times the data", ratio(measured[large][step], measured[small][step]),
                          "<=", 1.1 * large / small))
         rows.append((f"memory of the {step}, MiB", max(figures[f"{step}_mib"] or 0 for figures in measured.values()), "<=", 512))
+    rows += [(f"online restore over etcd's, {size:,} MB", ratio(figures["online_restore"], figures["etcd_restore"]), "<=", 0.75)
+             for size, figures in measured.items() if figures["online_restore"]]
     return [*rows, ("write p99 with the archive over without", ratio(archive["p99_on_ms"], archive["p99_off_ms"]), "<=", 1.2),
             ("archive intervals lost with the cluster, at most", archive["lost_seconds"] / ARCHIVE_SECONDS, "<=", 2)]
