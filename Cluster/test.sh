@@ -119,6 +119,14 @@ if wanted unit apart online last simulator idle-groups planted-bugs; then
     mv ".build/built-$CONFIGURATION.begun" ".build/built-$CONFIGURATION"
     build_binaries "$CONFIGURATION" || { tally 0 1 0; finish; }
 fi
+if [[ " $* " == *" --full "* && -z "${SPINE_CONFIGURATION:-}" ]]; then
+    # The long tests run the programs that ship. They need far less CPU, and `demo` shares their build.
+    touch .build/built-release.begun
+    single "build (release)" "$PRODUCT_BUILD_SECONDS" env SPINE_PART=rest swift build "${RELEASE_OPTIONS[@]}" --quiet || finish
+    mv .build/built-release.begun .build/built-release
+    build_binaries release || { tally 0 1 0; finish; }
+    LANES="${SPINE_TEST_LANES:-$(($(nproc) + 2))}"
+fi
 joined tools
 ! wanted consensus simulator planted-bugs || beside optimised_builds
 
