@@ -178,6 +178,8 @@ def losses(browser, cluster):
         browser.open(first)
         browser.wait("#overview", "Healthy")
     with check("a member without a quorum says so, and links to the others"):
+        # The page loads the backups after the overview, and only while there is a quorum.
+        processes.wait_until("the backups", lambda: len(browser.texts("#backups tbody tr")) == 2, 60)
         cluster.kill([second, third])
         browser.wait("#banner", "n1 has no quorum", "1 of 3 voters", NAME)
         browser.wait("#freshness", "Stale")

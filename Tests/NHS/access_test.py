@@ -253,6 +253,8 @@ def test_audit_events_name_caller_interaction_and_patients(site):
     target = producer.add(pointer(number))
     consumer.search_by_post(about(number)).ok()
     producer.delete(target).ok()
+    # A member stores its entries in order, a moment after the responses.
+    processes.wait_until("the last entry", lambda: "nrl-producer-delete" in site.root("audit", "search", "--actor", "jwt:audited"), 30, 0.2)
     expected = {twin: "pds-search pds-create",
                 number: "pds-create pds-read pds-update pds-related-people pds-search nrl-producer-create "
                         "nrl-consumer-search nrl-producer-delete"}
@@ -264,7 +266,7 @@ def test_audit_events_name_caller_interaction_and_patients(site):
 def test_a_denial_is_audited(site):
     """a denial is audited"""
     site.pds(APPLICATION, subject="denied").create(p.registration()).error(403)
-    assert "pds-create" in site.root("audit", "search", "--actor", "jwt:denied", "--kind", "denied")
+    processes.wait_until("the denial's entry", lambda: "pds-create" in site.root("audit", "search", "--actor", "jwt:denied", "--kind", "denied"), 30, 0.2)
 
 
 def test_metrics_count_interactions_by_status(site):
