@@ -27,7 +27,8 @@ package struct Pack: Codable, Hashable, Sendable {
     static func seal(_ rows: Bytes, count: Int, to recipients: [AgeRecipient]) throws -> (
         Pack, file: Bytes
     ) {
-        let file = try Age.encrypt(try Zstandard.compress(rows), to: recipients)
+        // On FHIR resources, level 1 is about twice as fast as the default, and no larger.
+        let file = try Age.encrypt(try Zstandard.compress(rows, level: 1), to: recipients)
         let pack = Pack(
             sha256: Hex.encode(try Crypto.sha256(file)), bytes: file.count,
             uncompressedBytes: rows.count, rowCount: count)

@@ -3,11 +3,10 @@ import Primitives
 
 /// One zstd frame (RFC 8878) at a time, whole in memory.
 package enum Zstandard {
-    /// zstd's default: the next levels cost several times the CPU for a few per cent.
-    private static let level: Int32 = 3
-
     /// One frame that states its content's size.
-    package static func compress(_ bytes: Bytes) throws(ArchiveError) -> Bytes {
+    ///
+    /// - Parameter level: above zstd's default, it costs several times the CPU for a few per cent.
+    package static func compress(_ bytes: Bytes, level: Int32 = 3) throws(ArchiveError) -> Bytes {
         let bound = ZSTD_compressBound(bytes.count)
         var code = 0
         let compressed = Bytes(unsafeUninitializedCapacity: bound) { buffer, filled in

@@ -93,7 +93,7 @@ final class MergedRows: RowStream {
                 while reader.remaining > 0,
                     piece.count + rest.count - reader.remaining < Self.pieceBytes
                 { _ = try reader.readLengthPrefixed("row") }
-                piece += rest.dropLast(reader.remaining)
+                piece += rest[..<(rest.endIndex - reader.remaining)]
                 rest = rest.suffix(reader.remaining)
                 continue
             }
