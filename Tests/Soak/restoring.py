@@ -24,7 +24,8 @@ def check_restores(world: World, chance: Random, count: int, first: int, last: i
     (world.folder / "backup-list.json").write_text(json.dumps(listing, indent=1))
     periods = [(parse_time(period["from"]), parse_time(period["to"])) for period in listing["restorable"]]
     manifests = [Manifest(parse_time(row["covered"]), parse_time(row["stored"])) for row in listing["points"] + listing["segments"]]
-    if not periods or periods[-1][0] > first or periods[-1][1] < last:
+    # A point that was stored after the last segment is a period of its own.
+    if not any(start <= first and last <= end for start, end in periods):
         raise Failure(f"backups were healthy from {format_time(first)} through {format_time(last)}, but only {listing['restorable']} is restorable")
     # Besides any time, the exact time of a change and the cut of a manifest are the likeliest to be wrong.
     changes = [change.time for history in world.histories for change in history.changes if first <= change.time <= periods[-1][1]]

@@ -22,7 +22,7 @@ struct SnapshotRestoreCommand: AsyncParsableCommand {
             """,
         examples: [
             "spinectl snapshot restore backup --endpoints new:2379",
-            "spinectl snapshot restore backup --keyspace notes --as old --context prod",
+            "spinectl snapshot restore dir --keyspace notes --as old --endpoints db:2379",
             #"""
             spinectl snapshot restore s3://backups/prod --data-dir restored \
             --to-time 2026-03-01T09:30:00Z --admin-password-file password.txt \
