@@ -181,6 +181,8 @@ def test_answers_match_the_model(clusters, seed, server):
             model.commit([(key, value)])
             assert answer["prev_kv"] == old, (answer, old)
         assert answer["header"]["revision"] == model.revision
+    # A follower may not have applied the last write when a serializable range reaches it. A linearizable read waits for that.
+    assert {client.get(b"x")["header"]["revision"] for client in clients} == {model.revision}
     for step in range(RANGES):
         check_range(clients[step % len(clients)], model, random_range(chance, model))
     for step in range(TXNS):

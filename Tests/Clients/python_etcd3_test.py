@@ -117,8 +117,10 @@ def watches(client):
         ("PutEvent", b"/w/1", b"before"), ("PutEvent", b"/w/2", b"after"),
         ("DeleteEvent", b"/w/1", b"")], got
     assert got[2].prev_value == b"before", got[2]
-    threading.Timer(0.5, lambda: client.put("/w/once", "now")).start()
+    writer = threading.Timer(0.5, lambda: client.put("/w/once", "now"))
+    writer.start()
     assert client.watch_once("/w/once", timeout=EVENT_SECONDS).value == b"now"
+    writer.join()
 
 
 def take(events, count):
