@@ -42,7 +42,7 @@ package final class GzipCompressor {
                     let code = deflate(stream, isLast ? Z_FINISH : Z_SYNC_FLUSH)
                     precondition(code != Z_STREAM_ERROR, "deflate was called after the last piece")
                 }
-                output += space.dropLast(Int(stream.pointee.avail_out))
+                output += space[..<(space.count - Int(stream.pointee.avail_out))]
             } while stream.pointee.avail_out == 0
         }
         return output
