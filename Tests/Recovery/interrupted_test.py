@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import grpc
 import pytest
-from Harness.calls import PATIENCE
+from Harness.calls import PATIENCE, http
 from Harness.checks import check
 from lib import processes, records
 from lib.backups import endpoints, now, wait_archived
@@ -163,8 +163,16 @@ def test_a_killed_restore_can_be_completed(site, backup, stage, follow):
 def test_the_first_keyspace_serves_while_the_others_stay_closed(module_site, backup):
     site, target = module_site, module_site.cluster()
     words = [*backup.to_latest, "--first", "people"]
+
+    def statuses(path):
+        return {http("GET", f"{node.client}/{path}")[0] for node in target.nodes}
+
+    kill_at(site, target, ("ApplyRestoreRows", 1), words)
+    assert statuses("readyz") == {503}
     # The three shards of `people` are open.
     kill_at(site, target, ("ActivateRestore", 3), words)
+    processes.wait_until("a ready member", lambda: 200 in statuses("readyz"), PATIENCE, 0.2)
+    assert statuses("health") == statuses("readyz/linearizable_read") == {503}
     with connect(target, "people") as client:
         assert client.query([records.clause((b"value", "prefix", b""))]) == backup.latest["people"]
     for keyspace in ("default", "later"):

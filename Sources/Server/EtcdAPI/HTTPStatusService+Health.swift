@@ -55,7 +55,7 @@ extension HTTPStatusService {
             for check in probe.checks where !excluded.contains(check.rawValue[...]) {
                 // It would only repeat why the member cannot read.
                 if check == .replicas, hasFailed { continue }
-                if let why = await failure(of: check, isForLife: probe.isForLife, context) {
+                if let why = await failure(of: check, in: probe, context) {
                     report += "[-]\(check.rawValue) failed: \(why)\n"
                     hasFailed = true
                 } else if ![.drain, .shutdown, .replicas].contains(check) {
@@ -70,7 +70,7 @@ extension HTTPStatusService {
     }
 
     /// - Returns: nil: nothing is wrong.
-    private func failure(of check: Probe.Check, isForLife: Bool, _ context: RequestContext) async
+    private func failure(of check: Probe.Check, in probe: Probe, _ context: RequestContext) async
         -> String?
     {
         if check == .shutdown { return isShuttingDown() ? Self.shuttingDown : nil }
@@ -85,12 +85,32 @@ extension HTTPStatusService {
         }
         if check == .linearizableRead, !servesClients() { return Self.catchesUp }
         let failure = await readFailure(linearizable: check == .linearizableRead, context)
+        // A load balancer must let clients reach the keyspaces that `--first` has opened. A single check still
+        // reports the unfinished restore.
+        if case .refused(.restoring)? = failure, probe.checks.count > 1,
+            await servesRestoredKeyspace(context)
+        {
+            return nil
+        }
         switch failure {
         // A restart would begin again what mends it, or bring back at once those who ask for too much.
         case .untrusted?, .refused(.restoring)?, .overloaded?:
-            return isForLife ? nil : failure.map(Self.reason)
+            return probe.isForLife ? nil : failure.map(Self.reason)
         default: return failure.map(Self.reason)
         }
+    }
+
+    private func servesRestoredKeyspace(_ context: RequestContext) async -> Bool {
+        guard store.location(of: .default) == .here,
+            case .success(let report) = await store.keyspaces(linearizable: false, context)
+        else { return false }
+        let own = report.placements.map(\.keyspace).filter { report.isServed($0, by: store.member) }
+        for keyspace in [KeyspaceID.default, .fhir] + own.filter(\.isPlaced) {
+            let phase: Result<RestoreProgress.Phase, NodeError> = await store.value(
+                .probe(linearizable: false), context.with(keyspace), { $0.restoreProgress.phase })
+            if case .success(.active) = phase { return true }
+        }
+        return false
     }
 
     private static let catchesUp = "clients are served once it has caught up"
