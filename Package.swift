@@ -124,7 +124,7 @@ let package = Package(
             "FHIRSearch",
             [
                 "FHIRCore", "FHIRPath", "FHIRSchema", "FHIRValidation", "JSON", "Primitives",
-                "RecordModel", "RecordStore",
+                "RecordModel", "RecordStore", heap,
             ]),
 
         pure(

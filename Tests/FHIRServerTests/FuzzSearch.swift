@@ -32,6 +32,7 @@ enum SearchFuzzer {
         let (indexed, plain) = (try SearchView(reader, limits: limits), try SearchView(reader))
         guard indexed.isIndexed else { throw Failure(property: "the index is complete") }
         plain.ignoreIndex()
+        if bytes.count % 2 == 0 { indexed.preferIndexOrder() }
 
         let actual = try outcome(text(type), items, indexed)
         let expected = try outcome(text(type), items, plain)

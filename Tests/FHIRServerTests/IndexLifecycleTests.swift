@@ -128,7 +128,7 @@ import Testing
                     + "\n" + Self.observations(30..<31, status: "amended"))
             #expect(try await fhir.get("Observation?status:not=final").link("next") != nil)
             #expect(try await fhir.ids("Observation?status:not=final") == "o0 o30")
-            for query in ["_sort=date", "code:text=y"] {
+            for query in ["_sort=subject", "code:text=y"] {
                 #expect(
                     try await fhir.get("Observation?" + query).issue.code == "too-costly",
                     "\(query)")

@@ -10,6 +10,7 @@ import Testing
 @Suite struct IndexOracleTests {
     private struct Chance {
         var generator: SeededGenerator
+        var observations = 30
         mutating func below(_ count: Int) -> Int { Int(generator.next() % UInt64(count)) }
         mutating func pick(_ choices: String...) -> String { choices[below(choices.count)] }
 
@@ -54,7 +55,7 @@ import Testing
                     "Patient/", "Patient/", "Group/", "http://h/fhir/Patient/", "http://o/Patient/")
                 + patient()
             return
-                "Observation/o\(below(30)) 'status':'\(pick("final", "amended"))','code':{'coding':[\(coding)]},"
+                "Observation/o\(below(observations)) 'status':'\(pick("final", "amended"))','code':{'coding':[\(coding)]},"
                 + "'subject':{'reference':'\(reference)'}\(time)"
                 + pick("", ",'valueQuantity':\(quantity)", ",'valueString':'\(word())'")
         }
@@ -164,6 +165,44 @@ import Testing
         }
     }
 
+    @Test(arguments: 1...3 as ClosedRange<UInt64>) func sortedPagesAreThoseOfAFullSort(seed: UInt64)
+        async throws
+    {
+        try await withIndexedFHIR({ $0.validation = .off }) { fhir in
+            var chance = Chance(generator: SeededGenerator(seed: seed), observations: 400)
+            for _ in 0..<200 { try await fhir.store(chance.resource()) }
+            let past = try fhir.service.reader().revision
+            for _ in 0..<10 { try await fhir.store(chance.resource()) }
+            let reader = try fhir.service.reader()
+            var limits = SearchLimits()
+            (limits.workMax, limits.probeRows) = (1 << 40, 1)
+            var walks = 0
+            for round in 0..<40 {
+                let revision = round % 2 == 0 ? past : nil
+                let indexed = try SearchView(reader, at: revision, limits: limits)
+                let plain = try SearchView(reader, at: revision)
+                plain.ignoreIndex()
+                let type = round % 5 == 0 ? "Patient" : "Observation"
+                let code =
+                    type == "Patient"
+                    ? chance.pick("name", "phonetic", "gender")
+                    : chance.pick("date", "date", "code", "value-string")
+                var items = (0..<chance.below(2)).map { _ in chance.item(of: type) }
+                if code == "date", chance.below(2) == 0 {
+                    items.append(("date", chance.prefix() + chance.date()))
+                }
+                items.append(("_sort", chance.pick("", "-") + code + chance.pick("", "", ",-_id")))
+                if round % 4 < 3 { indexed.preferIndexOrder() }
+                let expected = try Self.run(type, items, plain, pageSize: 1_000)
+                let pageSize = 1 + expected.count / 8
+                #expect(
+                    try Self.run(type, items, indexed, pageSize: pageSize) == expected, "\(items)")
+                if indexed.plan.description.contains("index-order") { walks += 1 }
+            }
+            #expect(walks > 20)
+        }
+    }
+
     private static func run(
         _ type: String, _ items: [(String, String)], _ view: SearchView, pageSize: Int
     ) throws -> [VersionPosition] {
@@ -176,6 +215,12 @@ import Testing
             positions += page.matches.map(\.position)
             cursor = page.next
         } while cursor != nil
+        if view.isIndexed, positions.count > 2 {
+            let skipped = positions.count / 2
+            let page = try search.page(from: .offset(skipped), count: 2, bytesMax: .max)
+            #expect(
+                page.matches.map(\.position) == Array(positions[skipped...].prefix(2)), "\(items)")
+        }
         if view.isIndexed { #expect(try search.count() == positions.count, "\(items)") }
         return positions
     }

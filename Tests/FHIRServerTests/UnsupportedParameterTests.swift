@@ -121,7 +121,7 @@ import Testing
         }
     }
 
-    @Test(arguments: ["_", "page", "limit", "nocache", "_offset", "utm_source", "api-key"])
+    @Test(arguments: ["_", "page", "limit", "nocache", "utm_source", "api-key"])
     func anUnrelatedNameIsNoNearMiss(name: String) async throws {
         try await withFHIR { fhir in
             let found = try await fhir.ids("Observation?\(name)=1")

@@ -137,8 +137,11 @@ class FHIR:
         return self._version(json.loads(answer.body)) if answer.status == 200 else None
 
     def scan(self, node: Node, partition: str) -> dict[str, Version]:
-        answer = self._request(node, "GET", f"Patient?identifier={IDENTIFIER_SYSTEM}%7C{partition}&_count=100", (200,))
+        answer = self._request(node, "GET", f"Patient?identifier={IDENTIFIER_SYSTEM}%7C{partition}&_sort=-family&_count=100", (200,))
         resources = [entry["resource"] for entry in json.loads(answer.body).get("entry", []) if entry["search"]["mode"] == "match"]
+        names = [resource["name"][0]["family"].lower() for resource in resources]
+        if names != sorted(names, reverse=True):
+            raise Unexpected(f"{node.name}: a sorted search returned {names}")
         return {model_key(self.keyspace, resource["id"].encode()): self._version(resource) for resource in resources}
 
     @staticmethod

@@ -271,14 +271,14 @@ extension SearchView {
         guard isIndexed else { return Array(found.prefix(limit)) }
         let cursor = try reader.postings(
             of: Term.referring(to: key), in: positions, descending: false)
-        while found.count < limit, let posting = try cursor.next() {
+        while found.count < limit, let position = try cursor.next() {
             try charge(SearchLimits.entryWork)
-            let referrer = Hit(try reader.derivedEntry(at: posting.position), at: posting.position)
+            let referrer = Hit(try reader.derivedEntry(at: position), at: position)
             switch reach(ResourceKey(referrer.key)?.type ?? "") {
             case .nothing: break
             case .everything: found.append(referrer)
             case .matching(let criterion):
-                if let visible = try hit(at: posting.position, [criterion]) {
+                if let visible = try hit(at: position, [criterion]) {
                     found.append(visible)
                 }
             }

@@ -44,6 +44,9 @@ package final class Parameter: Sendable {
         !paths.isEmpty && paths.allSatisfy { $0.elementTypes?.map(\.name) == ["boolean"] }
     }
 
+    /// Whether R4 allows a resource at most one element for it.
+    var hasOneElement: Bool { paths.count == 1 && paths[0].isSingle }
+
     /// The value set to which R4 restricts all of its values.
     var requiredBinding: ValueSetDefinition? {
         let first = paths.first?.requiredBinding
@@ -59,6 +62,9 @@ package final class Parameter: Sendable {
         var elementTypes: [TypeDefinition]?
         /// The element's, if the operand is only a path of names.
         var requiredBinding: ValueSetDefinition?
+
+        /// The operand is only a path of names, none of which repeats.
+        var isSingle = false
 
         /// R4 has one expression for all types that share a parameter. The operands for other types are dropped.
         static func compile(_ text: String, for type: String) throws(FHIRPathError) -> [Path] {
@@ -77,19 +83,25 @@ package final class Parameter: Sendable {
                     Path(
                         expression: try FHIRPathExpression(text), referenceType: referenceType,
                         elementTypes: elementTypes(at: text, in: type),
-                        requiredBinding: requiredBinding(at: text, in: type)))
+                        requiredBinding: element(at: text, in: type)?.requiredBinding,
+                        isSingle: isSingle(text, in: type)))
             }
             return paths
         }
 
-        private static func requiredBinding(at path: String, in type: String) -> ValueSetDefinition?
-        {
+        private static func isSingle(_ path: String, in type: String) -> Bool {
+            guard let dot = path.lastIndex(of: ".") else { return path == type }
+            return element(at: path, in: type)?.isRepeating == false
+                && isSingle(String(path[..<dot]), in: type)
+        }
+
+        private static func element(at path: String, in type: String) -> ElementDefinition? {
             guard let dot = path.lastIndex(of: ".") else { return nil }
             let (parent, name) = (String(path[..<dot]), String(path[dot...].dropFirst()))
             let owner =
                 parent == type
                 ? Schema.r4.resourceType(named: type) : elementTypes(at: parent, in: type)?.first
-            return owner?.element(named: name)?.requiredBinding
+            return owner?.element(named: name)
         }
 
         private static func elementTypes(at path: String, in type: String) -> [TypeDefinition]? {

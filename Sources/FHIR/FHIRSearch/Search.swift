@@ -10,7 +10,7 @@ package struct Search {
     /// Where a page begins.
     package enum Cursor: Hashable, Sendable {
         case after(VersionPosition)
-        /// In a sorted search. It is stable because every page reads the same revision.
+        /// The matches to skip. It is stable because every page reads the same revision.
         case offset(Int)
     }
 
@@ -117,24 +117,30 @@ package struct Search {
         }
     }
 
+    /// The order of positions is the order of `_lastUpdated`.
+    package var isByPosition: Bool {
+        sort.isEmpty || sort.count == 1 && sort[0].code == "_lastUpdated"
+    }
+
     /// A page ends early at `bytesMax` stored bytes, and when the work limit is reached.
     package func page(from cursor: Cursor?, count: Int, bytesMax: Int) throws -> Page {
-        // The order of positions is the order of `_lastUpdated`.
-        let isByPosition = sort.isEmpty || sort.count == 1 && sort[0].code == "_lastUpdated"
-        var found = Found()
-        var offset = 0
-        switch (cursor, isByPosition) {
-        case (nil, true): found = try first(count + 1, after: nil)
-        case (.after(let position), true): found = try first(count + 1, after: position)
-        case (nil, false), (.offset, false):
-            if case .offset(let start) = cursor { offset = start }
-            let hits = try criteria.flatMap { try view.findAll($0.type, $0.criteria) }
-            found.hits = Array(try view.sorted(hits, by: sort).dropFirst(offset).prefix(count + 1))
-        default: throw SearchError(.invalid, "_page is not from a next link of this request")
+        var (after, offset): (VersionPosition?, Int) = (nil, 0)
+        if case .after(let position) = cursor { after = position }
+        if case .offset(let start) = cursor { offset = start }
+        guard offset <= view.limits.offsetMax else {
+            throw SearchError(
+                .tooCostly,
+                "_offset may be at most \(view.limits.offsetMax). Follow the next links instead")
         }
-        if cursor == nil, found.hits.isEmpty, found.stoppedAt != nil {
+        let limit = offset + count + 1
+        var found =
+            try isByPosition
+            ? first(limit, after: after) : Found(hits: firstSorted(limit, after: after))
+        found.hits.removeFirst(min(offset, found.hits.count))
+        if after == nil, found.hits.isEmpty, found.stoppedAt != nil {
             throw SearchError.tooCostly(
-                "nothing matched among the resources that one request may examine")
+                "nothing \(offset > 0 ? "beyond _offset " : "")matched among the resources that one request may examine"
+            )
         }
 
         var page = Page()
@@ -144,12 +150,33 @@ package struct Search {
             bytes += page.matches[page.matches.count - 1].record.value.count
         }
         if page.matches.count < found.hits.count, let last = page.matches.last {
-            page.next = isByPosition ? .after(last.position) : .offset(offset + page.matches.count)
+            page.next = .after(last.position)
         } else {
             page.next = found.stoppedAt.map(Cursor.after)
         }
         page.included = try view.included(for: page.matches, includes)
         return page
+    }
+
+    private func firstSorted(_ limit: Int, after: VersionPosition?) throws -> [Hit] {
+        let ranking = try Ranking(
+            view, of: criteria, by: sort, after: after.map(anchor(at:)), limit: limit)
+        for (type, criteria) in criteria { try view.rank(type, criteria, into: ranking) }
+        return ranking.hits
+    }
+
+    /// A page token names the last match by its position, so that no sort value appears in a URL.
+    private func anchor(at position: VersionPosition) throws -> Hit {
+        let only = Criterion(
+            matches: { _ in true }, time: { _ in true }, positions: position..<position.successor)
+        for (type, criteria) in criteria {
+            // Without the index, only keys make a large type searchable.
+            let keyed = criteria.filter { $0.keys != nil }
+            if let hit = try view.find(type, [only] + keyed, limit: 1).hits.first { return hit }
+        }
+        throw SearchError(
+            .expired,
+            "The last match of the previous page is no longer available: repeat the search")
     }
 
     private func first(_ limit: Int, after: VersionPosition?) throws -> Found {

@@ -57,8 +57,12 @@ package struct SearchLimits: Sendable {
     package var workMax = 5_000_000
     package static let entryWork = 4
     package static let resourceWork = 20
-    /// Index rows of one parameter that are gathered in memory. A sorted search cannot have more candidates.
+    /// Rows of one term are cheaper, because they are not copied.
+    static let stepsPerWork = 4
+    /// Index rows of one parameter that are gathered in memory. A sort that cannot walk an index may not have more candidates.
     package var candidatesMax = 200_000
+    /// Matches that a page may skip.
+    package var offsetMax = 200_000
     /// Index rows read from each parameter in turn, to find the most selective one.
     package var probeRows = 256
     /// Matches of the inner part of a chain or `_has` that drive the search. With more, it filters instead.

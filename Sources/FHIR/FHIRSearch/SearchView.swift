@@ -41,6 +41,8 @@ package final class SearchView {
     /// The digests of the custom parameters that are indexed; nil if the index cannot be used at all.
     var indexed: Set<UInt64>?
     package private(set) var work = 0
+    package internal(set) var plan = SearchPlan()
+    private(set) var prefersIndexOrder = false
 
     /// Conditions on the other resources that the criteria parsed so far depend on.
     var dependencies: [DerivedGuard] = []
@@ -93,6 +95,9 @@ package final class SearchView {
     /// Makes every search examine all resources of its type, to check the index against.
     package func ignoreIndex() { indexed = nil }
 
+    /// Makes a sort walk an index whatever it costs, to check that plan on a small base.
+    package func preferIndexOrder() { prefersIndexOrder = true }
+
     var positions: Range<VersionPosition> { .first(of: .none) ..< .first(of: revision.next) }
 
     /// Notes that a result depends on the resources under a prefix that match a criterion.
@@ -111,6 +116,18 @@ package final class SearchView {
         if work > 2 * limits.workMax {
             throw SearchError.tooCostly("it examines too many resources")
         }
+    }
+
+    /// For steps within the postings of one term.
+    func charge(steps: Int) throws {
+        let before = plan.rows / SearchLimits.stepsPerWork
+        plan.rows += steps
+        try charge(plan.rows / SearchLimits.stepsPerWork - before)
+    }
+
+    func chargeSeek() throws {
+        plan.rows += 1
+        try charge(SearchLimits.entryWork)
     }
 
     /// The store discards the result of a read that was given up, so the error reaches no client.
@@ -137,6 +154,7 @@ package final class SearchView {
     /// Disregards the confinement.
     func storedResource(_ key: Bytes, at past: Revision? = nil) throws -> Resource? {
         try charge(SearchLimits.resourceWork)
+        plan.resources += 1
         guard let found = try reader.positionedRecord(key, at: past ?? revision) else { return nil }
         try charge(found.record.value.count / 256)
         guard ResourceKey(key) == nil || found.record.matchesChecksum else {

@@ -142,6 +142,10 @@ struct TermFilter {
 
     func matches(_ term: Bytes) -> Bool { range.contains(term) && accepts?(term) != false }
 
+    static func each(of lists: [[TermFilter]], passes term: Bytes) -> Bool {
+        lists.allSatisfy { filters in filters.contains { $0.matches(term) } }
+    }
+
     static func exact(_ term: Bytes, isExact: Bool = true) -> TermFilter {
         TermFilter(range: .exact(term), isExact: isExact && term.count < Term.bytesMax)
     }

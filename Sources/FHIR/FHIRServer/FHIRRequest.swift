@@ -50,6 +50,8 @@ struct Preferences: Sendable {
     /// `handling=strict`: unknown search parameters are refused instead of ignored.
     var isStrict = false
     var isAsync = false
+    /// A search reports its plan in `X-Search-Plan`.
+    var explains = false
 
     init() {}
 
@@ -63,6 +65,7 @@ struct Preferences: Sendable {
             case "handling=strict": isStrict = true
             case "handling=lenient": isStrict = false
             case "respond-async": isAsync = true
+            case "explain": explains = true
             default: break
             }
         }

@@ -64,17 +64,23 @@ extension KeyLayout {
         }
     }
 
-    static func position(in row: Bytes, from start: Int) throws(RecordStoreError) -> VersionPosition
+    private static func number(in row: Span<UInt8>, at offset: inout Int, bytesMax: Int) -> UInt64?
+    {
+        guard offset < row.count, row[offset] <= bytesMax, offset + Int(row[offset]) < row.count
+        else { return nil }
+        let end = offset + 1 + Int(row[offset])
+        var number: UInt64 = 0
+        for index in (offset + 1)..<end { number = number << 8 | UInt64(row[index]) }
+        offset = end
+        return number
+    }
+
+    static func position(in row: Span<UInt8>, from start: Int) throws(RecordStoreError)
+        -> VersionPosition
     {
         var offset = start
-        func number(bytesMax: Int) -> UInt64? {
-            guard offset < row.count, row[offset] <= bytesMax, offset + Int(row[offset]) < row.count
-            else { return nil }
-            let end = offset + 1 + Int(row[offset])
-            defer { offset = end }
-            return row[(offset + 1)..<end].reduce(0) { $0 << 8 | UInt64($1) }
-        }
-        guard let revision = number(bytesMax: 8), let sub = number(bytesMax: 4), offset == row.count
+        guard let revision = number(in: row, at: &offset, bytesMax: 8),
+            let sub = number(in: row, at: &offset, bytesMax: 4), offset == row.count
         else { throw .corruptRow(table: "derived", nil) }
         return VersionPosition(
             revision: Revision(Int64(bitPattern: revision)), subRevision: UInt32(sub))
@@ -85,6 +91,6 @@ extension KeyLayout {
         guard let term = OrderedBytes.read(row, at: &offset) else {
             throw .corruptRow(table: "derived", nil)
         }
-        return DerivedPosting(term: term, position: try position(in: row, from: offset))
+        return DerivedPosting(term: term, position: try position(in: row.span, from: offset))
     }
 }

@@ -48,28 +48,41 @@ extension RecordReader {
 
     /// The postings of a range of terms, ordered by term and then by position.
     package func postings(in range: TermRange) throws(RecordReadFailure) -> PostingCursor {
-        try postings(
-            RawRange(
-                lower: layout.derived(term: range.lower), upper: layout.derived(term: range.upper)),
-            descending: false)
+        PostingCursor(rows: try rows(of: range, descending: false))
+    }
+
+    package func terms(in range: TermRange, descending: Bool) throws(RecordReadFailure)
+        -> DistinctTermCursor
+    {
+        DistinctTermCursor(
+            rows: try rows(of: range, descending: descending), layout: layout,
+            descending: descending)
     }
 
     /// The postings of one term whose positions are in a range.
     package func postings(
         of term: Bytes, in positions: Range<VersionPosition>, descending: Bool
-    ) throws(RecordReadFailure) -> PostingCursor {
-        try postings(
-            RawRange(
-                lower: layout.derived(term: term, positions.lowerBound),
-                upper: layout.derived(term: term, positions.upperBound)), descending: descending)
+    ) throws(RecordReadFailure) -> TermCursor {
+        let range = RawRange(
+            lower: layout.derived(term: term, positions.lowerBound),
+            upper: layout.derived(term: term, positions.upperBound))
+        return try TermCursor(
+            rowCursor(range, descending: descending), term: term, layout: layout,
+            descending: descending)
     }
 
-    private func postings(_ rows: RawRange, descending: Bool) throws(RecordReadFailure)
-        -> PostingCursor
+    private func rows(of terms: TermRange, descending: Bool) throws(RecordReadFailure) -> RowCursor
     {
-        try read { _ throws(RecordStoreError) in
-            PostingCursor(rows: try RowCursor(view, rows, descending: descending))
-        }
+        try rowCursor(
+            RawRange(
+                lower: layout.derived(term: terms.lower), upper: layout.derived(term: terms.upper)),
+            descending: descending)
+    }
+
+    private func rowCursor(_ rows: RawRange, descending: Bool) throws(RecordReadFailure)
+        -> RowCursor
+    {
+        try read { _ throws(RecordStoreError) in try RowCursor(view, rows, descending: descending) }
     }
 
     func read<Value>(
@@ -104,19 +117,32 @@ final class RowCursor {
         iterator = try storage { () throws(StorageError) in
             try view.makeIterator(lower: rows.lower, upper: rows.upper)
         }
-        if descending {
-            iterator?.seekBackwards(to: rows.upper)
-        } else {
-            iterator?.seek(to: rows.lower)
-        }
+        seek(to: descending ? rows.upper : rows.lower)
+    }
+
+    /// The next row is then the first at or beyond the key, in the cursor's direction.
+    func seek(to key: Bytes) {
+        if descending { iterator?.seekBackwards(to: key) } else { iterator?.seek(to: key) }
+        hasBegun = false
     }
 
     /// The key of the next row.
-    func next() throws(RecordStoreError) -> Bytes? {
+    func next() throws(RecordStoreError) -> Bytes? { try step()?.key }
+
+    /// The position at the end of the next row's key.
+    func nextPosition(from start: Int) throws(RecordStoreError) -> VersionPosition? {
+        guard let iterator = try step() else { return nil }
+        return try iterator.withKey {
+            (row: Span<UInt8>) throws(RecordStoreError) -> VersionPosition in
+            try KeyLayout.position(in: row, from: start)
+        }
+    }
+
+    private func step() throws(RecordStoreError) -> (any EngineIterator)? {
         guard let iterator else { return nil }
         if hasBegun { if descending { iterator.previous() } else { iterator.next() } }
         hasBegun = true
-        if iterator.isValid { return iterator.key }
+        if iterator.isValid { return iterator }
         try storage { () throws(StorageError) in try iterator.checkStatus() }
         self.iterator = nil
         return nil

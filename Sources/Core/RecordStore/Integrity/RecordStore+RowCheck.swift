@@ -81,7 +81,7 @@ extension RecordStore {
         _ row: Bytes, _ value: Bytes, _ tables: TableView
     ) throws(RecordStoreError) {
         guard row.starts(with: layout.derived(.entry)) else { return }
-        let position = try KeyLayout.position(in: row, from: KeyLayout.derivedPrefixBytes)
+        let position = try KeyLayout.position(in: row.span, from: KeyLayout.derivedPrefixBytes)
         for term in try DerivedEntry(decoding: value, under: row).terms
         where try tables.value(for: layout.derived(term: term, position)) == nil {
             throw .inconsistent("a term of an entry is missing from table derived")

@@ -277,9 +277,9 @@ extension SearchView {
             try charge(SearchLimits.entryWork)
             let cursor = try reader.postings(of: term, in: positions, descending: false)
             var count = 0
-            while count < limit, let posting = try cursor.next() {
-                try charge(1)
-                found.insert(posting.position)
+            while count < limit, let position = try cursor.next() {
+                try charge(steps: 1)
+                found.insert(position)
                 count += 1
             }
         }

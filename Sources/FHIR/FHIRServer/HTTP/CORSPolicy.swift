@@ -6,7 +6,7 @@ package struct CORSPolicy: Sendable {
     private static let preflightCacheSeconds = 600
     private static let exposedHeaders =
         "ETag, Location, Content-Location, Last-Modified, Retry-After, Warning, Allow, Expires, "
-        + "X-Correlation-Id, X-Progress, X-Request-Id, X-Security-Context, WWW-Authenticate"
+        + "X-Correlation-Id, X-Progress, X-Request-Id, X-Search-Plan, X-Security-Context, WWW-Authenticate"
 
     private var origins: Set<String> = []
 

@@ -36,6 +36,7 @@ extension FHIRService {
         let needsWords = others.contains { SearchClause.needsWords($0.name, of: scope.type ?? "") }
         let prefersTerms =
             !settings.caches.isIndexReady && fallback?.ignored.warning == nil && !needsWords
+            && !request.prefer.explains
         if !(isTermPage ?? prefersTerms) || fallback == nil {
             do {
                 return try await searchset(path: scope.path, items, request) { view, items in
@@ -161,7 +162,7 @@ extension FHIRService {
         guard [nil, "none", "estimate", "accurate"].contains(total) else {
             throw FHIRFailure(400, .value, "_total is none, estimate or accurate")
         }
-        let formNames = Paging.names.union(ResultShape.names).union(["_total"])
+        let formNames = Paging.names.union(ResultShape.names).union(["_total", "_offset"])
         let selecting = items.filter { !formNames.contains($0.name) }
         let fingerprint = CRC32C.checksum(Bytes(path.utf8))
         var start: PageToken.SnapshotPosition?
@@ -172,7 +173,14 @@ extension FHIRService {
             else { throw PageToken.failure }
             start = position
         }
+        let level = records.status.clusterLevel
         return try await withView(base: request.base, at: start?.revision) { [start] view in
+            if request.prefer.explains, ResourceType.all.contains(where: view.isConfined) {
+                throw SearchError(
+                    .forbidden,
+                    "Prefer: explain needs permission to search all resources, because a plan counts hidden ones too"
+                )
+            }
             view.now = start?.now ?? view.now
             var unknown = selecting
             let search = try parse(view, &unknown)
@@ -190,25 +198,37 @@ extension FHIRService {
                 isCountOnly
                 ? nil
                 : try search.page(
-                    from: start?.cursor, count: paging.count, bytesMax: limits.pageBytesMax)
+                    from: start?.cursor ?? .offset(paging.offset), count: paging.count,
+                    bytesMax: limits.pageBytesMax)
             let matches = (page?.matches ?? []).filter {
                 shownTypes?.contains($0.key.type) != false
             }
             var count = start?.total
-            if let page, start == nil, page.next == nil {
+            if let page, start == nil, paging.offset == 0, page.next == nil {
                 count = total == "none" ? nil : matches.count
             } else if count == nil, isCountOnly || total == "accurate" || total == "estimate" {
                 count = try search.count(of: shownTypes)
             }
-            let next = page?.next.map { cursor in
-                let position = PageToken.SnapshotPosition(
-                    revision: view.revision, now: view.now, query: query, total: count,
-                    cursor: cursor)
-                return PageToken(fingerprint: fingerprint, position: .snapshot(position)).text
+            let here = PageToken.SnapshotPosition(
+                revision: view.revision, now: view.now, query: query, total: count,
+                cursor: .offset(0),
+                offset: start == nil ? paging.offset : start?.offset)
+            func token(_ position: PageToken.SnapshotPosition) -> String {
+                PageToken(fingerprint: fingerprint, position: .snapshot(position)).text
             }
+            let next = page.flatMap { here.next(after: $0, of: search, level: level) }.map(token)
+            let previous = page.flatMap { _ in
+                here.previous(count: paging.count, limits.search, level: level)
+            }.map(token)
 
-            if let count, count > matches.count, start == nil {
+            let plan = request.prefer.explains ? view.plan.description : nil
+            if let count, count > matches.count, start?.total == nil {
                 try noteCounted(count, by: search, request)
+            } else if plan != nil, count == nil, matches.isEmpty,
+                audit?.admission.auditsReads == true
+            {
+                // The plan tells whether the offset skipped any matches.
+                try noteCounted(search.count(), by: search, request)
             }
             let added = try additions?(view, page?.matches ?? [])
 
@@ -234,12 +254,15 @@ extension FHIRService {
             var bundle = JSONObject(["resourceType": "Bundle", "type": "searchset"])
             if let count { bundle["total"] = .number(String(count)) }
             let used = items.filter {
-                $0.name != "_count" && $0.name != "_page" && !ignored.contains($0)
+                !["_count", "_page", "_offset"].contains($0.name) && !ignored.contains($0)
             }
-            bundle["link"] = paging.links(request.base + path, used, next: next)
+            bundle["link"] = paging.links(
+                request.base + path, used, next: next,
+                previous: previous.map { ($0, min(paging.count, here.offset ?? 0)) })
             if !entries.isEmpty { bundle["entry"] = .array(entries) }
             answer.body = .object(bundle)
             answer.warning = warning
+            answer.headers["X-Search-Plan"] = plan
             return answer
         }
     }

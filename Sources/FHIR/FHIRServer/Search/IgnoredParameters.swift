@@ -17,7 +17,10 @@ struct IgnoredParameters: Sendable {
     init(_ items: [QueryItem], _ prefer: Preferences, codes: [String]) throws(FHIRFailure) {
         for item in items {
             let meant = SearchParameter.nearMiss(item.name, among: codes)
-            if prefer.isStrict || meant != nil || SearchParameter.isDefinedInR4(item.name) {
+            // Ignoring it would repeat the first page.
+            let skips = item.name == "_offset" && item.value != "0"
+            if prefer.isStrict || skips || meant != nil || SearchParameter.isDefinedInR4(item.name)
+            {
                 throw FHIRFailure(
                     400, .notSupported,
                     "Parameter '\(item.name)' is not supported for this request. "

@@ -26,6 +26,8 @@ struct PageToken: Hashable, Sendable {
         /// If the first page counted the matches.
         var total: Int?
         var cursor: Search.Cursor
+        /// The matches before the page, if known. Beside `after`, it needs cluster level 3.
+        var offset: Int?
     }
 
     var fingerprint: UInt32
@@ -36,6 +38,7 @@ struct PageToken: Hashable, Sendable {
     private static let afterVersion: UInt8 = 3
     private static let offsetVersion: UInt8 = 4
     private static let searchSinceVersion: UInt8 = 5
+    private static let afterWithOffsetVersion: UInt8 = 6
 
     static func isOfTermSearch(_ text: String) -> Bool {
         [searchVersion, searchSinceVersion].contains(Base64.url.decode(text.utf8)?.first)
@@ -57,7 +60,8 @@ struct PageToken: Hashable, Sendable {
             writer.write(before.rawValue)
         case .snapshot(let position):
             if case .after = position.cursor {
-                writer.write(Self.afterVersion)
+                writer.write(
+                    position.offset == nil ? Self.afterVersion : Self.afterWithOffsetVersion)
             } else {
                 writer.write(Self.offsetVersion)
             }
@@ -70,6 +74,7 @@ struct PageToken: Hashable, Sendable {
             case .after(let last):
                 writer.write(last.revision.rawValue)
                 writer.write(last.subRevision)
+                if let offset = position.offset { writer.write(UInt32(clamping: offset)) }
             case .offset(let offset): writer.write(UInt32(clamping: offset))
             }
         }
@@ -100,16 +105,20 @@ struct PageToken: Hashable, Sendable {
                 position = .search(after, since: since)
             case Self.historyVersion:
                 position = .history(before: Revision(try reader.read(Int64.self, "before")))
-            case Self.afterVersion, Self.offsetVersion:
+            case Self.afterVersion, Self.offsetVersion, Self.afterWithOffsetVersion:
                 let revision = Revision(try reader.read(Int64.self, "revision"))
                 let (now, query) = (
                     try reader.read(Int64.self, "now"), try reader.read(UInt32.self, "query")
                 )
                 let total = Int(try reader.read(Int64.self, "total"))
                 let last =
-                    version == Self.afterVersion
+                    version != Self.offsetVersion
                     ? Revision(try reader.read(Int64.self, "last")) : nil
                 let number = try reader.read(UInt32.self, "number")
+                var offset: Int? = last == nil ? Int(number) : nil
+                if version == Self.afterWithOffsetVersion {
+                    offset = Int(try reader.read(UInt32.self, "offset"))
+                }
                 guard revision > .none, (0..<1 << 60).contains(now),
                     (Revision.none...revision).contains(last ?? revision)
                 else { throw Self.failure }
@@ -118,7 +127,7 @@ struct PageToken: Hashable, Sendable {
                         revision: revision, now: now, query: query, total: total < 0 ? nil : total,
                         cursor: last.map {
                             .after(VersionPosition(revision: $0, subRevision: number))
-                        } ?? .offset(Int(number))))
+                        } ?? .offset(Int(number)), offset: offset))
             default: throw Self.failure
             }
             try reader.expectEnd()
@@ -158,5 +167,28 @@ struct PageToken: Hashable, Sendable {
             }
         }
         return CRC32C.checksum(writer.bytes)
+    }
+}
+
+/// Below cluster level 3, a member of release 0.2.0 may get the token. It reads only `after` without an offset for the
+/// order of positions, and only `offset` for other orders.
+extension PageToken.SnapshotPosition {
+    func next(after page: Search.Page, of search: Search, level: ClusterLevel) -> Self? {
+        guard let cursor = page.next else { return nil }
+        var next = self
+        next.cursor = cursor
+        next.offset = offset.map { $0 + page.matches.count }
+        guard level < .three, let skipped = next.offset else { return next }
+        if search.isByPosition { next.offset = nil } else { next.cursor = .offset(skipped) }
+        return next
+    }
+
+    func previous(count: Int, _ limits: SearchLimits, level: ClusterLevel) -> Self? {
+        guard level >= .three, let offset, offset > 0, offset - count <= limits.offsetMax else {
+            return nil
+        }
+        var previous = self
+        previous.cursor = .offset(max(0, offset - count))
+        return previous
     }
 }

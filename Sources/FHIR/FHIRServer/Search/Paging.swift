@@ -7,6 +7,8 @@ struct Paging: Sendable {
 
     var count: Int
     var token: String?
+    /// `_offset`, which only searches take.
+    var offset = 0
 
     init(_ items: [QueryItem], _ limits: FHIRLimits) throws(FHIRFailure) {
         count = limits.pageEntriesDefault
@@ -17,21 +19,38 @@ struct Paging: Sendable {
             count = min(wanted, limits.pageEntriesMax)
         }
         token = items.last { $0.name == "_page" }?.value
+        if let text = items.last(where: { $0.name == "_offset" })?.value {
+            guard let skipped = Int(text), skipped >= 0 else {
+                throw FHIRFailure(400, .value, "_offset is a whole number, 0 or more")
+            }
+            guard token == nil || skipped == 0 else {
+                throw FHIRFailure(400, .value, "_offset and _page cannot be combined")
+            }
+            offset = skipped
+        }
     }
 
     /// `Bundle.link`: what was answered, and where it goes on.
-    func links(_ url: String, _ used: [QueryItem], next: String?) -> JSONValue {
-        let items = used + [QueryItem(name: "_count", value: String(count))]
-        let ownPage = token.map { [QueryItem(name: "_page", value: $0)] } ?? []
-        var links: [JSONValue] = [
-            [
-                "relation": "self",
-                "url": .string("\(url)?\(PercentCoding.encode(items + ownPage))"),
+    func links(
+        _ url: String, _ used: [QueryItem], next: String?,
+        previous: (token: String, count: Int)? = nil
+    )
+        -> JSONValue
+    {
+        func link(_ relation: String, _ place: QueryItem?, size: Int? = nil) -> JSONValue {
+            let items: [QueryItem?] = [
+                QueryItem(name: "_count", value: String(size ?? count)), place,
             ]
-        ]
-        if let next {
-            let query = PercentCoding.encode(items + [QueryItem(name: "_page", value: next)])
-            links.append(["relation": "next", "url": .string("\(url)?\(query)")])
+            let query = PercentCoding.encode(used + items.compactMap(\.self))
+            return ["relation": .string(relation), "url": .string("\(url)?\(query)")]
+        }
+        func page(_ token: String) -> QueryItem { QueryItem(name: "_page", value: token) }
+        let own = offset > 0 ? QueryItem(name: "_offset", value: String(offset)) : token.map(page)
+        var links = [link("self", own)]
+        if let next { links.append(link("next", page(next))) }
+        if next != nil || own != nil { links.append(link("first", nil)) }
+        if let previous {
+            links.append(link("previous", page(previous.token), size: previous.count))
         }
         return .array(links)
     }

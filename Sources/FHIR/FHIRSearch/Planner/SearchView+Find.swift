@@ -18,6 +18,13 @@ package struct Hit {
         (self.position, key, self.entry) = (position, entry.key, entry)
     }
 
+    /// An entry takes kilobytes, which is too much to keep for each match that an offset skips.
+    var withoutEntry: Hit {
+        var hit = self
+        hit.entry = nil
+        return hit
+    }
+
     package func resource(in view: SearchView) throws -> Resource {
         guard let resource = try loaded ?? view.storedResource(key), resource.position == position
         else {
@@ -37,11 +44,24 @@ package struct Found {
     package var stoppedAt: VersionPosition?
 }
 
+/// The criteria on one type, with those of the view's confinement.
+struct Selection {
+    var type: String
+    var criteria: [Criterion]
+    var confining: [Criterion]
+    var window: Range<VersionPosition>
+    /// False selects only among the resources that the index lacks.
+    var readsIndex = true
+
+    var keys: Set<Bytes>? { criteria.compactMap(\.keys).min { $0.count < $1.count } }
+}
+
 /// Finds the resources of one type in the order of their positions, which is the order in which they were written.
 ///
 /// No statistics are kept. The parameters' index ranges are read in turn, and the first that ends supplies the
 /// candidates, so the cost follows the most selective parameter. While all are long, candidates are also streamed in
-/// order, which fills a page quickly exactly when matches are common. The order is the same either way.
+/// order from the intersection of the parameters with few terms, which fills a page
+/// quickly exactly when matches are common. The order is the same either way.
 extension SearchView {
     /// - Parameters:
     ///   - after: continue beyond this position.
@@ -55,7 +75,7 @@ extension SearchView {
         found.stoppedAt = try visit(
             type, criteria, after: after, descending: descending, workMax: workMax
         ) { hit in
-            found.hits.append(hit)
+            found.hits.append(found.hits.count < limits.innerMatchesMax ? hit : hit.withoutEntry)
             return found.hits.count < limit
         }
         return found
@@ -64,14 +84,20 @@ extension SearchView {
     /// All matches. The search is refused as soon as it is clear that they are too many.
     package func findAll(_ type: String, _ criteria: [Criterion]) throws -> [Hit] {
         var hits: [Hit] = []
-        let stoppedAt = try visit(type, criteria, streams: false) { hit in
+        guard let selection = try selection(type, criteria) else { return [] }
+        try visitAll(selection, streams: false) { hit in
             hits.append(hit)
             return true
         }
-        guard stoppedAt == nil else {
+        return hits
+    }
+
+    /// As `visit`, but the work limit is an error.
+    func visitAll(_ selection: Selection, streams: Bool = true, _ body: (Hit) throws -> Bool) throws
+    {
+        guard try visit(selection, streams: streams, body) == nil else {
             throw SearchError.tooCostly("it examines too many resources")
         }
-        return hits
     }
 
     /// All matches if there are few and they are cheap to find; otherwise nil.
@@ -85,24 +111,10 @@ extension SearchView {
 
     package func count(_ type: String, _ criteria: [Criterion]) throws -> Int {
         var count = 0
-        // The postings of one exact term can be counted without their entries.
-        let filters =
-            criteria.isEmpty ? [TermFilter.exact(Term.all(of: type))] : criteria[0].filters ?? []
-        if isIndexed, !isConfined(type), criteria.count <= 1, filters.count == 1,
-            filters[0].isExact,
-            let terms = try distinctTerms(filters), terms.count == 1
-        {
-            let cursor = try reader.postings(of: terms[0], in: positions, descending: false)
-            while try cursor.next() != nil {
-                count += 1
-                try charge(1)
-            }
-            return try count
-                + unindexed(prefix: Bytes("\(type)/".utf8)).count {
-                    try matches($0.resource(in: self), criteria)
-                }
-        }
-        let stoppedAt = try visit(type, criteria) { _ in
+        guard let selection = try selection(type, criteria) else { return 0 }
+        let add = { count += 1 }
+        let stoppedAt = try visit(selection, workMax: work + limits.workMax, onProvenMatch: add) {
+            _ in
             count += 1
             return true
         }
@@ -126,6 +138,14 @@ extension SearchView {
         descending: Bool = false,
         streams: Bool = true, workMax: Int? = nil, _ body: (Hit) throws -> Bool
     ) throws -> VersionPosition? {
+        guard var selection = try selection(type, criteria) else { return nil }
+        if let after { selection.window = selection.window.beyond(after, descending: descending) }
+        return try visit(
+            selection, descending: descending, streams: streams, workMax: workMax, body)
+    }
+
+    /// nil if the type is hidden.
+    func selection(_ type: String, _ criteria: [Criterion]) throws -> Selection? {
         var confining: [Criterion] = []
         switch reach(type) {
         case .nothing: return nil
@@ -133,14 +153,25 @@ extension SearchView {
         case .matching(let criterion): confining = [criterion]
         }
         let criteria = try (confining + criteria).map { try $0.located() }
-        var window = criteria.compactMap(\.positions).reduce(positions) { $0.clamped(to: $1) }
-        if let after { window = window.beyond(after, descending: descending) }
+        let window = criteria.compactMap(\.positions).reduce(positions) { $0.clamped(to: $1) }
+        return Selection(type: type, criteria: criteria, confining: confining, window: window)
+    }
+
+    /// - Parameter onProvenMatch: called in place of `body` where the postings prove a match, which saves reading its entry.
+    private func visit(
+        _ selection: Selection, descending: Bool = false, streams: Bool = true, workMax: Int? = nil,
+        onProvenMatch: (() -> Void)? = nil, _ body: (Hit) throws -> Bool
+    ) throws -> VersionPosition? {
+        let (type, criteria, confining, window) = (
+            selection.type, selection.criteria, selection.confining, selection.window
+        )
         func precedes(_ a: VersionPosition, _ b: VersionPosition) -> Bool {
             descending ? a > b : a < b
         }
 
         let prefix = Bytes("\(type)/".utf8)
-        let keys = criteria.compactMap(\.keys).min { $0.count < $1.count }
+        let keys = selection.keys
+        if keys != nil || !isIndexed { plan.note(keys != nil ? "keys" : "unindexed", on: type) }
         let examined =
             try keys?.filter { $0.starts(with: prefix) }.compactMap(hit(key:))
             ?? unindexed(prefix: prefix)
@@ -161,13 +192,18 @@ extension SearchView {
             return true
         }
 
-        if keys == nil, isIndexed {
+        if keys == nil, isIndexed, selection.readsIndex {
+            let isExact = criteria.allSatisfy { $0.filters?.allSatisfy(\.isExact) == true }
             var candidates = try Candidates(
                 self, type: type, filters: criteria.compactMap(\.filters), in: window,
                 descending: descending, streams: streams)
             while let position = try candidates.next() {
-                guard try passOthers(before: position) else { return nil }
-                if let hit = try hit(at: position, criteria), try !body(hit) { return nil }
+                guard try others.isEmpty || passOthers(before: position) else { return nil }
+                if isExact, candidates.passesFilters, let onProvenMatch {
+                    onProvenMatch()
+                } else if let hit = try hit(at: position, criteria), try !body(hit) {
+                    return nil
+                }
                 // The position goes into a page token, so it must not be that of a hidden resource.
                 if work > workMax ?? limits.workMax,
                     try confining.isEmpty || hit(at: position, confining) != nil
@@ -182,6 +218,7 @@ extension SearchView {
 
     func hit(at position: VersionPosition, _ criteria: [Criterion]) throws -> Hit? {
         try charge(SearchLimits.entryWork)
+        plan.entries += 1
         let entry = try reader.derivedEntry(at: position)
         var undecided: [Criterion] = []
         for criterion in criteria {

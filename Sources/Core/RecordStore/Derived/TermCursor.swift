@@ -1,0 +1,78 @@
+import Primitives
+import RecordModel
+import StorageEngine
+
+/// The positions of one term, in either direction. It copies no rows, and can skip ahead.
+package final class TermCursor {
+    /// A seek costs about as much as this many steps.
+    private static let stepsPerSeek = 16
+
+    private let rows: RowCursor
+    private let layout: KeyLayout
+    private let term: Bytes
+    private let termEnd: Int
+    private let descending: Bool
+    /// nil after the last position.
+    package private(set) var head: VersionPosition?
+
+    init(_ rows: RowCursor, term: Bytes, layout: KeyLayout, descending: Bool)
+        throws(RecordReadFailure)
+    {
+        self.rows = rows
+        self.layout = layout
+        self.term = term
+        self.descending = descending
+        termEnd = layout.derived(term: term).count
+        try advance()
+    }
+
+    package func advance() throws(RecordReadFailure) {
+        do {
+            head = try rows.nextPosition(from: termEnd)
+        } catch {
+            throw .store(error)
+        }
+    }
+
+    package func next() throws(RecordReadFailure) -> VersionPosition? {
+        let position = head
+        try advance()
+        return position
+    }
+
+    /// Moves to the first position that does not come before `target`.
+    ///
+    /// - Returns: the cost, in steps.
+    package func skip(to target: VersionPosition) throws(RecordReadFailure) -> Int {
+        var steps = 0
+        while let position = head, descending ? position > target : position < target {
+            if steps == Self.stepsPerSeek {
+                rows.seek(to: layout.derived(term: term, target))
+                steps += Self.stepsPerSeek
+            }
+            try advance()
+            steps += 1
+        }
+        return steps
+    }
+}
+
+/// The distinct terms of a range, in either direction.
+package struct DistinctTermCursor {
+    let rows: RowCursor
+    let layout: KeyLayout
+    let descending: Bool
+    var last: Bytes?
+
+    package mutating func next() throws(RecordReadFailure) -> Bytes? {
+        let postings = PostingCursor(rows: rows)
+        var found = try postings.next()?.term
+        // A step is cheaper than a seek, and is enough for a term with one posting.
+        if let term = found, term == last {
+            rows.seek(to: layout.derived(term: descending ? term : term + [0]))
+            found = try postings.next()?.term
+        }
+        last = found
+        return found
+    }
+}

@@ -1,0 +1,155 @@
+import FHIRCore
+import FHIRPath
+import FHIRSchema
+import Primitives
+import RecordModel
+import RecordStore
+
+/// One key of `_sort` (R4 "Search", "Sorting").
+struct SortKey {
+    var code: String
+    var descending: Bool
+
+    init(_ text: Substring) {
+        descending = text.hasPrefix("-")
+        code = String(text.dropFirst(descending ? 1 : 0))
+    }
+
+    func precedes(_ a: Bytes, _ b: Bytes) -> Bool {
+        descending ? b.lexicographicallyPrecedes(a) : a.lexicographicallyPrecedes(b)
+    }
+}
+
+/// Keeps the matches that sort first.
+///
+/// Of several values, the first in the sort's direction counts. Resources without one come last, and ties are in
+/// the order of writing.
+final class Ranking {
+    struct Item {
+        var hit: Hit
+        var values: [Bytes?]
+    }
+
+    private let view: SearchView
+    let keys: [SortKey]
+    let limit: Int
+    /// By type, the filters on the first key, if that is a date that does not repeat. Only the index range that passes
+    /// them needs to be walked. With several dates, a resource can match by one and sort by another.
+    private(set) var dateFilters: [String: [[TermFilter]]] = [:]
+    /// The last match of the previous page.
+    private(set) var anchor: Item?
+    private var items: [Item] = []
+    private var added: Set<VersionPosition> = []
+
+    init(
+        _ view: SearchView, of criteria: [(type: String, criteria: [Criterion])],
+        by keys: [SortKey], after last: Hit?, limit: Int
+    ) throws {
+        self.view = view
+        self.keys = keys
+        self.limit = limit
+        for (type, own) in criteria {
+            guard let parameter = try view.parameter(keys[0].code, of: type),
+                parameter.kind == .date,
+                parameter.hasOneElement
+            else { continue }
+            dateFilters[type] = own.compactMap(\.filters).filter { filters in
+                !filters.isEmpty && filters.allSatisfy { $0.range.lower.starts(with: parameter.id) }
+            }
+        }
+        if let last { anchor = try item(last) }
+    }
+
+    func contains(_ position: VersionPosition) -> Bool { added.contains(position) }
+
+    /// - Returns: false if it was added before, or belongs to an earlier page.
+    @discardableResult func add(_ hit: Hit) throws -> Bool {
+        guard !contains(hit.position) else { return false }
+        let item = try item(hit)
+        if let anchor, !precedes(anchor, item) { return false }
+        added.insert(hit.position)
+        items.append(item)
+        if items.count > 2 * limit { items = leading }
+        return true
+    }
+
+    var hits: [Hit] { leading.map(\.hit) }
+
+    private var leading: [Item] { Array(items.sorted(by: precedes).prefix(limit)) }
+
+    private func item(_ hit: Hit) throws -> Item {
+        var loaded = hit
+        let values = try keys.indices.map {
+            try view.sortValue(&loaded, keys[$0], passing: $0 == 0 ? dateFilters : [:])
+        }
+        return Item(hit: hit.withoutEntry, values: values)
+    }
+
+    private func precedes(_ a: Item, _ b: Item) -> Bool {
+        for (number, key) in keys.enumerated() where a.values[number] != b.values[number] {
+            guard let first = a.values[number], let second = b.values[number] else {
+                return b.values[number] == nil
+            }
+            return key.precedes(first, second)
+        }
+        return a.hit.position < b.hit.position
+    }
+}
+
+extension SearchView {
+    /// - Parameter dateFilters: a resource that was never validated may repeat the date. It sorts by one that passes them,
+    ///   which is where the walk finds it.
+    fileprivate func sortValue(
+        _ hit: inout Hit, _ key: SortKey, passing dateFilters: [String: [[TermFilter]]]
+    ) throws -> Bytes? {
+        guard let name = ResourceKey(hit.key) else { return nil }
+        if key.code == "_id" { return Bytes(name.id.utf8) }
+        if key.code == "_lastUpdated" { return Term.bytes(hit.position.revision.rawValue) }
+        guard let parameter = try parameter(key.code, of: name.type) else { return nil }
+        let (tags, required) = (parameter.sortedTags, dateFilters[name.type] ?? [])
+        func firstValue(of terms: [Bytes]) -> Bytes? {
+            let passing = terms.filter { TermFilter.each(of: required, passes: $0) }
+            return passing.map { parameter.sortValue(ofTerm: $0, descending: key.descending) }.min(
+                by: key.precedes)
+        }
+        if !tags.isEmpty, isIndexed(parameter), let entry = hit.entry {
+            let terms = entry.terms.filter { term in
+                term.starts(with: parameter.id)
+                    && tags.contains { $0.tag.rawValue == term[parameter.id.count] }
+            }
+            if terms.allSatisfy({ $0.count < Term.bytesMax }) { return firstValue(of: terms) }
+        }
+        let resource = try hit.resource(in: self)
+        hit.loaded = resource
+        if !required.isEmpty {
+            var terms: [Bytes] = []
+            for value in parameter.values(in: resource.node) {
+                Term.add(value, id: parameter.id, withWords: false, to: &terms)
+            }
+            return firstValue(of: terms)
+        }
+        let values: [Bytes] = parameter.values(in: resource.node).compactMap {
+            $0.sortValue(descending: key.descending)
+        }
+        return values.min(by: key.precedes).map { Bytes($0.prefix(Term.bytesMax)) }
+    }
+}
+
+extension ElementValue {
+    fileprivate func sortValue(descending: Bool) -> Bytes? {
+        func number(_ span: NumberSpan, _ convert: (ExactDecimal) -> ExactDecimal?) -> Bytes {
+            let end = (descending ? span.high : span.low).flatMap(convert)?.approximation
+            return Term.bytes(end ?? (descending ? Double.infinity : -.infinity))
+        }
+        return switch self {
+        case .string(let text), .name(let text): StringFolding.fold(text)
+        case .token(let system, let code): Bytes("\(code)\0\(system)".utf8)
+        case .reference(let target): target.key
+        case .url(let url, _): Bytes(url.utf8)
+        case .date(let span): Term.bytes(descending ? span.upper : span.lower)
+        case .number(let span): number(span) { $0 }
+        case .quantity(let span, let unit): number(span) { unit.ucum?.canonicalValue($0) ?? $0 }
+        case .text, .typedIdentifier, .nhsNumber, .identifier, .embedded, .position, .composite: nil
+        }
+    }
+}

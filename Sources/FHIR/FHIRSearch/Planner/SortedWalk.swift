@@ -1,0 +1,147 @@
+import FHIRSchema
+import Primitives
+import RecordModel
+import RecordStore
+
+extension SearchView {
+    /// Adds a type's matches to the ranking: at least those that come first.
+    ///
+    /// Two plans take turns at equal cost. One lists the candidates, in order to sort them all, and ends first when
+    /// matches are rare. The other walks the first sort key's index, and ends first when they are common.
+    func rank(_ type: String, _ criteria: [Criterion], into ranking: Ranking) throws {
+        guard let selection = try selection(type, criteria) else { return }
+        guard isIndexed, selection.keys == nil,
+            let parameter = try parameter(ranking.keys[0].code, of: type), isIndexed(parameter),
+            !parameter.sortedTags.isEmpty
+        else {
+            try visitAll(selection, streams: false) { hit in
+                try ranking.add(hit)
+                return true
+            }
+            return plan.note("sort", on: type)
+        }
+        var others = selection
+        others.readsIndex = false
+        try visitAll(others) { hit in
+            try ranking.add(hit)
+            return true
+        }
+
+        var candidates = try Candidates(
+            self, type: type, filters: selection.criteria.compactMap(\.filters),
+            in: selection.window,
+            descending: false, streams: true)
+        var listed: [VersionPosition] = []
+        var walk = SortedWalk(self, selection, parameter, ranking)
+        func walkEnds(within units: Int) throws -> Bool {
+            let end = work + units
+            while work < end {
+                if try walk.step() {
+                    plan.note("index-order", on: type)
+                    return true
+                }
+            }
+            return false
+        }
+        listing: while true {
+            let began = work
+            while !prefersIndexOrder, work - began < limits.probeRows || candidates.isGathered,
+                listed.count * SearchLimits.entryWork <= limits.workMax
+            {
+                guard let position = try candidates.next() else { break listing }
+                listed.append(position)
+            }
+            if try walkEnds(within: max(limits.probeRows, work - began)) { return }
+        }
+        // The end of this plan is in sight, so the walk gets only a fifth of the work.
+        var began = work
+        for position in listed where !ranking.contains(position) {
+            if let hit = try hit(at: position, selection.criteria) { try ranking.add(hit) }
+            guard work - began >= 4 * limits.probeRows else { continue }
+            if try walkEnds(within: limits.probeRows) { return }
+            began = work
+        }
+        plan.note("sort", on: type)
+    }
+}
+
+/// Visits the indexed resources of a type in the order of the first sort key, until no later one can be on the page.
+private struct SortedWalk {
+    private let view: SearchView
+    private let selection: Selection
+    private let parameter: Parameter
+    private let ranking: Ranking
+    private var required: [[TermFilter]] { ranking.dateFilters[selection.type] ?? [] }
+    private var terms: SortedTerms?
+    /// The unread terms with the current value. All open periods tie in a descending sort, so they can be many.
+    private var tied: [Bytes] = []
+    private var window: Range<VersionPosition>
+    /// Whether positions alone break the current tie.
+    private var isOrdered = false
+    private var postings: TermCursor?
+    private var added = 0
+    private var addedByTerm = 0
+
+    init(_ view: SearchView, _ selection: Selection, _ parameter: Parameter, _ ranking: Ranking) {
+        self.view = view
+        self.selection = selection
+        self.parameter = parameter
+        self.ranking = ranking
+        window = selection.window
+    }
+
+    /// - Returns: true once the ranking has all that this type contributes.
+    mutating func step() throws -> Bool {
+        if !isOrdered || addedByTerm < ranking.limit, let position = try postings?.next() {
+            try view.charge(steps: 1)
+            if !ranking.contains(position),
+                let hit = try view.hit(at: position, selection.criteria),
+                try ranking.add(hit)
+            {
+                added += 1
+                addedByTerm += 1
+            }
+            return false
+        }
+        (postings, addedByTerm) = (nil, 0)
+        if let term = tied.popLast() {
+            try view.chargeSeek()
+            postings = try view.reader.postings(of: term, in: window, descending: false)
+            return false
+        }
+        if added >= ranking.limit { return true }
+        let anchor = ranking.anchor
+        if terms == nil, anchor == nil || anchor?.values[0] != nil {
+            terms = try SortedTerms(
+                view, parameter, ranking.keys[0], from: anchor?.values[0], required: required)
+        }
+        switch try terms?.next() ?? .end {
+        case .pending: return false
+        case .group(let found, let value, let isCut):
+            (tied, isOrdered) = (found, ranking.keys.count == 1 && !isCut)
+            window = isOrdered ? remainingWindow(of: value) : selection.window
+            return false
+        case .end:
+            if required.isEmpty { try addResourcesWithoutValue() }
+            return true
+        }
+    }
+
+    /// Leaves out the ties that earlier pages have shown.
+    private func remainingWindow(of value: Bytes?) -> Range<VersionPosition> {
+        guard let anchor = ranking.anchor, anchor.values[0] == value else {
+            return selection.window
+        }
+        return selection.window.beyond(anchor.hit.position, descending: false)
+    }
+
+    /// The ranking has all matches with a value by now, so it accepts only the others.
+    private func addResourcesWithoutValue() throws {
+        var (rest, missing) = (selection, ranking.limit - added)
+        if ranking.keys.count == 1 { rest.window = remainingWindow(of: nil) }
+        try view.visitAll(rest) { hit in
+            if try ranking.add(hit) { missing -= 1 }
+            return missing > 0 || ranking.keys.count > 1
+        }
+    }
+}
