@@ -15,7 +15,7 @@ REST_SECONDS = 0.5
 SYNCS = "etcd_disk_wal_fsync_duration_seconds"
 # Of a core, for each three nodes of a cluster: heartbeats and timers use less.
 REST_SHARE = 0.10
-REST_SECONDS_MAX = 300
+REST_SECONDS_MAX = 1800
 
 
 def cpu(nodes):
