@@ -48,6 +48,18 @@ import Testing
         }
     }
 
+    @Test(arguments: ["date", "-date"]) func aWalkSkipsOnlyWhatTheFilterExcludes(sort: String)
+        async throws
+    {
+        try await withIndexedFHIR({ $0.limits.search.probeRows = 4 }) { fhir in
+            try await fhir.store(Self.observations(0..<240))
+            let query = "Observation?status=final&_count=2&_sort=" + sort
+            #expect(try await Self.plan(query, fhir).contains("index-order"))
+            let ids = (0..<120).map { "o\(sort == "date" ? 2 * $0 : 238 - 2 * $0)" }
+            #expect(try await fhir.ids(query) == ids.joined(separator: " "))
+        }
+    }
+
     @Test func aCountOfTokensReadsNoEntries() async throws {
         try await withIndexedFHIR({ $0.limits.search.probeRows = 4 }) { fhir in
             try await fhir.store(Self.observations(0..<240))
@@ -157,7 +169,7 @@ import Testing
         try await withAccess({ $0.limits.search.probeRows = 1 }) { admin, _ in
             #expect(try await Self.plan("Observation", admin).contains("Observation:"))
             #expect(try await admin.ada.get("Observation", ["Prefer": "explain"]).status == 403)
-            #expect(try await admin.ada.ids("Observation?_sort=status&_count=1") == "a1 a2")
+            #expect(try await admin.ada.ids("Observation?_sort=status&_count=1") == "a2 a1")
             // The place of a hidden resource among the caller's own would reveal its sort value.
             let next = try #require(
                 try await admin.get("Observation?_sort=-_id&_count=1").link("next"))

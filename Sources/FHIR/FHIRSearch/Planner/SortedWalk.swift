@@ -31,7 +31,6 @@ extension SearchView {
             self, type: type, filters: selection.criteria.compactMap(\.filters),
             in: selection.window,
             descending: false, streams: true)
-        var listed: [VersionPosition] = []
         var walk = SortedWalk(self, selection, parameter, ranking)
         func walkEnds(within units: Int) throws -> Bool {
             let end = work + units
@@ -46,16 +45,17 @@ extension SearchView {
         listing: while true {
             let began = work
             while !prefersIndexOrder, work - began < limits.probeRows || candidates.isGathered,
-                listed.count * SearchLimits.entryWork <= limits.workMax
+                walk.listed.count * SearchLimits.entryWork <= limits.workMax
             {
                 guard let position = try candidates.next() else { break listing }
-                listed.append(position)
+                walk.listed.append(position)
             }
             if try walkEnds(within: max(limits.probeRows, work - began)) { return }
         }
+        walk.isListComplete = true
         // The end of this plan is in sight, so the walk gets only a fifth of the work.
         var began = work
-        for position in listed where !ranking.contains(position) {
+        for position in walk.listed where !ranking.contains(position) {
             if let hit = try hit(at: position, selection.criteria) { try ranking.add(hit) }
             guard work - began >= 4 * limits.probeRows else { continue }
             if try walkEnds(within: limits.probeRows) { return }
@@ -79,8 +79,12 @@ private struct SortedWalk {
     /// Whether positions alone break the current tie.
     private var isOrdered = false
     private var postings: TermCursor?
-    private var added = 0
-    private var addedByTerm = 0
+    /// The matches that the walk has reached, whichever plan ranked them.
+    private var passed: Set<VersionPosition> = []
+    private var passedInTerm = 0
+    /// The candidates that the other plan has found so far, in ascending order.
+    var listed: [VersionPosition] = []
+    var isListComplete = false
 
     init(_ view: SearchView, _ selection: Selection, _ parameter: Parameter, _ ranking: Ranking) {
         self.view = view
@@ -92,24 +96,18 @@ private struct SortedWalk {
 
     /// - Returns: true once the ranking has all that this type contributes.
     mutating func step() throws -> Bool {
-        if !isOrdered || addedByTerm < ranking.limit, let position = try postings?.next() {
+        if !isOrdered || passedInTerm < ranking.limit, let position = try postings?.next() {
             try view.charge(steps: 1)
-            if !ranking.contains(position),
-                let hit = try view.hit(at: position, selection.criteria),
-                try ranking.add(hit)
-            {
-                added += 1
-                addedByTerm += 1
-            }
+            if try rank(position), passed.insert(position).inserted { passedInTerm += 1 }
             return false
         }
-        (postings, addedByTerm) = (nil, 0)
+        (postings, passedInTerm) = (nil, 0)
         if let term = tied.popLast() {
             try view.chargeSeek()
             postings = try view.reader.postings(of: term, in: window, descending: false)
             return false
         }
-        if added >= ranking.limit { return true }
+        if passed.count >= ranking.limit { return true }
         let anchor = ranking.anchor
         if terms == nil, anchor == nil || anchor?.values[0] != nil {
             terms = try SortedTerms(
@@ -127,6 +125,25 @@ private struct SortedWalk {
         }
     }
 
+    /// - Returns: whether it is a match that no earlier page has shown.
+    private func rank(_ position: VersionPosition) throws -> Bool {
+        if ranking.contains(position) { return true }
+        guard mayMatch(position), let hit = try view.hit(at: position, selection.criteria) else {
+            return false
+        }
+        return try ranking.add(hit)
+    }
+
+    /// Saves reading the entries of the positions that the list has passed over.
+    private func mayMatch(_ position: VersionPosition) -> Bool {
+        var (low, high) = (0, listed.count)
+        while low < high {
+            let middle = (low + high) / 2
+            if listed[middle] < position { low = middle + 1 } else { high = middle }
+        }
+        return low < listed.count ? listed[low] == position : !isListComplete
+    }
+
     /// Leaves out the ties that earlier pages have shown.
     private func remainingWindow(of value: Bytes?) -> Range<VersionPosition> {
         guard let anchor = ranking.anchor, anchor.values[0] == value else {
@@ -137,7 +154,7 @@ private struct SortedWalk {
 
     /// The ranking has all matches with a value by now, so it accepts only the others.
     private func addResourcesWithoutValue() throws {
-        var (rest, missing) = (selection, ranking.limit - added)
+        var (rest, missing) = (selection, ranking.limit - passed.count)
         if ranking.keys.count == 1 { rest.window = remainingWindow(of: nil) }
         try view.visitAll(rest) { hit in
             if try ranking.add(hit) { missing -= 1 }
