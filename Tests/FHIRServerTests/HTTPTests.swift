@@ -45,6 +45,7 @@ import Testing
     @Test(arguments: [
         ("application/fhir+json", 201), ("application/json; charset=utf-8", 201),
         ("application/fhir+json; charset=\"UTF-8\"", 201),
+        ("application/json; charset=utf8", 201),
         ("application/json; charset=latin1", 415), ("application/fhir+turtle", 415),
         ("text/plain", 415), ("application/x-www-form-urlencoded", 415),
     ])
@@ -52,6 +53,17 @@ import Testing
         try await withFHIR { fhir in
             let reply = try await fhir.put("Patient/p", patient("p"), ["Content-Type": type])
             #expect(reply.status == status)
+        }
+    }
+
+    @Test(
+        arguments: [
+            ([0x1F, 0x8B, 8], "gzip"), ([0xFF, 0xFE, 0x7B, 0], "UTF-16"), ([0, 0x7B], "UTF-16"),
+        ] as [([UInt8], String)])
+    func anUndeclaredEncodingIsNamed(bytes: [UInt8], cause: String) async throws {
+        try await withFHIR { fhir in
+            let reply = try await fhir.send(.post, "Patient", bytes: bytes)
+            #expect(reply.status == 400 && reply.issue.diagnostics?.contains(cause) == true)
         }
     }
 

@@ -90,6 +90,46 @@ struct ReaderTests {
         }
     }
 
+    @Test(arguments: ["\n", "\r\n\r\n", "", " "]) func indentedResourcesMayFollowEachOther(
+        gap: String
+    ) throws {
+        let values = ["a", "}{", "\"}{\\", "]"].map(patient)
+        let file = values.map { "{\n  " + text($0).dropFirst().dropLast() + "\n}" }.joined(
+            separator: gap)
+        let found = try read(Array(file.utf8), bytesMax: 100)
+        #expect(found.documents.map(\.value) == values && found.notices.isEmpty)
+        let lines = 2 + gap.count(where: \.isNewline)
+        #expect(found.documents.map(\.origin.line) == (0..<4).map { 1 + $0 * lines })
+    }
+
+    @Test func resourcesAfterAnUnclosedOneAreReportedAsUnread() throws {
+        let found = try read(Array("{\n}\n{\n\"a\": {\n}\n{\n}".utf8))
+        #expect(found.documents.count == 1)
+        #expect(found.notices.last?.message.contains("rest of the file") == true)
+    }
+
+    @Test func aStrayBraceDoesNotCutAResourceShort() throws {
+        let found = try read(
+            Array("{\n\"resourceType\": \"Patient\"\n},\n\"active\": true\n}".utf8))
+        #expect(found.documents.isEmpty && found.notices.count == 1)
+    }
+
+    @Test(arguments: ["ISO-8859-1", "latin1", "windows-1252", "ISO-8859-15", "UTF-8"])
+    func xmlMayDeclareLatin1(encoding: String) throws {
+        func file(_ family: [UInt8]) -> [UInt8] {
+            let start =
+                "<?xml version='1.0' encoding='\(encoding)'?><Patient xmlns='http://hl7.org/fhir'><name><family value='"
+            return Array(start.utf8) + family + Array("'/></name></Patient>".utf8)
+        }
+        let found = try read(file([0xD3, 0x61, 0x92]))
+        if ["ISO-8859-15", "UTF-8"].contains(encoding) {
+            #expect(found.documents.isEmpty && found.notices.count == 1)
+        } else {
+            #expect(found.documents.map(\.value) == [patient("Óa’")])
+            #expect(try read(file(Array("Óa’".utf8))).documents.map(\.value) == [patient("Óa’")])
+        }
+    }
+
     @Test func anElementIsFoundOnItsLine() throws {
         let file = """
 

@@ -2,7 +2,7 @@ import FHIRValidation
 import Foundation
 import JSON
 
-/// One NDJSON line, or a whole JSON or XML file.
+/// One NDJSON line, one of the JSON objects in a file, or a whole XML file.
 struct Document {
     var origin: Origin
     var value: JSONValue
@@ -73,15 +73,35 @@ struct DocumentReader {
     private func readWhole(
         _ first: Lines.Line, _ second: Lines.Line?, _ lines: Lines, isXML: Bool
     ) throws {
-        var (text, number, next) = (first.text, first.number, second)
-        while let line = next, text.count <= bytesMax {
+        var (text, start, number): ([UInt8], Int, Int) = ([], first.number, first.number)
+        var boundaries = JSONBoundaries()
+        var next: Lines.Line? = first
+        while let line = next {
             text += repeatElement(0x0A, count: min(line.number - number, bytesMax))
-            text += line.text
             number = line.number
-            next = try lines.next()
+            var taken = 0
+            // A longer line has been cut.
+            for offset in isXML || line.text.count > bytesMax
+                ? [] : boundaries.starts(in: line.text)
+            {
+                try parse(text + line.text[taken..<offset], line: start, keepsText: true)
+                (text, start, taken) = ([], number, offset)
+            }
+            text += line.text[taken...]
+            guard text.count <= bytesMax else {
+                return try fail(
+                    start,
+                    "a line or document is limited to \(bytesMax) bytes; the rest of the file was not read"
+                )
+            }
+            next = number == first.number ? second : try lines.next()
         }
-        guard isXML, text.count <= bytesMax else {
-            return try parse(text, line: first.number, keepsText: true)
+        guard isXML else {
+            try parse(text, line: start, keepsText: true)
+            if boundaries.hasMissedObjects {
+                try fail(start, "brackets do not match, so the rest of the file was not read")
+            }
+            return
         }
         let value: JSONValue
         do {
@@ -93,15 +113,25 @@ struct DocumentReader {
         try emit(document(value, line: first.number))
     }
 
-    /// The text was converted to UTF-8, so a declaration of UTF-16 no longer applies.
+    /// Converts declared Latin-1. UTF-16 has been converted already, so that declaration no longer applies either.
     private static func declaringUTF8(_ xml: [UInt8]) -> [UInt8] {
-        var xml = Array(xml.drop(while: \.isJSONSpace))
+        let xml = Array(xml.drop(while: \.isJSONSpace))
         guard xml.starts(with: "<?xml".utf8) else { return xml }
-        let declaration = xml.prefix { $0 != UInt8(ascii: ">") }
-        let text = String(decoding: declaration, as: UTF8.self).replacingOccurrences(
-            of: "utf-16(le|be)?", with: "UTF-8", options: [.regularExpression, .caseInsensitive])
-        xml.replaceSubrange(0..<declaration.count, with: text.utf8)
-        return xml
+        let end = xml.firstIndex(of: UInt8(ascii: ">")) ?? xml.count
+        let declaration = String(decoding: xml[..<end], as: UTF8.self)
+        let latin = "(iso[-_]?8859-1|latin-?1|windows-1252|cp1252)(?![0-9])"
+        let options: String.CompareOptions = [.regularExpression, .caseInsensitive]
+        var content = Array(xml[end...])
+        // Editors save as UTF-8 and leave the declaration. As in browsers, Latin-1 includes Windows' punctuation.
+        if declaration.range(of: latin, options: options) != nil,
+            String(validating: content, as: UTF8.self) == nil,
+            let converted = String(bytes: content, encoding: .windowsCP1252)
+        {
+            content = Array(converted.utf8)
+        }
+        let corrected = declaration.replacingOccurrences(
+            of: "utf-16(le|be)?|" + latin, with: "UTF-8", options: options)
+        return Array(corrected.utf8) + content
     }
 
     private func parseLine(_ text: [UInt8]) -> JSONValue? {

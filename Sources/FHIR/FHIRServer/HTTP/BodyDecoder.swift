@@ -106,7 +106,9 @@ struct BodyDecoder {
 
     func decode(_ bytes: ByteBufferView) throws(FHIRFailure) -> FHIRRequest.Body {
         switch kind {
-        case .form: return .form(try RequestTarget.items(String(decoding: bytes, as: UTF8.self)))
+        case .form:
+            try Self.checkEncoding(bytes)
+            return .form(try RequestTarget.items(String(decoding: bytes, as: UTF8.self)))
         case .jsonPatch: return .jsonPatch(try parse(bytes, as: .json))
         case .resource(let format): return .json(try parse(bytes, as: format))
         case .binary(let format, let id):
@@ -122,9 +124,23 @@ struct BodyDecoder {
         }
     }
 
+    /// Names the causes that a parser would report as a bad first byte.
+    private static func checkEncoding(_ bytes: ByteBufferView) throws(FHIRFailure) {
+        let start = Array(bytes.prefix(2))
+        if start == [0x1F, 0x8B] {
+            throw FHIRFailure(
+                400, .structure,
+                "The body is gzip data: compress it once, and send Content-Encoding: gzip")
+        }
+        if start == [0xFF, 0xFE] || start == [0xFE, 0xFF] || start.count(where: { $0 == 0 }) == 1 {
+            throw FHIRFailure(400, .structure, "The body looks like UTF-16: send it as UTF-8")
+        }
+    }
+
     private func parse(
         _ bytes: ByteBufferView, as format: ResourceFormat
     ) throws(FHIRFailure) -> JSONValue {
+        try Self.checkEncoding(bytes)
         switch format {
         case .json:
             // RFC 8259 §8.1 lets a parser skip a byte order mark.

@@ -76,5 +76,7 @@ extension HeaderElement {
         parameters["fhirversion"].map { $0 == "4.0" || $0.hasPrefix("4.0.") } ?? true
     }
 
-    var allowsUTF8: Bool { parameters["charset"].map { $0.lowercased() == "utf-8" } ?? true }
+    var allowsUTF8: Bool {
+        parameters["charset"].map { ["utf-8", "utf8"].contains($0.lowercased()) } ?? true
+    }
 }
