@@ -14,6 +14,20 @@ import Testing
             let cases: [(String, [String])] = [
                 ("GET Observation/a1?_elements=status", ["read read 200 Observation/a1 @ada"]),
                 ("GET Observation/none", ["read read 404"]),
+                (
+                    "POST Observation/$lastn?code=none {'resourceType':'Parameters','parameter':[{'name':'patient','valueId':'ben'}]}",
+                    ["read $lastn 200 @ben"]
+                ),
+                ("GET Condition?_filter=patient+re+ben", ["read search-type 200 @ben"]),
+                (
+                    "GET Condition?_filter=patient.family+eq+ash+or+patient.family+eq+birch",
+                    ["read search-type 200 @ada @ben"]
+                ),
+                ("GET Patient?family=ash&_offset=9 Prefer:explain", ["read search-type 200 @ada"]),
+                (
+                    "GET Observation/$lastn?patient=ada&code=K",
+                    ["read $lastn 200 Observation/a1 @ada"]
+                ),
                 ("GET Patient?family=ash", ["read search-type 200 Patient/ada @ada"]),
                 (
                     "GET Observation?code=K&_include=Observation:subject",

@@ -28,6 +28,10 @@ import Testing
         GET Patient
         GET Patient?identifier=9990000026
         GET Patient?_id=ben
+        GET Patient?_filter=not(_id+eq+ada)+or+family+eq+birch
+        GET Observation?_filter=not(focus:Patient.family+eq+birch)
+        GET Observation?_sort=focus:Patient.family
+        GET Observation/$lastn?patient=ben,ada
         GET Patient?link=ada
         GET Observation?_summary=count
         GET Observation?status=final&_summary=count

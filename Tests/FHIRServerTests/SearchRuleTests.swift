@@ -72,6 +72,30 @@ import Testing
         Patient?_content=zz4 NOT ben -> ada
         Patient?_content=(a -> 400
         Patient?_filter=x -> 400
+        Patient?_filter=family eq THWAITE -> ada
+        Patient?_filter=family eq thw or family ew royd -> ben
+        Patient?_filter=family eq "Smith, Jr" -> cy
+        Patient?_filter=family sw thw or name co "h, j" -> ada cy
+        Patient?_filter=gender eq male or gender eq female and active eq true -> ada
+        Patient?_filter=gender eq male or (gender eq female and active eq true) -> ada ben
+        Patient?_filter=gender ne male -> ada
+        Patient?_filter=not(gender eq male) -> ada cy
+        Patient?_filter=birthdate pr false or _id eq ada -> ada cy
+        Patient?_filter=birthdate lt 1960 or _has:Encounter:subject:status eq finished -> ada ben
+        Encounter?_filter=date po 2023-05-11 -> closed
+        Observation?_filter=subject re Patient/ben or patient.family eq inner -> k2 lo
+        Observation?_filter=code ss urn:lab|chem and value-quantity gt 5|ucum|mmol/L -> k2
+        Observation?_filter=code ni urn:vs -> k1 k2 lo
+        Patient?_filter=famly eq x -> 400
+        Patient?_filter=family eq 'x' -> 400
+        Patient?_filter=gender gt male -> 400
+        Patient?_filter=family:exact eq x -> 400
+        Patient?_filter=(family eq x -> 400
+        Patient?_filter=family eq x) -> 400
+        Observation?_sort=patient.family -> k2 lo k1 bp
+        Observation?_sort=-subject:Patient.birthdate,-_id -> k1 k2 lo bp
+        Observation?_sort=patient.nothing -> 400
+        Observation?_sort=patient.organization.name -> 400
         Patient?subject=x -> 400
         Patient?nmae=x&active=true -> 400
         Patient?shoe-size=x&active=true -> ada outcome

@@ -174,15 +174,3 @@ extension SearchView {
         return .joining(criteria, by: Criterion.all(of:))
     }
 }
-
-extension Criterion {
-    fileprivate static func all(of criteria: [Criterion]) -> Criterion {
-        if criteria.count == 1 { return criteria[0] }
-        return Criterion(
-            matches: { subject in try criteria.allSatisfy { try $0.matches(subject) } },
-            // The terms of one criterion do not prove the others.
-            filters: criteria.compactMap(\.filters).first?.map {
-                TermFilter(range: $0.range, accepts: $0.accepts)
-            }, keys: criteria.compactMap(\.keys).first)
-    }
-}

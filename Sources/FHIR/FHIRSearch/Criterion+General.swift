@@ -16,7 +16,8 @@ extension SearchView {
         switch (code, modifier) {
         case ("_id", nil):
             var criterion = Criterion.keys(Set(values.map { Bytes("\(type)/\($0)".utf8) }))
-            criterion.matches = { $0.id.map(values.contains) ?? false }
+            let ids = Set(values)
+            criterion.matches = { $0.id.map(ids.contains) ?? false }
             return criterion
         case ("_id", "not"): return try general(code, nil, escaped, of: type).negated
         case ("_lastUpdated", nil):

@@ -9,7 +9,10 @@ import RecordStore
 /// Criteria that follow references: chains, `_has` and hierarchies.
 extension SearchView {
     /// `parameter:Type.rest=value`. Without a type, every target type that has the inner parameter counts.
-    func chain(_ parameter: Parameter, _ type: String?, _ rest: String, _ value: String, depth: Int)
+    func chain(
+        _ parameter: Parameter, _ type: String?, _ rest: String, _ value: String, depth: Int,
+        comparing: FilterExpression.Operator?
+    )
         throws -> Criterion
     {
         var targets = parameter.targets.isEmpty ? ResourceType.all : parameter.targets
@@ -24,7 +27,8 @@ extension SearchView {
         for target in targets {
             try charge(SearchLimits.resourceWork)
             do {
-                inner[target] = try criterion(rest, value, of: target, depth: depth + 1)
+                inner[target] = try criterion(
+                    rest, value, of: target, depth: depth + 1, comparing: comparing)
             } catch let error as SearchError
                 where [.invalid, .unsupported, .forbidden].contains(error.kind)
             {
@@ -90,7 +94,10 @@ extension SearchView {
     }
 
     /// `_has:Type:reference:rest=value`.
-    func reverseChain(_ name: String, _ value: String, of type: String, depth: Int) throws
+    func reverseChain(
+        _ name: String, _ value: String, of type: String, depth: Int,
+        comparing: FilterExpression.Operator?
+    ) throws
         -> Criterion
     {
         let parts = name.split(separator: ":", maxSplits: 3, omittingEmptySubsequences: false).map(
@@ -103,7 +110,10 @@ extension SearchView {
         guard let link = try parameter(parts[2], of: source), link.kind == .reference else {
             throw SearchError.invalid(name, "\(source) has no reference parameter '\(parts[2])'")
         }
-        guard let inner = try criterion(parts[3], value, of: source, depth: depth + 1) else {
+        guard
+            let inner = try criterion(
+                parts[3], value, of: source, depth: depth + 1, comparing: comparing)
+        else {
             throw SearchError.invalid(name, "\(source) has no parameter '\(parts[3])'")
         }
         depend(on: source + "/", inner)

@@ -52,6 +52,16 @@ package struct Criterion {
                 ? nil : Set(criteria.flatMap { $0.keys ?? [] }))
     }
 
+    static func all(of criteria: [Criterion]) -> Criterion {
+        if criteria.count == 1 { return criteria[0] }
+        return Criterion(
+            matches: { subject in try criteria.allSatisfy { try $0.matches(subject) } },
+            // The terms of one criterion do not prove the others.
+            filters: criteria.compactMap(\.filters).first?.map {
+                TermFilter(range: $0.range, accepts: $0.accepts)
+            }, keys: criteria.compactMap(\.keys).first)
+    }
+
     static func keys(_ keys: Set<Bytes>) -> Criterion {
         Criterion(matches: { $0.key.map(keys.contains) ?? false }, keys: keys)
     }
@@ -86,15 +96,21 @@ extension SearchView {
 
     /// Parses one parameter of a query.
     ///
+    /// - Parameter comparing: the operator, for a comparison of `_filter`.
     /// - Returns: nil if the type has no such parameter.
-    package func criterion(_ name: String, _ value: String, of type: String, depth: Int = 0) throws
+    package func criterion(
+        _ name: String, _ value: String, of type: String, depth: Int = 0,
+        comparing: FilterExpression.Operator? = nil
+    ) throws
         -> Criterion?
     {
         guard depth <= limits.depthMax else {
             throw SearchError(
                 .tooCostly, "A chain or _has may have at most \(limits.depthMax) links")
         }
-        if name.hasPrefix("_has:") { return try reverseChain(name, value, of: type, depth: depth) }
+        if name.hasPrefix("_has:") {
+            return try reverseChain(name, value, of: type, depth: depth, comparing: comparing)
+        }
         let head = name.prefix { $0 != "." }
         let code = String(head.prefix { $0 != ":" })
         let modifier = code.count < head.count ? String(head.dropFirst(code.count + 1)) : nil
@@ -107,12 +123,18 @@ extension SearchView {
                 throw SearchError.invalid(name, "only a reference parameter can be chained")
             }
             return try chain(
-                parameter, modifier, String(name.dropFirst(head.count + 1)), value, depth: depth)
+                parameter, modifier, String(name.dropFirst(head.count + 1)), value, depth: depth,
+                comparing: comparing)
+        }
+        if let comparing {
+            if let modifier { throw SearchError.unsupported(modifier, of: code) }
+            return try comparison(code, comparing, value, of: type)
         }
         let values = SearchValue.split(value, at: ",")
-        guard values.count <= limits.valuesMax else {
+        let valuesMax = code == "_id" ? limits.idsMax : limits.valuesMax
+        guard values.count <= valuesMax else {
             throw SearchError(
-                .tooCostly, "Search parameter '\(code)' has more than \(limits.valuesMax) values")
+                .tooCostly, "Search parameter '\(code)' has more than \(valuesMax) values")
         }
         guard !values.contains("") else { throw SearchError.invalid(code, "a value is empty") }
         if modifier == "missing" {
@@ -134,7 +156,7 @@ extension SearchView {
         return isNegated ? criterion.negated : criterion
     }
 
-    private func test(_ parameter: Parameter, _ modifier: String?, _ value: String) throws
+    func test(_ parameter: Parameter, _ modifier: String?, _ value: String) throws
         -> ValueTest
     {
         let parser = parser(parameter)

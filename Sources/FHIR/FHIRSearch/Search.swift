@@ -25,6 +25,9 @@ package struct Search {
     private var sort: [SortKey] = []
     private var includes: [Include] = []
     private var parameterCount = 0
+    private var valueCount = 0
+    /// Whether it has the parameter `_filter`.
+    package private(set) var hasFilter = false
 
     package init(_ view: SearchView, types: [String]) {
         self.view = view
@@ -33,7 +36,7 @@ package struct Search {
 
     package var types: [String] { criteria.map(\.type) }
 
-    /// Adds a filter, `_sort`, `_include` or `_revinclude`.
+    /// Adds a filter, `_filter`, `_sort`, `_include` or `_revinclude`.
     ///
     /// - Returns: false if none of the types knows the parameter.
     package mutating func add(_ name: String, _ value: String) throws -> Bool {
@@ -49,6 +52,15 @@ package struct Search {
         case "_sort" where name == "_sort":
             try addSort(value)
             return true
+        case "_filter" where name == "_filter":
+            let filter = try FilterExpression(parsing: value)
+            hasFilter = true
+            try countParameter(values: filter.comparisons.count)
+            for (number, type) in types.enumerated() {
+                let parsed = try filter.conjuncts.map { try view.criterion(for: $0, of: type) }
+                criteria[number].criteria += parsed
+            }
+            return true
         default: return try addFilter(name, value)
         }
     }
@@ -57,11 +69,7 @@ package struct Search {
     package mutating func addFilter(_ name: String, _ value: String) throws -> Bool {
         let parsed = try types.map { try view.criterion(name, value, of: $0) }
         guard parsed.contains(where: { $0 != nil }) || types.isEmpty else { return false }
-        parameterCount += 1
-        guard parameterCount <= view.limits.parametersMax else {
-            throw SearchError(
-                .tooCostly, "A search may have at most \(view.limits.parametersMax) parameters")
-        }
+        try countParameter(values: SearchValue.split(value, at: ",").count)
         for (number, criterion) in parsed.enumerated() {
             guard let criterion else {
                 throw SearchError.invalid(
@@ -70,6 +78,26 @@ package struct Search {
             criteria[number].criteria.append(criterion)
         }
         return true
+    }
+
+    private mutating func countParameter(values: Int) throws {
+        parameterCount += 1
+        valueCount += values
+        guard parameterCount <= view.limits.parametersMax else {
+            throw SearchError(
+                .tooCostly, "A search may have at most \(view.limits.parametersMax) parameters")
+        }
+        guard valueCount <= view.limits.totalValuesMax else {
+            throw SearchError(
+                .tooCostly, "A search may have at most \(view.limits.totalValuesMax) values")
+        }
+    }
+
+    /// Turns a search of Observations into `$lastn`.
+    package mutating func keepLatestObservations(max: Int) throws {
+        let keys = try view.latestObservations(criteria[0].criteria, max: max)
+        criteria[0].criteria = [.keys(keys)]
+        sort.append(SortKey("-date"))
     }
 
     /// Adds a criterion to each type, and drops the types for which there is none.
@@ -92,7 +120,7 @@ package struct Search {
             throw SearchError.tooCostly("it has too many sort keys")
         }
         for key in sort where key.code != "_id" && key.code != "_lastUpdated" {
-            for type in types {
+            for type in types where try view.sortChain(key.code, of: type) == nil {
                 guard let kind = try view.parameter(key.code, of: type)?.kind, kind != .composite,
                     kind != .special
                 else {

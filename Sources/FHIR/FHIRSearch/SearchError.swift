@@ -50,6 +50,9 @@ package struct SearchLimits: Sendable {
     /// Parameters of one search, and comma-separated values of one parameter.
     package var parametersMax = 20
     package var valuesMax = 100
+    /// Values of `_id`, and of all parameters together.
+    package var idsMax = 1_000
+    package var totalValuesMax = 3_000
     /// Links in a chain or in nested `_has`.
     package var depthMax = 4
     /// An index row costs 1, an entry `entryWork`, and a resource `resourceWork` plus 1 per 256 bytes. A unit takes

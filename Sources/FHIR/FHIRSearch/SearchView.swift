@@ -51,6 +51,8 @@ package final class SearchView {
     package internal(set) var chainedPatients: [String: Set<String>] = [:]
 
     var patientRecordsByBase: [String: PatientRecords] = [:]
+    /// By type and key.
+    var sortChains: [[String]: SortChain] = [:]
 
     private var retainedBytes = 0
     private var replaced: [Bytes]?

@@ -66,7 +66,7 @@ extension ValueParser {
         })
     }
 
-    private func nonEmpty(_ folded: Bytes) throws(SearchError) -> Bytes {
+    func nonEmpty(_ folded: Bytes) throws(SearchError) -> Bytes {
         guard !folded.isEmpty else { throw invalid("a value has no letters") }
         return folded
     }

@@ -15,6 +15,11 @@ struct SortKey {
         code = String(text.dropFirst(descending ? 1 : 0))
     }
 
+    func firstValue(of values: [ElementValue]) -> Bytes? {
+        let encoded: [Bytes] = values.compactMap { $0.sortValue(descending: descending) }
+        return encoded.min(by: precedes).map { Bytes($0.prefix(Term.bytesMax)) }
+    }
+
     func precedes(_ a: Bytes, _ b: Bytes) -> Bool {
         descending ? b.lexicographicallyPrecedes(a) : a.lexicographicallyPrecedes(b)
     }
@@ -105,6 +110,10 @@ extension SearchView {
         guard let name = ResourceKey(hit.key) else { return nil }
         if key.code == "_id" { return Bytes(name.id.utf8) }
         if key.code == "_lastUpdated" { return Term.bytes(hit.position.revision.rawValue) }
+        if let chain = try sortChain(key.code, of: name.type) {
+            return try chain.sortValues(of: hit.resource(in: self), by: key, self).min(
+                by: key.precedes)
+        }
         guard let parameter = try parameter(key.code, of: name.type) else { return nil }
         let (tags, required) = (parameter.sortedTags, dateFilters[name.type] ?? [])
         func firstValue(of terms: [Bytes]) -> Bytes? {
@@ -128,10 +137,7 @@ extension SearchView {
             }
             return firstValue(of: terms)
         }
-        let values: [Bytes] = parameter.values(in: resource.node).compactMap {
-            $0.sortValue(descending: key.descending)
-        }
-        return values.min(by: key.precedes).map { Bytes($0.prefix(Term.bytesMax)) }
+        return key.firstValue(of: parameter.values(in: resource.node))
     }
 }
 

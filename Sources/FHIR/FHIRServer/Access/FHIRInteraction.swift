@@ -12,6 +12,8 @@ enum FHIRInteraction: String, CaseIterable, Sendable {
     case systemSearch = "search-system"
     case validate = "$validate"
     case everything = "$everything"
+    case lastN = "$lastn"
+    case document = "$document"
     case meta = "$meta"
     case metaAdd = "$meta-add"
     case metaDelete = "$meta-delete"
@@ -70,8 +72,8 @@ extension FHIRRequest {
         switch interaction {
         case .capabilities, .smartConfiguration: return .isPublic
         case .bundle: return .perEntry
-        case .read, .vread, .instanceHistory: return .some(.read, of: type)
-        case .typeSearch, .systemSearch, .typeHistory, .systemHistory, .everything:
+        case .read, .vread, .instanceHistory, .document: return .some(.read, of: type)
+        case .typeSearch, .systemSearch, .typeHistory, .systemHistory, .everything, .lastN:
             return .some(.search, of: type)
         case .create:
             let hasCriteria = ifNoneExist != nil || query.contains(where: \.isCreateCriterion)

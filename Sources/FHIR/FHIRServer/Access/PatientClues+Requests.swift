@@ -54,8 +54,11 @@ extension PatientClues {
         // Search parameters as the members of an object, or the parameters of an operation.
         let named =
             content.members.map { ($0.name, $0.value.string) }
-            + (content["parameter"]?.array ?? []).map {
-                ($0["name"]?.string ?? "", $0["valueString"]?.string)
+            + (content["parameter"]?.array ?? []).map { parameter -> (String, String?) in
+                let name = parameter["name"]?.string ?? ""
+                let value = parameter.object?.members.first { $0.name.hasPrefix("value") }?.value
+                if case .number(let digits)? = value { return (name, digits) }
+                return (name, value?.string)
             }
         add(
             named.compactMap { name, value in value.map { QueryItem(name: name, value: $0) } },
@@ -67,7 +70,7 @@ extension PatientClues {
         let listed = items.filter { $0.name == "_type" }.flatMap { $0.value.split(separator: ",") }
         let types = type.map { [$0] } ?? listed.map(String.init).filter { ResourceType.exists($0) }
         var budget = Self.valuesMax
-        for item in items where budget > 0 {
+        for item in items.lazy.flatMap(Self.comparisons(in:)) where budget > 0 {
             if item.name == "_typeFilter" {
                 for query in item.value.split(separator: "?").dropFirst().prefix(budget) {
                     let inner = (try? RequestTarget.items(query)) ?? []
@@ -85,6 +88,17 @@ extension PatientClues {
                     String(value), of: code, isIdentifier: item.name.hasSuffix(":identifier"),
                     owners)
             }
+        }
+    }
+
+    /// The item itself, unless it is a `_filter`. A malformed filter is refused, and reveals nothing.
+    private static func comparisons(in item: QueryItem) -> [QueryItem] {
+        guard item.name == "_filter", let filter = try? FilterExpression(parsing: item.value) else {
+            return [item]
+        }
+        // A comma is literal in a filter, and must not use up the budget of values.
+        return filter.comparisons.map {
+            QueryItem(name: $0.path, value: String($0.value.prefix { $0 != "," }))
         }
     }
 

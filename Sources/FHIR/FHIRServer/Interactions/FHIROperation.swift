@@ -59,6 +59,18 @@ struct FHIROperation: Sendable {
             try await $0.everything($1)
         },
         .init(
+            name: "lastn", types: ["Observation"], levels: [.type],
+            definition: r4 + "Observation-lastn"
+        ) {
+            try await $0.lastN($1)
+        },
+        .init(
+            name: "document", types: ["Composition"], levels: [.instance],
+            definition: r4 + "Composition-document"
+        ) {
+            try await $0.document($1)
+        },
+        .init(
             name: "meta", levels: [.system, .type, .instance, .version],
             definition: r4 + "Resource-meta"
         ) {

@@ -12,11 +12,7 @@ extension FHIRService {
         -> FHIRAnswer
     {
         let items = request.parameters
-        guard items.count <= limits.queryItemsMax else {
-            throw FHIRFailure(
-                400, .tooCostly,
-                "A search may have at most \(limits.queryItemsMax) parameters of all kinds")
-        }
+        try checkCount(of: items)
         let paging = try Paging(items, limits)
         // While the index is being built, the records' own terms answer the searches that they can.
         let others = items.filter { !Paging.names.contains($0.name) }
@@ -67,6 +63,14 @@ extension FHIRService {
         }
         if needsWords { answer.warning = answer.warning ?? Self.nameStartsWarning }
         return answer
+    }
+
+    func checkCount(of items: [QueryItem]) throws(FHIRFailure) {
+        guard items.count <= limits.queryItemsMax else {
+            throw FHIRFailure(
+                400, .tooCostly,
+                "A search may have at most \(limits.queryItemsMax) parameters of all kinds")
+        }
     }
 
     private static func outcomeEntry(
@@ -131,7 +135,9 @@ extension FHIRService {
     /// more is a statistic.
     private func noteCounted(_ count: Int, by search: Search, _ request: FHIRRequest) throws {
         guard audit?.admission.auditsReads == true, count <= limits.auditedCountMax,
+            // A filter can name one patient and count the resources of another.
             PatientClues(request).ids.isEmpty
+                || search.hasFilter
         else { return }
         var clues = PatientClues()
         try search.forEachMatch { resource in

@@ -1,0 +1,119 @@
+import FHIRCore
+import FHIRSchema
+import Primitives
+
+/// Turns a `_filter` into criteria.
+extension SearchView {
+    private static let systems = [
+        "loinc": "http://loinc.org", "snomed": "http://snomed.info/sct",
+        "rxnorm": "http://www.nlm.nih.gov/research/umls/rxnorm", "ucum": QuantityUnit.ucumSystem,
+    ]
+
+    func criterion(for filter: FilterExpression, of type: String) throws -> Criterion {
+        switch filter {
+        case .not(let inner): return try alternative(inner, of: type).negated
+        case .and(let parts): return .all(of: try parts.map { try criterion(for: $0, of: type) })
+        case .or(let parts): return .any(of: try parts.map { try alternative($0, of: type) })
+        case .comparison(let path, let comparing, let value):
+            guard var found = try criterion(path, value, of: type, comparing: comparing) else {
+                throw SearchError.invalid("_filter", "\(type) has no parameter '\(path)'")
+            }
+            let matches = found.matches
+            found.matches = { [self] subject in
+                try charge(SearchLimits.entryWork)
+                return try matches(subject)
+            }
+            return found
+        }
+    }
+
+    /// The audit log must not intersect the patients of its chains with those of the other chains.
+    private func alternative(_ filter: FilterExpression, of type: String) throws -> Criterion {
+        var asked = chainedPatients
+        chainedPatients = [:]
+        defer {
+            for ids in chainedPatients.values { asked["_filter \(asked.count)"] = ids }
+            chainedPatients = asked
+        }
+        return try criterion(for: filter, of: type)
+    }
+
+    /// The last link of a comparison's path.
+    func comparison(
+        _ code: String, _ comparing: FilterExpression.Operator, _ value: String, of type: String
+    ) throws -> Criterion? {
+        if comparing == .pr {
+            guard let isPresent = Bool(value) else {
+                throw SearchError.invalid("_filter", "pr takes true or false")
+            }
+            return try criterion(code + ":missing", "\(!isPresent)", of: type)
+        }
+        let unsupported = SearchError(
+            .unsupported, "_filter: operator '\(comparing.rawValue)' is not supported for '\(code)'"
+        )
+        guard let parameter = try parameter(code, of: type) else {
+            switch (code, comparing) {
+            case ("_id", .eq), ("_id", .ne):
+                return try general(code, comparing == .ne ? "not" : nil, [value], of: type)
+            case ("_lastUpdated", _) where Prefix(rawValue: comparing.rawValue) != nil:
+                return try general(code, nil, [comparing.rawValue + value], of: type)
+            default: throw unsupported
+            }
+        }
+        guard let test = try valueTest(parameter, comparing, value) else { throw unsupported }
+        return comparing == .ni ? criterion(parameter, test).negated : criterion(parameter, test)
+    }
+
+    private func valueTest(
+        _ parameter: Parameter, _ comparing: FilterExpression.Operator, _ text: String
+    ) throws -> ValueTest? {
+        var parts = SearchValue.split(text, at: "|")
+        if parts.count > 1, let system = Self.systems[parts[parts.count - 2]] {
+            parts[parts.count - 2] = system
+        }
+        let value = parts.joined(separator: "|")
+        switch (parameter.kind, comparing) {
+        case (.string, _) where !parameter.isPhonetic:
+            return Self.stringTest(
+                parameter.id, comparing, try parser(parameter).nonEmpty(StringFolding.fold(text)))
+        case (.string, .eq), (.token, .eq), (.uri, .eq), (.reference, .eq), (.reference, .re):
+            return try test(parameter, nil, value)
+        case (.token, .ne):
+            let equal = try test(parameter, nil, value)
+            return ValueTest(matches: { if case .token = $0 { !equal.matches($0) } else { false } })
+        case (.token, .ss), (.uri, .sw): return try test(parameter, "below", value)
+        case (.token, .sb): return try test(parameter, "above", value)
+        case (.token, .in), (.token, .ni): return try test(parameter, "in", text)
+        case (.date, .po):
+            // `ap` without a margin is any overlap.
+            return DateTest(prefix: .ap, span: try parser(parameter).date("eq" + value).span).test(
+                parameter.id)
+        case (.date, _), (.number, _), (.quantity, _):
+            return try Prefix(rawValue: comparing.rawValue).map {
+                try test(parameter, nil, $0.rawValue + value)
+            }
+        default: return nil
+        }
+    }
+
+    private static func stringTest(
+        _ id: Bytes, _ comparing: FilterExpression.Operator, _ needle: Bytes
+    ) -> ValueTest? {
+        let passes: (ArraySlice<UInt8>) -> Bool
+        switch comparing {
+        case .eq: passes = { $0.elementsEqual(needle) }
+        case .ne: passes = { !$0.elementsEqual(needle) }
+        case .co: passes = { $0.contains(needle) }
+        case .sw: passes = { $0.starts(with: needle) }
+        case .ew: passes = { $0.suffix(needle.count).elementsEqual(needle) }
+        default: return nil
+        }
+        let term = Term.make(id, .string, needle)
+        let filter: TermFilter =
+            comparing == .eq
+            ? .exact(term) : comparing == .sw ? .prefix(term) : .scan(id, .string, passes)
+        return ValueTest(
+            matches: { $0.string.map { passes(StringFolding.fold($0)[...]) } ?? false },
+            filters: [filter])
+    }
+}

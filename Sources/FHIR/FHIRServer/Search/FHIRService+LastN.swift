@@ -1,0 +1,23 @@
+import FHIRSearch
+
+extension FHIRService {
+    /// `Observation/$lastn`: a search that keeps the newest `max` matches of each subject and code.
+    func lastN(_ call: OperationCall) async throws(FHIRFailure) -> FHIRAnswer {
+        let items = try call.queryItems()
+        guard let max = Int(items.last { $0.name == "max" }?.value ?? "1"), max > 0 else {
+            throw FHIRFailure(400, .value, "max is a whole number, 1 or more")
+        }
+        let codes = Set(items.map { String($0.name.prefix { $0 != ":" && $0 != "." }) })
+        guard codes.contains("patient") || codes.contains("subject") else {
+            throw FHIRFailure(400, .required, "$lastn needs the parameter patient or subject")
+        }
+        try checkCount(of: items)
+        return try await searchset(path: "/Observation/$lastn", items, call.request) {
+            view, items in
+            var search = Search(view, types: ["Observation"])
+            items = try items.filter { try $0.name != "max" && !search.add($0.name, $0.value) }
+            try search.keepLatestObservations(max: max)
+            return search
+        }
+    }
+}
