@@ -108,7 +108,7 @@ import WireProtocol
 
     /// 24 MB of versions that compress badly, all but one hidden: the tables shrink without another
     /// write and without a command.
-    @Test func spaceComesBackByItself() async throws {
+    @Test(arguments: [false, true]) func spaceComesBackByItself(hasReader: Bool) async throws {
         let directory = temporaryPath()
         defer { try? FileManager.default.removeItem(atPath: directory) }
         let engine = try RocksDBEngine.open(directory: directory)
@@ -136,12 +136,17 @@ import WireProtocol
         let before = engine.diskBytes
         #expect(before > 20_000_000)
         try apply(.compact(through: store.revision))
+        var readers = hasReader ? [try engine.makeReadView()] : []
         let remover = Remover(
             stores: [store.group: store], engine: engine, metrics: NodeMetrics()
         ) { Issue.record("\($0)") }
         let thread = DedicatedThread(name: "removal") { remover.run() }
+        // RocksDB compacts meanwhile, and keeps the rows that the reader sees.
+        if hasReader { try await Task.sleep(for: .seconds(3)) }
+        readers.removeAll()
         let deadline = ContinuousClock.now + .seconds(60)
         while engine.diskBytes > before / 10, ContinuousClock.now < deadline {
+            if hasReader { _ = try engine.makeReadView() }
             try await Task.sleep(for: .milliseconds(50))
         }
         print("\(before) bytes before, \(engine.diskBytes) after")

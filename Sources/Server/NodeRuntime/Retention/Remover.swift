@@ -173,7 +173,16 @@ final class Remover: Sendable {
         let now = monotonicNanoseconds()
         guard work.isUnflushed, work.pending.isEmpty, now >= work.lastFlush + Self.flushInterval
         else { return }
-        do throws(StorageError) { try engine.flush() } catch { throw .storage(error) }
+        // Rows that an open view kept through a compaction are compacted again only once a later write exists,
+        // and NOSPACE may prevent any. No table has this key.
+        var laterWrite = WriteBatch()
+        laterWrite.delete([0x00])
+        do throws(StorageError) {
+            try engine.flush()
+            try engine.commit(laterWrite)
+        } catch {
+            throw .storage(error)
+        }
         work.isUnflushed = false
         work.lastFlush = now
     }
