@@ -8,6 +8,9 @@ import Testing
         try await withIndexedFHIR { fhir in
             let (a, b, c) = ("{'code':'a'}", "{'code':'b'}", "{'system':'urn:s','code':'a'}")
             let rows = [
+                ("day", "r", "'text':'a'", "2024-03-01"),
+                ("timed", "r", "'text':'a'", "2024-03-01T15:00:00Z"),
+                ("before", "r", "'text':'a'", "2024-02-29"),
                 ("a1", "p", "'coding':[\(a)]", "2001"), ("b2", "p", "'coding':[\(b)]", "2002"),
                 ("both", "p", "'coding':[\(a),\(b)]", "2000"),
                 ("c3", "p", "'coding':[\(c)]", "2003"),
@@ -30,7 +33,9 @@ import Testing
                 ("patient=p&max=2", "c3 tie b2 a1 text old"),
                 ("patient=p&max=9", "c3 tie b2 a1 both text old undated"),
                 ("patient=p&date=lt2002", "a1 text"), ("patient=none", ""),
-                ("code=a", "400"), ("patient=p&max=0", "400"), ("patient=p&catgory=x", "400"),
+                ("patient=q&max=2", "other open"), ("patient=r", "day timed"),
+                ("patient=p&Max=2", "400"), ("code=a", "400"), ("patient=p&max=0", "400"),
+                ("patient=p&catgory=x", "400"),
             ] {
                 #expect(try await fhir.ids("Observation/$lastn?" + query) == expected, "\(query)")
             }

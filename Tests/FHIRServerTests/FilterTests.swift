@@ -52,6 +52,16 @@ import Testing
         #expect(error?.kind == .tooCostly)
     }
 
+    @Test(arguments: ["eq O'Brien-Li", "sw o'b", "co 'brien-", "ew n-li"])
+    func formsOfApostrophesAndDashesAreEqual(comparison: String) async throws {
+        try await withIndexedFHIR { fhir in
+            try await fhir.store(
+                "Patient/a 'name':[{'family':'O’Brien–Li'}]\nPatient/b 'name':[{'family':'Oakes'}]")
+            let quoted = comparison.replacing(" ", with: " \"") + "\""
+            #expect(try await fhir.ids("Patient?_filter=family " + quoted) == "a")
+        }
+    }
+
     @Test func aFilterSelectsNothingForDeletion() async throws {
         try await withIndexedFHIR { fhir in
             try await fhir.store("Patient/a")

@@ -87,6 +87,7 @@ import Testing
         Observation?_filter=code ss urn:lab|chem and value-quantity gt 5|ucum|mmol/L -> k2
         Observation?_filter=code ni urn:vs -> k1 k2 lo
         Patient?_filter=famly eq x -> 400
+        Patient?_filter=gender eq male,female -> 400
         Patient?_filter=family eq 'x' -> 400
         Patient?_filter=gender gt male -> 400
         Patient?_filter=family:exact eq x -> 400

@@ -7,25 +7,27 @@ extension SearchView {
     func latestObservations(_ criteria: [Criterion], max: Int) throws -> Set<Bytes> {
         let date = Parameter.standard("date", of: "Observation")
         var groups = CodeGroups()
-        var found: [(key: Bytes, group: Int, end: Int64)] = []
+        var found: [(key: Bytes, group: Int, end: Int64, earliestEnd: Int64)] = []
         guard let selection = try selection("Observation", criteria) else { return [] }
         try visitAll(selection, streams: false) { hit in
             let resource = try hit.resource(in: self)
-            var end = Int64.min
+            var (end, earliestEnd) = (Int64.min, Int64.max)
             for case .date(let span) in date?.values(in: resource.node) ?? [] {
-                // An open period must not hide every later result.
-                end = span.upper == .max ? span.lower : span.upper
+                end = span.lastKnown
+                // A date without a time ties with every time of that day.
+                earliestEnd =
+                    resource.tree["effectiveDateTime"]?.string == nil ? end : span.lower + 1
             }
-            found.append((hit.key, groups.join(try codes(of: resource)), end))
+            found.append((hit.key, groups.join(try codes(of: resource)), end, earliestEnd))
             return true
         }
         var keys: Set<Bytes> = []
         for group in Dictionary(grouping: found, by: { groups.root(of: $0.group) }).values {
             // Observations without a date do not tie. The last written of them comes first.
             let newest = group.reversed().sorted { $0.end > $1.end }
-            let last = newest[Swift.min(max, newest.count) - 1].end
+            let tie = newest.prefix(max).map(\.earliestEnd).min() ?? .max
             for (rank, one) in newest.enumerated()
-            where rank < max || one.end == last && last > .min {
+            where rank < max || one.end >= tie {
                 keys.insert(one.key)
             }
         }
@@ -45,6 +47,11 @@ extension SearchView {
         }
         return codings.isEmpty ? code?["text"]?.string.map { [[subject, $0]] } ?? [] : codings
     }
+}
+
+extension TimeSpan {
+    /// The end, or the start of an open period, which must not hide every later result.
+    var lastKnown: Int64 { upper == .max ? lower : upper }
 }
 
 /// A union-find structure: the codings of one Observation are translations, and that is transitive.

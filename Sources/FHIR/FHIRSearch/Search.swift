@@ -97,7 +97,9 @@ package struct Search {
     package mutating func keepLatestObservations(max: Int) throws {
         let keys = try view.latestObservations(criteria[0].criteria, max: max)
         criteria[0].criteria = [.keys(keys)]
-        sort.append(SortKey("-date"))
+        var newest = SortKey("-date")
+        newest.closesOpenPeriods = true
+        sort.append(newest)
     }
 
     /// Adds a criterion to each type, and drops the types for which there is none.

@@ -99,19 +99,29 @@ extension SearchView {
     private static func stringTest(
         _ id: Bytes, _ comparing: FilterExpression.Operator, _ needle: Bytes
     ) -> ValueTest? {
-        let passes: (ArraySlice<UInt8>) -> Bool
+        let needle = NamePunctuation.plain(needle)
+        let compare: (Bytes) -> Bool
         switch comparing {
-        case .eq: passes = { $0.elementsEqual(needle) }
-        case .ne: passes = { !$0.elementsEqual(needle) }
-        case .co: passes = { $0.contains(needle) }
-        case .sw: passes = { $0.starts(with: needle) }
-        case .ew: passes = { $0.suffix(needle.count).elementsEqual(needle) }
+        case .eq: compare = { $0 == needle }
+        case .ne: compare = { $0 != needle }
+        case .co: compare = { $0.contains(needle) }
+        case .sw: compare = { $0.starts(with: needle) }
+        case .ew: compare = { $0.suffix(needle.count).elementsEqual(needle) }
         default: return nil
         }
-        let term = Term.make(id, .string, needle)
-        let filter: TermFilter =
-            comparing == .eq
-            ? .exact(term) : comparing == .sw ? .prefix(term) : .scan(id, .string, passes)
+        let passes = { (folded: ArraySlice<UInt8>) in compare(NamePunctuation.plain(Bytes(folded)))
+        }
+        var filter = TermFilter.scan(id, .string, passes)
+        if comparing == .eq || comparing == .sw {
+            // Terms keep their own forms of apostrophes and dashes.
+            let start: ArraySlice<UInt8> = needle.prefix { !"'-".utf8.contains($0) }
+            let term = Term.make(id, .string, start)
+            if start.count < needle.count {
+                filter.range = TermFilter.prefix(term).range
+            } else {
+                filter = comparing == .eq ? .exact(term) : .prefix(term)
+            }
+        }
         return ValueTest(
             matches: { $0.string.map { passes(StringFolding.fold($0)[...]) } ?? false },
             filters: [filter])

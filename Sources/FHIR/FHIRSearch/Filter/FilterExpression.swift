@@ -89,7 +89,11 @@ private struct FilterParser {
     private mutating func value() throws(SearchError) -> String {
         // Quotes that became part of the value would silently match nothing.
         guard peek() != UInt8(ascii: "'") else { throw expected("double quotes") }
-        let text = try peek() == UInt8(ascii: "\"") ? string() : word(until: ")")
+        let isQuoted = peek() == UInt8(ascii: "\"")
+        let text = try isQuoted ? string() : word(until: ")")
+        guard isQuoted || !text.contains(",") else {
+            throw expected("'or' between values, or double quotes around a comma,")
+        }
         guard !text.isEmpty, !text.utf8.contains(0) else { throw expected("a value") }
         return text
     }

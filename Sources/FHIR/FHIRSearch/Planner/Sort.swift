@@ -9,6 +9,8 @@ import RecordStore
 struct SortKey {
     var code: String
     var descending: Bool
+    /// For `$lastn`, which reads its matches by key.
+    var closesOpenPeriods = false
 
     init(_ text: Substring) {
         descending = text.hasPrefix("-")
@@ -16,7 +18,10 @@ struct SortKey {
     }
 
     func firstValue(of values: [ElementValue]) -> Bytes? {
-        let encoded: [Bytes] = values.compactMap { $0.sortValue(descending: descending) }
+        let encoded: [Bytes] = values.compactMap { value in
+            if closesOpenPeriods, case .date(let span) = value { return Term.bytes(span.lastKnown) }
+            return value.sortValue(descending: descending)
+        }
         return encoded.min(by: precedes).map { Bytes($0.prefix(Term.bytesMax)) }
     }
 

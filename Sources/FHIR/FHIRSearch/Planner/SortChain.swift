@@ -35,7 +35,9 @@ extension SearchView {
             reference.kind == .reference
         else {
             throw SearchError.invalid(
-                "_sort", "'\(key)' must follow exactly one reference parameter of \(type)")
+                "_sort",
+                "'\(key)' must follow exactly one reference parameter of \(type), as in subject:Patient.family"
+            )
         }
         var chain = SortChain(reference: reference)
         let targets: [String] = reference.targets.isEmpty ? ResourceType.all : reference.targets
