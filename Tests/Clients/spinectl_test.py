@@ -268,7 +268,7 @@ def test_watch_refuses_bad_input(ctl):
     """watch refuses bad input."""
     for words, wanted in [([], "<key>"), ([""], "KEY is empty"), (["k", "--rev=-1"], "--rev must"),
                           (["k", "--count", 0], "--count must"), (["k", "--count", "many"], "'many'"),
-                          (["a", "b", "--prefix"], "exclude each other")]:
+                          (["a", "b", "--prefix"], "exclude each other"), (["a", "--", "echo"], "runs no command")]:
         assert wanted in ctl.run("watch", *words, code=64).stderr, words
     assert "range is empty" in ctl.run("watch", "b", "a", code=1).stderr
     assert "nowhere does not exist" in ctl.run("watch", "k", "--keyspace", "nowhere", code=1).stderr

@@ -33,6 +33,11 @@ struct WatchCommand: AsyncParsableCommand {
     func validate() throws {
         guard rev >= 0 else { throw ValidationError("--rev must not be negative") }
         guard count ?? 1 > 0 else { throw ValidationError("--count must be at least 1") }
+        // etcdctl runs the words after `KEY --` as a command. Here one would become the end of a range.
+        if keys.rangeEnd != nil, CommandLine.arguments.dropLast().last == "--" {
+            throw ValidationError(
+                "watch runs no command: pipe its output. For a range, put -- before both keys")
+        }
     }
 
     func run() async throws {
