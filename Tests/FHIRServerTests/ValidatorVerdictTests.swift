@@ -12,11 +12,7 @@ import Testing
     .appendingPathComponent("shared/fhir/test-cases/validator")
 
     /// docs/reference/validation.md gives the reasons.
-    private static let disagreements = [
-        "bad-bundle-reference-type.xml", "contract-binding-test.json", "mr-m-simple-nossystem.xml",
-        "questionnaire-enableWhen-test-invalid.xml",
-        "relative_reference_to_fullUrl.id_in_target_resource.xml", "vs-bad-props.json",
-    ]
+    private static let disagreements = ["bad-bundle-reference-type.xml"]
 
     @Test(
         .enabled(

@@ -16,7 +16,8 @@ extension Checker {
         {
             return  // The base validator checks it.
         }
-        let isRequired = binding.strength == "required"
+        let isRequired =
+            binding.strength == "required" && !(isImplied && VitalSigns.isComponentUnits(valueSet))
         // Text alone meets an extensible binding.
         if !isRequired, node.type.code == "CodeableConcept", node.json["coding"] == nil { return }
         switch try membership(of: node.json, in: valueSet) {

@@ -49,6 +49,8 @@ final class Checker {
     let now: Temporal?
     let budget: ValidationBudget
     var findings = Findings()
+    /// The resource does not claim the profiles that are applied.
+    var isImplied = false
     /// The entries of each Bundle by `fullUrl`, and the contained resources of each resource.
     var referenceIndexes: [String: [String: FHIRNode]] = [:]
     /// The profiles being applied, outermost first.

@@ -46,6 +46,23 @@ package struct ProfileValidator {
         return ValidationResult(checker.findings.errors + checker.findings.warnings)
     }
 
+    /// Checks implied profiles, codes and differentials. Each issue is a warning, and most are `isTolerated`.
+    package func checkImpliedRules(
+        _ resource: JSONValue, budget: ValidationBudget = ValidationBudget()
+    ) throws -> [ValidationIssue] {
+        guard let root = FHIRNode(resource: resource) else { return [] }
+        let checker = Checker(
+            profiles: profiles, terminology: terminology, now: now, budget: budget)
+        do {
+            try checker.checkImpliedRules(in: root)
+        } catch let stop as Checker.Stop {
+            checker.findings.errors.append(
+                ValidationIssue(.error, .tooCostly, at: root.type.name, stop.message))
+        }
+        return checker.findings.errors.map(\.tolerated)
+            + checker.findings.warnings.filter { $0.code == .codeInvalid }
+    }
+
     private func walk(_ root: FHIRNode, requested: [String], with checker: Checker) throws {
         var pending = [(node: root, checksExtensions: checksAllExtensions)]
         while let (node, isInProfile) = pending.popLast() {

@@ -97,6 +97,8 @@ struct FHIRService: Sendable {
             answer.warning = "Stored with \(errors) validation errors; $validate lists them"
         } else if answer.findings.contains(where: \.isAboutClaimedProfile) {
             answer.warning = "A profile in meta.profile was not checked; $validate gives the cause"
+        } else if answer.findings.contains(where: \.isTolerated) {
+            answer.warning = "Stored although it breaks a rule of R4; $validate names the rule"
         }
         switch request.prefer.returning {
         case .minimal: break

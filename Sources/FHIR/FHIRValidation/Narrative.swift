@@ -27,6 +27,10 @@ package enum Narrative {
         package var problem: String?
         /// The ids in links and images of the form `#id`, which can name contained resources.
         package var fragments: [String] = []
+        /// The ids of its elements and the names of its anchors.
+        var anchors: [String] = []
+        /// The first link or image whose URL has a character that RFC 3986 excludes.
+        var malformedURL: String?
     }
 
     package static func check(_ div: String) -> Report {
@@ -49,8 +53,15 @@ package enum Narrative {
                         hasContent = hasContent || name.local == "img"
                         if let id = attribute.value.removing(prefix: "#") {
                             report.fragments.append(id)
+                        } else if !attribute.value.hasBytes(prefix: "data:"),
+                            attribute.value.utf8.contains(where: { " \"<>\\^`{}".utf8.contains($0) }
+                            )
+                        {
+                            report.malformedURL = report.malformedURL ?? attribute.value
                         }
                     }
+                    for attribute in attributes where ["id", "name"].contains(attribute.name.local)
+                    { report.anchors.append(attribute.value) }
                 case .text(let text), .cdata(let text):
                     hasContent = hasContent || !text.utf8.allSatisfy(\.isSpace)
                 case .end, .comment, .processingInstruction: break

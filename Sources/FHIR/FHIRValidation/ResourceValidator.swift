@@ -22,12 +22,16 @@ package struct ResourceValidator: Sendable {
 
     /// - Parameters:
     ///   - warnings: false skips the checks that can only warn, which is faster.
+    ///   - tolerated: checks the rules of `ValidationIssue.isTolerated` even without `warnings`.
     ///   - budget: once it is exhausted, validation stops with a `tooCostly` error.
     package func validate(
-        _ resource: JSONValue, warnings: Bool = true, budget: ValidationBudget = ValidationBudget()
+        _ resource: JSONValue, warnings: Bool = true, tolerated: Bool = false,
+        budget: ValidationBudget = ValidationBudget()
     ) -> ValidationResult {
         var walker = Walker(rules: rules, reportsWarnings: warnings, budget: budget)
+        walker.checksTolerated = warnings || tolerated
         walker.checkResource(resource, isContained: false)
+        walker.checkNarrativeLinks()
         return walker.result
     }
 }
@@ -49,6 +53,9 @@ struct Walker {
     var hasExceededLimit = false
     private(set) var errors: [ValidationIssue] = []
     private var warnings: [ValidationIssue] = []
+    var checksTolerated = false
+    var tolerated: [ValidationIssue] = []
+    var narrativeLinks = NarrativeLinkTargets()
 
     init(rules: RuleTable, reportsWarnings: Bool, budget: ValidationBudget) {
         self.rules = rules
@@ -73,8 +80,8 @@ struct Walker {
                 message: budget.exhaustedMessage)
             return ValidationResult(issues: errors + [issue])
         }
-        var issues = errors + warnings
-        if isFull || warnings.count >= ResourceValidator.issuesMax {
+        var issues = errors + tolerated + warnings
+        if isFull || max(warnings.count, tolerated.count) >= ResourceValidator.issuesMax {
             issues.append(
                 ValidationIssue(
                     severity: .information, code: .tooCostly, location: path.root,
@@ -82,6 +89,16 @@ struct Walker {
                         + "\(isFull ? "errors" : "warnings") are listed. Fix them and try again."))
         }
         return ValidationResult(issues: issues)
+    }
+
+    /// As `report`, for a rule that writes tolerate.
+    mutating func tolerate(
+        _ code: ValidationIssue.Code, at child: @autoclosure () -> String? = nil,
+        _ message: @autoclosure () -> String
+    ) {
+        guard checksTolerated, tolerated.count < ResourceValidator.issuesMax else { return }
+        tolerated.append(
+            ValidationIssue(.error, code, at: path.location(child: child()), message()).tolerated)
     }
 
     /// Records an issue at the current element or at a child of it.

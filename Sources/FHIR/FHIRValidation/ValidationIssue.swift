@@ -20,6 +20,18 @@ package struct ValidationIssue: Equatable, Sendable, CustomStringConvertible {
     package var location: String
     /// The cause and the remedy. It can quote the resource, so do not write it to a log.
     package var message: String
+    /// A warning that `$validate` reports as an error. Release 0.2.0 stored such resources, so writes still do.
+    package var isTolerated = false
+
+    /// As `$validate` reports it.
+    package var enforced: ValidationIssue {
+        isTolerated ? ValidationIssue(.error, code, at: location, message) : self
+    }
+
+    package var tolerated: ValidationIssue {
+        ValidationIssue(
+            severity: .warning, code: code, location: location, message: message, isTolerated: true)
+    }
 
     package var description: String { "\(severity.rawValue) at \(location): \(message)" }
 }

@@ -39,6 +39,19 @@ struct BundleScope {
 
     func entry(fullURL: String) -> JSONValue? { resources[fullURL] }
 
+    /// Of the entry that a link names, whatever its version or fragment.
+    func fullURL(of link: Substring) -> String? {
+        guard link.utf8.count <= Self.baseBytesMax else { return nil }
+        let text = String(link.prefix { $0 != "#" })
+        let url: String =
+            switch ReferenceTarget(text) {
+            case .relative(let type, let id, _): "\(base ?? "")\(type)/\(id)"
+            case .absolute(let base, let type, let id, _): "\(base)\(type)/\(id)"
+            default: text
+            }
+        return resources[url] == nil ? nil : url
+    }
+
     /// R4 "Bundle", "Resolving references in Bundles".
     func resolve(_ reference: String) -> JSONValue? {
         resources[reference] ?? base.flatMap { resources[$0 + reference] }
@@ -48,6 +61,7 @@ struct BundleScope {
 /// The rules of R4 "Bundle" that its invariants do not state.
 extension Walker {
     mutating func checkBundle(_ object: JSONObject) {
+        if checksTolerated, bundle?.type == "document" { checkReachability(object) }
         guard bundle?.type == "searchset" || bundle?.type == "history" else { return }
         var seen: Set<String> = []
         for (index, link) in (object["link"]?.array ?? []).enumerated() {
@@ -69,21 +83,81 @@ extension Walker {
                 .value, at: "search.mode",
                 "The mode 'outcome' is only for an OperationOutcome. Use 'match' or 'include'.")
         }
-        guard let url = entry["fullUrl"]?.string, !url.isEmpty else { return }
-        if !url.isAbsoluteURI {
+        if let url = entry["fullUrl"]?.string, !url.isEmpty, !url.isAbsoluteURI {
+            let message =
+                "\(quoted(url)) is not absolute. Use the resource's full URL or a urn:uuid."
             // In a request the fullUrl only links the entries; the server assigns the real one.
-            report(
-                .value, severity: bundle?.isRequest == true ? .warning : .error, at: "fullUrl",
-                "\(quoted(url)) is not absolute. Use the resource's full URL or a urn:uuid.")
-        } else if reportsWarnings, let type, let id = resource?["id"]?.string,
-            case .absolute(_, let urlType, let urlID, _) = ReferenceTarget(url),
-            (urlType, urlID) != (type, id)
-        {
-            // Only a warning, because official examples break this rule.
-            report(
-                .value, severity: .warning, at: "fullUrl",
-                "\(quoted(url)) disagrees with the entry's resource. "
-                    + "It must end with \(quoted(type + "/" + id)).")
+            if bundle?.isRequest == true {
+                tolerate(.value, at: "fullUrl", message)
+            } else {
+                report(.value, at: "fullUrl", message)
+            }
+        }
+        if checksTolerated, let type {
+            checkIdentity(of: entry, type: type, id: resource?["id"]?.string)
+        }
+    }
+
+    /// The definition of `Bundle.entry.fullUrl`.
+    private mutating func checkIdentity(of entry: JSONObject, type: String, id: String?) {
+        let isSearch = bundle?.type == "searchset"
+        if isSearch, type == "OperationOutcome" { return }
+        if isSearch, id == nil {
+            return tolerate(.required, at: "resource.id", "A search result needs its id.")
+        }
+        guard let url = entry["fullUrl"]?.string else {
+            if isSearch || ["document", "message", "collection", "history"].contains(bundle?.type) {
+                tolerate(
+                    .required, at: "fullUrl",
+                    "The entry needs a fullUrl. Use the resource's URL or a urn:uuid.")
+            }
+            return
+        }
+        guard case .absolute(_, let urlType, let urlID, _) = ReferenceTarget(url),
+            urlType != type || urlID != id && (id != nil || entry["request"]?["method"] != "POST")
+        else { return }
+        tolerate(
+            .value, at: "fullUrl",
+            "\(quoted(url)) disagrees with the entry's resource. "
+                + (id.map { "It must end with \(quoted(type + "/" + $0))." }
+                    ?? "Give the resource its id, or use a urn:uuid."))
+    }
+
+    /// R4 "FHIR Documents", "Document Content". A link counts in both directions, as for a Provenance.
+    private mutating func checkReachability(_ document: JSONObject) {
+        let entries = document["entry"]?.array ?? []
+        guard var scope = bundle, let root = entries.first?["fullUrl"]?.string else { return }
+        var neighbours: [String: Set<String>] = [:]
+        for (number, entry) in entries.enumerated() {
+            guard let object = entry.object, let own = entry["fullUrl"]?.string else { continue }
+            scope.enter(entry: object)
+            // A link of the Bundle names the stylesheet.
+            var pending: [JSONValue] = [
+                entry["resource"] ?? .null, number == 0 ? document["link"] ?? .null : .null,
+            ]
+            while let value = pending.popLast() {
+                if value["resourceType"] == "Bundle" { continue }
+                pending += value.array ?? value.object?.members.map(\.value) ?? []
+                guard let text = value.string else { continue }
+                let links: [Substring] =
+                    text.hasBytes(prefix: "<div")
+                    ? text.split { $0 == "\"" || $0 == "'" } : [text[...]]
+                for target in links.compactMap(scope.fullURL(of:)) {
+                    neighbours[own, default: []].insert(target)
+                    neighbours[target, default: []].insert(own)
+                }
+            }
+        }
+        var (reached, pending): (Set<String>, [String]) = ([], [root])
+        while let url = pending.popLast() {
+            if reached.insert(url).inserted { pending += neighbours[url] ?? [] }
+        }
+        for (index, entry) in entries.enumerated()
+        where !reached.contains(entry["fullUrl"]?.string ?? root) {
+            tolerate(
+                .invariant, at: "entry[\(index)]",
+                "No chain of references joins this entry to the Composition. Refer to it, or remove it."
+            )
         }
     }
 }

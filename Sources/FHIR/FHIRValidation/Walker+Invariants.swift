@@ -62,6 +62,11 @@ extension Walker {
         }
         do {
             let result = try invariant.expression.evaluateBoolean(on: context, in: environment)
+            if result == nil, isWellFormed, definition.key == "per-1" {
+                tolerate(
+                    .invariant,
+                    "The start may be after the end. Give both with the same precision (per-1).")
+            }
             if result ?? !(invariant.failsWhenEmpty && isWellFormed) { return }
             report(
                 .invariant, severity: severity,

@@ -22,12 +22,20 @@ extension Walker {
                 .value,
                 "\(quoted(text)) is not a valid \(type). \(PrimitiveFormat.advice(for: type))")
         }
+        if checksTolerated, property.element.name == "id" { narrativeLinks.ids.insert(text) }
+        if checksTolerated, type == .canonical, !text.isAbsoluteURI, !text.hasBytes(prefix: "#") {
+            tolerate(
+                .value,
+                "\(quoted(text)) is relative. A canonical is an absolute URL, or #id for a contained resource."
+            )
+        }
         switch type {
         case .string, .markdown, .code: checkString(text)
         case .uri, .url, .canonical: checkURI(text)
         case .xhtml:
             let narrative = Narrative.check(text)
             if let problem = narrative.problem { report(.invariant, problem) }
+            noteLinks(of: narrative)
             for id in narrative.fragments where !id.isEmpty { scope.noteReference(to: id) }
         default: break
         }
@@ -66,8 +74,11 @@ extension Walker {
         // have malformed OIDs and uppercase UUIDs.
         let isPlaceholder = bundle?.isRequest == true && bundle?.entry(fullURL: text) != nil
         let isTolerated = type == .oid || PrimitiveFormat.accepts(name.lowercased(), as: .uuid)
-        report(
-            .value, severity: isPlaceholder || isTolerated ? .warning : .error,
-            "\(quoted(text)) is not a valid \(type). \(PrimitiveFormat.advice(for: type))")
+        let message = "\(quoted(text)) is not a valid \(type). \(PrimitiveFormat.advice(for: type))"
+        if isPlaceholder || isTolerated {
+            tolerate(.value, message)
+        } else {
+            report(.value, message)
+        }
     }
 }

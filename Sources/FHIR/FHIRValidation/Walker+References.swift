@@ -62,6 +62,11 @@ extension Walker {
                 .notFound, at: "reference",
                 "\(quoted(reference)) matches no fullUrl in the Bundle. A document must include "
                     + "the resources that its Composition refers to.")
+        case _ where bundle?.type == "message" && property.element.path == "MessageHeader.focus":
+            tolerate(
+                .notFound, at: "reference",
+                "\(quoted(reference)) matches no fullUrl in the Bundle. A message must include its focus."
+            )
         default: break
         }
         return target.type

@@ -4,7 +4,7 @@ import JSON
 /// Rules that R4 states in prose, each for one type.
 enum TypeRule: Sendable {
     case reference, identifier, attachment, `extension`, bundle, bundleEntry, valueSetInclude
-    case careTeamParticipant
+    case careTeamParticipant, coded, constraint, declaredSearchParameter
     /// A resource with a canonical URL, such as ValueSet or Questionnaire.
     case canonicalResource
 
@@ -15,6 +15,10 @@ enum TypeRule: Sendable {
         case "Attachment": self = .attachment
         case "Extension": self = .extension
         case "CareTeam.participant": self = .careTeamParticipant
+        case "Coding", "Quantity", "SimpleQuantity", "Age", "Duration", "Distance", "Count":
+            self = .coded
+        case "ElementDefinition.constraint": self = .constraint
+        case "CapabilityStatement.rest.resource.searchParam": self = .declaredSearchParameter
         case "Bundle": self = .bundle
         case "Bundle.entry": self = .bundleEntry
         case "ValueSet.compose.include": self = .valueSetInclude
@@ -45,19 +49,30 @@ extension Walker {
         case .valueSetInclude:
             // An official example names a contained code system by its id.
             let isLocal = object["system"]?.string?.hasBytes(prefix: "#") == true
-            requireAbsolute("system", in: object, severity: isLocal ? .warning : .error)
-        case .canonicalResource: checkCanonicalResource(object)
+            requireAbsolute("system", in: object, isTolerated: isLocal)
+            if checksTolerated { checkValueSetRule(object) }
+        case .canonicalResource:
+            checkCanonicalResource(object)
+            if checksTolerated { checkDefinition(object) }
+        case .coded: requireAbsolute("system", in: object, isTolerated: true)
+        case .constraint: if checksTolerated { checkExpression(in: object) }
+        case .declaredSearchParameter: if checksTolerated { checkDeclaredSearchParameter(object) }
         }
     }
 
     private mutating func requireAbsolute(
-        _ name: String, in object: JSONObject, severity: ValidationIssue.Severity = .error
+        _ name: String, in object: JSONObject, isTolerated: Bool = false
     ) {
-        guard let uri = object[name]?.string, !uri.isEmpty, !uri.isAbsoluteURI else { return }
-        report(
-            .value, severity: severity, at: name,
+        guard checksTolerated || !isTolerated, let uri = object[name]?.string, !uri.isEmpty,
+            !uri.isAbsoluteURI
+        else { return }
+        let message =
             "\(quoted(uri)) must be an absolute URI. Start it with a scheme such as https: or urn:."
-        )
+        if isTolerated {
+            tolerate(.value, at: name, message)
+        } else {
+            report(.value, at: name, message)
+        }
     }
 
     private mutating func checkIdentifier(_ object: JSONObject) {
@@ -71,9 +86,8 @@ extension Walker {
                     + (hasTenDigits
                         ? "Its modulus 11 check digit is wrong: look for a mistyped digit."
                         : "Use exactly ten digits, without spaces."))
-        // Only a warning, because an official example breaks this rule.
-        case "urn:ietf:rfc:3986": requireAbsolute("value", in: object, severity: .warning)
-        default: break
+        case "urn:ietf:rfc:3986": requireAbsolute("value", in: object, isTolerated: true)
+        default: requireAbsolute("system", in: object, isTolerated: true)
         }
     }
 

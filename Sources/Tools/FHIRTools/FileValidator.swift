@@ -32,11 +32,14 @@ package enum FileValidator {
         try InputFiles.read(paths, notify: notify) { document in
             count += 1
             let value = document.value
-            var issues = base.validate(value).issues
+            var issues = base.validate(value).issues.map(\.enforced)
             let isBundle = value["resourceType"] == "Bundle"
             if Schema.r4.resourceType(named: value["resourceType"]?.string ?? "") != nil {
                 let own = profiles.filter { !isBundle || $0.type == "Bundle" }.map(\.url)
                 issues += try validator.validate(value, profiles: own).issues
+                issues += try validator.checkImpliedRules(value).map(\.enforced).filter {
+                    !issues.contains($0)
+                }
             }
             var unused = Set(profiles.filter { isBundle && $0.type != "Bundle" }.map(\.url))
             for (index, entry) in (isBundle ? value["entry"]?.array ?? [] : []).enumerated() {

@@ -31,7 +31,7 @@ extension ValidationIssue {
 extension FHIRService {
     static let validator = ResourceValidator()
 
-    private var budget: ValidationBudget {
+    var budget: ValidationBudget {
         validationBudget ?? ValidationBudget(limit: limits.validationStepsMax)
     }
 
@@ -65,11 +65,15 @@ extension FHIRService {
         for resource in resources {
             findings.append(
                 Self.validator.validate(
-                    .object(resource.tree), warnings: wantsWarnings, budget: budget
+                    .object(resource.tree), warnings: wantsWarnings,
+                    tolerated: resource.entry == nil, budget: budget
                 ).issues)
             try reject(resource, findings[findings.count - 1])
         }
         let profiled = resources.indices.filter { Self.claimsProfile(.object(resources[$0].tree)) }
+        for (number, issues) in try await impliedIssues(
+            resources, wantsWarnings: wantsWarnings, request)
+        { findings[number] += issues }
         guard !profiled.isEmpty else { return findings }
         let more = try await withView(base: request.base) { view in
             let validator = try profileValidator(view)
@@ -86,6 +90,42 @@ extension FHIRService {
             }
         }
         return findings
+    }
+
+    /// By the index of the resource. Without `wantsWarnings`, only a vital sign outside a transaction is checked.
+    private func impliedIssues(
+        _ resources: [KeptResource], wantsWarnings: Bool, _ request: FHIRRequest
+    ) async throws(FHIRFailure) -> [(Int, Findings)] {
+        let checked = resources.indices.filter {
+            wantsWarnings
+                || resources[$0].entry == nil
+                    && VitalSigns.profile(of: .object(resources[$0].tree)) != nil
+        }
+        guard !checked.isEmpty else { return [] }
+        return try await withView(base: request.base, linearizable: false) { view in
+            // These checks must not fail a write, so they leave the request's budget alone.
+            let (validator, budget) = (
+                try profileValidator(view), ValidationBudget(limit: limits.validationStepsMax)
+            )
+            return try checked.map { number in
+                do {
+                    return (
+                        number,
+                        try validator.checkImpliedRules(
+                            .object(resources[number].tree), budget: budget)
+                    )
+                } catch let error as SearchError {
+                    let message = "Implied profiles and codes were not checked: \(error.message)"
+                    return (
+                        number,
+                        [
+                            ValidationIssue(
+                                .warning, .processing, at: resources[number].type, message)
+                        ]
+                    )
+                }
+            }
+        }
     }
 
     private func reject(
@@ -151,7 +191,7 @@ extension FHIRService {
             }
             let resource = try sent ?? readInstance(call, in: view).rendered
             if let type = call.type { _ = try KeptResource.checked(resource, type: type) }
-            issues = Self.validator.validate(resource, budget: budget).issues
+            issues = Self.validator.validate(resource, budget: budget).issues.map(\.enforced)
             if mode == "update",
                 resource["id"] == nil || call.id.map({ resource["id"] != .string($0) }) == true
             {
@@ -163,6 +203,9 @@ extension FHIRService {
             let more = try profileValidator(view)
                 .validate(resource, profiles: profiles, budget: budget).issues
             issues += more.filter { $0.code != .tooCostly || !issues.contains($0) }
+            issues += try profileValidator(view).checkImpliedRules(resource, budget: budget).map(
+                \.enforced
+            ).filter { !issues.contains($0) }
             let ordered =
                 issues.filter { $0.severity == .error } + issues.filter { $0.severity != .error }
             return FHIRAnswer(status: 200, body: ValidationResult(ordered).operationOutcome)
