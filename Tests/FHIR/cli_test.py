@@ -321,6 +321,33 @@ def test_export_restarts_a_cut_download(tool):
     assert mock.requests.count(("DELETE", "/fhir/job")) == 2
 
 
+def test_export_resumes_within_a_file_and_in_a_later_run(tool):
+    lines, is_down = [ndjson([patient(name)]).encode() for name in "abc"], True
+
+    def reply(method, path):
+        if "$export" in path or method == "DELETE":
+            return 202, {"Content-Location": f"{mock.url}/job"}, b""
+        if path.endswith("/job"):
+            files = [{"type": "Patient", "url": f"{mock.url}/file?n={number}"} for number in (1, 2)]
+            return 200, {}, json.dumps({"transactionTime": "2025", "output": files}).encode()
+        if path.endswith("n=1"):
+            return 200, {}, lines[0]
+        if path.endswith("n=2"):
+            return 200, {"Content-Length": 999}, lines[0] + b'{"checkpoint":"one"}\n' + lines[1] + lines[2][:9]
+        assert path.endswith("n=2&_after=one")
+        return (401, {}, b"") if is_down else (200, {}, lines[2] + lines[1])
+
+    mock = Mock(reply)
+    assert "again to resume" in tool("export", "resumed", "--url", mock.url, code=1)["stderr"]
+    assert "other options" in tool("export", "resumed", "--patients", "--url", mock.url, code=1)["stderr"]
+    is_down = False
+    mock.requests.clear()
+    assert [file["resources"] for file in tool("export", "resumed", "--url", mock.url)["files"]] == [1, 3]
+    assert [path.read_bytes() for path in sorted((tool.folder / "resumed").iterdir())] == [lines[0], lines[0] + lines[2] + lines[1]]
+    assert [request for request in mock.requests if request != ("GET", "/fhir/job")] == [
+        ("GET", "/fhir/file?n=2&_after=one"), ("DELETE", "/fhir/job")]
+
+
 def first_package(form=tarfile.PAX_FORMAT):
     return archive({"package.json": {"dependencies": {"hl7.fhir.r4.core": "4.0.1", "other": "1.0.0"}},
                     "x" * 150 + ".json": profile("1", "Patient.birthDate"),

@@ -23,6 +23,9 @@ package struct Exporter {
         package var errors: [File]
     }
 
+    /// A failure that resuming would only repeat.
+    private struct Abandoned: Error { var cause: String }
+
     private let client: FHIRClient
     private let directory: String
     private let progress: (String) -> Void
@@ -38,37 +41,63 @@ package struct Exporter {
         self.warn = warn
     }
 
-    /// Blocks. Files that were complete before a failure stay in the directory.
+    /// Blocks. Resumes the same export if the directory holds an unfinished one.
     package func run(_ scope: Scope, types: [String], since: String?) throws -> Summary {
-        try prepareDirectory()
-        let job = try start(scope, types: types, since: since)
-        defer { delete(job) }
-        let manifest = try wait(for: job)
-        guard let time = manifest["transactionTime"]?.string else {
-            throw ToolError("the export's manifest has no transactionTime")
-        }
-        return Summary(
-            transactionTime: time,
-            files: try download(manifest["output"], prefix: "")
-                + download(manifest["deleted"], prefix: "deleted."),
-            errors: try download(manifest["error"], prefix: "error."))
-    }
-
-    private func prepareDirectory() throws {
-        let names: [String]
+        let target = try ExportDirectory(directory)
+        let job = try resumeOrStart(request(scope, types: types, since: since), in: target)
+        let result: Result<Summary, ToolError>
         do {
-            try FileManager.default.createDirectory(
-                atPath: directory, withIntermediateDirectories: true)
-            names = try FileManager.default.contentsOfDirectory(atPath: directory)
-        } catch {
-            throw ToolError("cannot use \(directory) as a directory: \(error.localizedDescription)")
+            let manifest = try wait(for: job)
+            guard let time = manifest["transactionTime"]?.string else {
+                throw Abandoned(cause: "the export's manifest has no transactionTime")
+            }
+            result = .success(
+                Summary(
+                    transactionTime: time,
+                    files: try download(manifest["output"], prefix: "", to: target)
+                        + download(manifest["deleted"], prefix: "deleted.", to: target),
+                    errors: try download(manifest["error"], prefix: "error.", to: target)))
+        } catch let failure as Abandoned {
+            result = .failure(ToolError(failure.cause))
+        } catch let failure as ToolError {
+            throw ToolError("\(failure). Run the same command again to resume")
         }
-        if let name = names.sorted().first(where: { InputFiles.format(of: $0) == "ndjson" }) {
-            throw ToolError("\(directory) already holds \(name); export to another directory")
-        }
+        try target.clear()
+        delete(job)
+        return try result.get()
     }
 
-    private func start(_ scope: Scope, types: [String], since: String?) throws -> String {
+    /// Returns the job's status URL.
+    private func resumeOrStart(_ request: String, in target: ExportDirectory) throws -> String {
+        var obstacle = ""
+        if let earlier = target.progress {
+            obstacle = ", from an unfinished export with other options"
+            if earlier.request == request {
+                let status = try client.send(
+                    .GET, earlier.job, headers: ["Accept": "application/json"])
+                if !status.isGone {
+                    warn("resuming the unfinished export in \(directory)")
+                    return earlier.job
+                }
+                obstacle = ", from an unfinished export that cannot be resumed (\(status.cause))"
+            }
+        }
+        if let name = try target.firstCompleteFile() {
+            throw ToolError(
+                "\(directory) already holds \(name)\(obstacle); export to another directory")
+        }
+        let job = try start(request)
+        if let earlier = target.progress {
+            warn("discarding the partial files in \(directory)\(obstacle)")
+            delete(earlier.job)
+        }
+        try target.clear()
+        target.progress = .init(request: request, job: job)
+        try target.save()
+        return job
+    }
+
+    private func request(_ scope: Scope, types: [String], since: String?) -> String {
         var path: String
         switch scope {
         case .system: path = "$export"
@@ -78,9 +107,14 @@ package struct Exporter {
         var query = types.isEmpty ? [] : ["_type=" + types.map(escaped).joined(separator: ",")]
         if let since { query.append("_since=" + escaped(since)) }
         if !query.isEmpty { path += "?" + query.joined(separator: "&") }
-        let response = try client.send(.GET, path, headers: ["Prefer": "respond-async"])
+        return path
+    }
+
+    private func start(_ request: String) throws -> String {
+        let response = try client.send(.GET, request, headers: ["Prefer": "respond-async"])
         guard response.status == 202, let url = response.headers.first(name: "Content-Location")
         else { throw ToolError("the server did not start the export: \(response.cause)") }
+        for warning in response.headers["Warning"] { warn(warning) }
         return try client.servers.relative(url)
     }
 
@@ -89,7 +123,7 @@ package struct Exporter {
             let response = try client.send(.GET, job, headers: ["Accept": "application/json"])
             if response.status == 200, let manifest = response.json { return manifest }
             guard response.status == 202 else {
-                throw ToolError("the export failed: \(response.cause)")
+                throw failure("the export failed", response)
             }
             progress(response.headers.first(name: "X-Progress") ?? "waiting for the server")
             Thread.sleep(forTimeInterval: max(response.retryAfter ?? 1, 0.1))
@@ -105,60 +139,67 @@ package struct Exporter {
         }
     }
 
-    private func download(_ list: JSONValue?, prefix: String) throws -> [File] {
+    private func download(_ list: JSONValue?, prefix: String, to target: ExportDirectory) throws
+        -> [File]
+    {
         var numbers: [String: Int] = [:]
         return try (list?.array ?? []).map { item in
             // The type becomes part of a file name.
             guard let type = item["type"]?.string, ResourceID.isValid(type),
                 type.allSatisfy(\.isLetter),
                 let url = item["url"]?.string
-            else { throw ToolError("the export's manifest has a file without a valid type or url") }
+            else {
+                throw Abandoned(
+                    cause: "the export's manifest has a file without a valid type or url")
+            }
             numbers[type, default: 0] += 1
             let name = "\(prefix)\(type).\(String(format: "%03d", numbers[type] ?? 0)).ndjson"
             var expected: Int?
             if case .number(let text)? = item["count"] { expected = Int(text) }
-            let lines = try download(client.servers.relative(url), as: name, lines: expected)
+            let lines = try download(
+                client.servers.relative(url), as: name, lines: expected, to: target)
             return File(path: "\(directory)/\(name)", type: type, resources: lines)
         }
     }
 
     /// Returns the number of lines.
-    private func download(_ source: String, as name: String, lines expected: Int?) throws -> Int {
-        let path = "\(directory)/\(name)"
-        let temporary = "\(directory)/.\(name).\(getpid()).partial"
-        let descriptor = open(temporary, O_WRONLY | O_CREAT | O_EXCL | O_APPEND | O_CLOEXEC, 0o600)
-        guard descriptor >= 0 else { throw ToolError.system("cannot create \(temporary)") }
-        let file = OpenFile(descriptor: descriptor)
-        defer { unlink(temporary) }
-        var (lines, isInLine) = (0, false)
-        let response = try client.send(.GET, source, headers: ["Accept": "application/fhir+ndjson"])
-        { offset, bytes in
-            if offset == 0 {
-                guard ftruncate(descriptor, 0) == 0 else {
-                    throw ToolError.system("cannot truncate \(temporary)")
-                }
-                (lines, isInLine) = (0, false)
+    private func download(
+        _ source: String, as name: String, lines expected: Int?, to target: ExportDirectory
+    ) throws -> Int {
+        var found = stat()
+        if let saved = target.progress?.positions[name], saved.isComplete,
+            stat("\(directory)/\(name)", &found) == 0
+        {
+            guard found.st_size == saved.bytes else {
+                throw ToolError("\(name) has changed since it was downloaded, so delete it")
             }
-            try file.write(bytes, name: temporary)
-            lines += bytes.count { $0 == 0x0A }
-            if let last = bytes.last { isInLine = last != 0x0A }
-            progress("\(name): \(lines) resources")
+            return saved.lines
         }
-        guard response.status == 200 else {
-            throw ToolError("cannot download \(name): \(response.cause)")
+        let file = try ExportDownload(name, in: target)
+        let response = try client.send(
+            .GET, source + (file.resumable.checkpoint.map { "&_after=" + escaped($0) } ?? ""),
+            headers: ["Accept": "application/fhir+ndjson", "Prefer": "checkpoints"]
+        ) { offset, bytes in
+            try file.receive(bytes, at: offset)
+            progress("\(name): \(file.written.lines) resources")
         }
-        if isInLine { lines += 1 }
+        guard response.status == 200 else { throw failure("cannot download \(name)", response) }
+        let lines = try file.end()
         if let expected, expected != lines {
-            throw ToolError("\(name) has \(lines) resources, but the manifest says \(expected)")
+            throw Abandoned(
+                cause: "\(name) has \(lines) resources, but the manifest says \(expected)")
         }
-        guard fsync(file.descriptor) == 0 else {
-            throw ToolError.system("cannot write \(temporary)")
-        }
-        // Unlike rename, link never replaces a file. Some file systems have no hard links.
-        guard
-            link(temporary, path) == 0
-                || errno != EEXIST && access(path, F_OK) != 0 && rename(temporary, path) == 0
-        else { throw ToolError.system("cannot create \(path)") }
+        try file.publish()
         return lines
     }
+
+    /// A new token, or another member, may get further.
+    private func failure(_ action: String, _ response: FHIRClient.Response) -> any Error {
+        let text = "\(action): \(response.cause)"
+        return response.isGone ? Abandoned(cause: text) : ToolError(text)
+    }
+}
+
+extension FHIRClient.Response {
+    fileprivate var isGone: Bool { status == 404 || status == 410 }
 }

@@ -50,9 +50,11 @@ final class FHIRClient {
     /// Repeats the request on the next URL after 429, 502, 503, 504 or a lost connection, until the
     /// timeout has passed since the first failure and every URL has been tried.
     ///
-    /// - Parameter path: relative to the base, and already percent-encoded.
+    /// - Parameter path: relative to the base, and already percent-encoded. It is evaluated for each attempt.
+    ///   A new value means that a download has made progress, so the timeout starts again.
     func send(
-        _ method: HTTPMethod, _ path: String, headers: HTTPHeaders = [:], body: [UInt8] = [],
+        _ method: HTTPMethod, _ path: @autoclosure () -> String, headers: HTTPHeaders = [:],
+        body: [UInt8] = [],
         sink: Sink? = nil
     ) throws -> Response {
         var failingSince: ContinuousClock.Instant?
@@ -62,14 +64,14 @@ final class FHIRClient {
             if let token = servers.token {
                 headers.replaceOrAdd(name: "Authorization", value: try token.header())
             }
-            let base = servers.bases[current]
+            let (base, target) = (servers.bases[current], path())
             var cause: String
             var pause = min(0.05 * Double(1 << min(attempts / servers.bases.count, 6)), 2)
             do {
                 let open = try connection ?? connect(base)
                 connection = open
                 servers.outage.connected()
-                open.send(head(method, path, base, headers, body.count), body: body)
+                open.send(head(method, target, base, headers, body.count), body: body)
                 let response = try receive(open, from: base, sink)
                 guard [429, 502, 503, 504].contains(response.status) else { return response }
                 mayBeApplied = mayBeApplied || [502, 504].contains(response.status)
@@ -86,6 +88,7 @@ final class FHIRClient {
             }
             connection = nil
             current = (current + 1) % servers.bases.count
+            if path() != target { (failingSince, attempts, handshakeFailures) = (nil, 0, 0) }
             attempts += 1
             let since = failingSince ?? .now
             failingSince = since
