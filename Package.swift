@@ -245,7 +245,7 @@ let package = Package(
             "FHIRAPI",
             [
                 "AccessControl", "AccessModel", "BearerTokens", "Consensus", "FHIRSearch",
-                "FHIRServer", "Threading",
+                "FHIRCore", "FHIRServer", "Threading",
                 "Primitives", "RecordModel", "RecordStore", "ResourceLimits", "RPC", "WireProtocol",
                 nioCore, log,
             ]),

@@ -18,6 +18,10 @@ import Testing
                     "POST Observation/$lastn?code=none {'resourceType':'Parameters','parameter':[{'name':'patient','valueId':'ben'}]}",
                     ["read $lastn 200 @ben"]
                 ),
+                (
+                    "POST Observation/$lastn?code=none {'resourceType':'Parameters','parameter':[{'name':'patient','valueReference':{'reference':'Patient/ben'}}]}",
+                    ["read $lastn 200 @ben"]
+                ),
                 ("GET Condition?_filter=patient+re+ben", ["read search-type 200 @ben"]),
                 (
                     "GET Condition?_filter=patient.family+eq+ash+or+patient.family+eq+birch",

@@ -57,6 +57,8 @@ import Testing
             try await records.range(request)
         }
 
+        func retain(_ command: RetentionCommand) async throws(RecordServiceError) {}
+
         func expunge(_ key: Bytes) async throws(RecordServiceError) -> Int {
             try await records.expunge(key)
         }

@@ -23,9 +23,10 @@ extension FHIRClient {
         return try #require(reply.body[section]?.array).compactMap { $0["url"]?.string }
     }
 
-    func download(_ url: String) async throws -> [JSONValue] {
+    func download(_ url: String, prefer: String? = nil) async throws -> [JSONValue] {
         var headers: HTTPFields = [.accept: "application/fhir+ndjson"]
         headers[.authorization] = authorization
+        headers[HTTPField.Name("Prefer")!] = prefer
         let response = try await client.executeRequest(
             uri: "/fhir" + url.dropFirst(Self.base.count), method: .get,
             headers: headers, body: nil)

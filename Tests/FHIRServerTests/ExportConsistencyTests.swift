@@ -66,6 +66,53 @@ import Testing
         }
     }
 
+    @Test(arguments: [
+        "$export?", "$export?_since=2020-01-01T00:00:00Z&", "Patient/$export?patient=Patient/p&",
+    ])
+    func aDownloadResumesAtEachCheckpoint(path: String) async throws {
+        try await withIndexedFHIR({ $0.limits.exportChunkWorkMax = 90 }) { fhir in
+            try await fhir.store("Patient/p")
+            for number in 0..<Self.count { try await fhir.store(Self.observation(number, "final")) }
+            let files = try await fhir.fileURLs(fhir.kickOff(path + "_type=Observation,Patient"))
+            var (kept, after, cuts) = ([JSONValue](), "", 0)
+            while cuts < 2 * Self.count {
+                let lines = try await fhir.download(files[0] + after, prefer: "checkpoints")
+                kept += lines.prefix { $0["checkpoint"] == nil }
+                guard let checkpoint = lines.compactMap({ $0["checkpoint"]?.string }).first else {
+                    break
+                }
+                (after, cuts) = ("&_after=" + checkpoint, cuts + 1)
+                _ = try await fhir.delete("Observation/o\(cuts * 7 % Self.count)")
+                try await fhir.store(Self.observation(cuts * 11 % (Self.count + 5), "amended"))
+            }
+            #expect(cuts > 5 && kept.allSatisfy { $0["status"] == "final" })
+            #expect(
+                kept.compactMap { $0["id"]?.string }.sorted()
+                    == (0..<Self.count).map { "o\($0)" }.sorted())
+            #expect(try await fhir.get(files[1] + after).status == 400)
+            #expect(try await fhir.get(files[0] + after.dropLast(4)).status == 400)
+        }
+    }
+
+    @Test func exportsHoldTheirHistoryUntilTheyEnd() async throws {
+        try await withFHIR { fhir in
+            var jobs: [String] = []
+            for status in ["final", "amended"] {
+                try await fhir.store(Self.observation(0, status))
+                jobs.append(try await fhir.kickOff("$export?_since=2020"))
+            }
+            try await fhir.store(Self.observation(0, "cancelled") + "\nPatient/a\nPatient/b")
+            try fhir.service.apply(.retention(.set(.revisions(1), erasesHistory: true)), nil)
+            #expect(
+                try await fhir.get("$export?_since=2020", FHIRClient.respondAsync).status == 410)
+            for (job, status) in zip(jobs, ["final", "amended"]) {
+                #expect(try await fhir.lines(job).map { $0["status"]?.string } == [status])
+                #expect(try await fhir.delete(job).status == 202)
+            }
+            #expect(try fhir.service.reader().retentionStatus().holds.isEmpty)
+        }
+    }
+
     @Test(arguments: [false, true])
     func aDownloadFailsIfItsJobOrItsHistoryGoes(isCancelled: Bool) async throws {
         try await withFHIR({ $0.exportChunkWorkMax = 1 }) { fhir in
@@ -80,7 +127,8 @@ import Testing
                     try await fhir.store("Patient/a\nPatient/b")
                     try fhir.service.apply(
                         .retention(.set(.revisions(1), erasesHistory: true)), nil)
-                    try fhir.service.apply(.retention(.advance), nil)
+                    try fhir.service.apply(
+                        .retention(.release(name: Array("fhir-export".utf8))), nil)
                 }
             }
             try await Self.withSecondServer(fhir, beforeRead: end) { second in
@@ -116,6 +164,10 @@ private final class InterruptedService: RecordService {
 
     func execute(_ txn: TxnRequest) async throws(RecordServiceError) -> AppliedTxn {
         try await base.execute(txn)
+    }
+
+    func retain(_ command: RetentionCommand) async throws(RecordServiceError) {
+        try await base.retain(command)
     }
 
     func expunge(_ key: Bytes) async throws(RecordServiceError) -> Int {

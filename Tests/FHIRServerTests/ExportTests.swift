@@ -180,7 +180,7 @@ import Testing
             let file = try #require(try await fhir.fileURLs(status).first)
             try await fhir.store(Self.clinic)
             try fhir.service.apply(.retention(.set(.revisions(2), erasesHistory: true)), nil)
-            try fhir.service.apply(.retention(.advance), nil)
+            try fhir.service.apply(.retention(.release(name: Array("fhir-export".utf8))), nil)
             for url in [status, file, "$export?_since=2020-01-01T00:00:00Z"] {
                 let reply = try await fhir.get(url, FHIRClient.respondAsync)
                 #expect(

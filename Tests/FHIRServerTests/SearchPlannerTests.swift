@@ -80,6 +80,47 @@ import Testing
         }
     }
 
+    @Test func anEstimateSamplesEveryPartOfTheHistory() async throws {
+        try await withIndexedFHIR({
+            ($0.limits.search.estimateWorkMax, $0.limits.search.probeRows) = (3_000, 4)
+        }) { fhir in
+            try await fhir.store(Self.observations(0..<360))
+            // `:missing` reads each candidate, and only the first third has these dates.
+            let query = "Observation?code:missing=false&_summary=count&_total="
+            for (filter, exact) in [("", 360), ("&_filter=not(date+ge+1820)", 120)] {
+                let total = try await fhir.get(query + "estimate" + filter).body["total"]
+                let text = String(decoding: total?.serialized() ?? [], as: UTF8.self)
+                #expect(abs(try #require(Int(text)) - exact) * 10 <= exact, "\(text)")
+            }
+            #expect(try await Self.plan(query + "accurate", fhir).hasSuffix("resources=360"))
+            #expect(try await !Self.plan(query + "estimate", fhir).hasSuffix("resources=360"))
+            #expect(try await fhir.get(query + "estimate&subject=p1").body["total"] == 3)
+            let entry =
+                "{'request':{'method':'POST','url':'Patient'},'resource':{'resourceType':'Patient'}}"
+            let entries = Array(repeating: entry, count: 400).joined(separator: ",")
+            try await fhir.expect(
+                "200 POST / {'resourceType':'Bundle','type':'transaction','entry':[\(entries)]}")
+            #expect(
+                try await fhir.get("Patient?name:missing=true&_total=estimate").body["total"] == 400
+            )
+        }
+    }
+
+    @Test func limitsEndAWalkAndALongConjunction() async throws {
+        try await withIndexedFHIR({
+            ($0.limits.search.workMax, $0.limits.search.probeRows) = (250, 8)
+        }) { fhir in
+            try await fhir.store(Self.observations(0..<80))
+            #expect(
+                try await fhir.get("Observation?code:missing=true&_sort=date").issue.code
+                    == "too-costly")
+            let filter = Array(repeating: "_id+eq+o1", count: 21).joined(separator: "+and+")
+            #expect(
+                try await fhir.get("Observation?_filter=" + filter).issue.diagnostics?.contains(
+                    "20 parameters") == true)
+        }
+    }
+
     @Test func aResourceMayMatchByOneDateAndSortByAnother() async throws {
         try await withIndexedFHIR({ ($0.limits.search.probeRows, $0.validation) = (1, .off) }) {
             fhir in

@@ -110,6 +110,10 @@ final class TestRecordService: RecordService {
         return applied
     }
 
+    func retain(_ command: RetentionCommand) async throws(RecordServiceError) {
+        try apply(.retention(command), nil)
+    }
+
     func reader() throws -> RecordReader { try store.makeReader() }
 
     var status: RecordServiceStatus {

@@ -1,6 +1,7 @@
 """The model's reads and writes as requests to the etcd, records and FHIR APIs. An instance belongs to one thread."""
 
 import json
+from itertools import cycle
 from random import Random
 from typing import Any, Protocol
 
@@ -13,6 +14,7 @@ from .model import Version, Write, partition_of
 from .timing import REQUEST_SECONDS
 
 IDENTIFIER_SYSTEM = "urn:soak:partition"
+TIME_ZONE = ["--fhir-time-zone", "Europe/London"]
 
 
 class API(Protocol):
@@ -108,6 +110,7 @@ class FHIR:
     def __init__(self, connections: Connections, keyspace: str) -> None:
         self.connections, self.keyspace = connections, keyspace
         self.servers: dict[tuple[str, int], fhir.Server] = {}
+        self.search_forms = cycle(("sorted", "local", "match", "filter", "plain"))
 
     def write(self, node: Node, write: Write) -> int:
         entries = [self._entry(key, value, write.conditions.get(key)) for key, value in write.effects.items()]
@@ -127,7 +130,7 @@ class FHIR:
         if value is None:
             return {"request": {"method": "DELETE", "url": url}}
         resource = {"resourceType": "Patient", "id": url.removeprefix("Patient/"), "name": [{"family": value}],
-                    "identifier": [{"system": IDENTIFIER_SYSTEM, "value": partition_of(key)}]}
+                    "identifier": [{"system": IDENTIFIER_SYSTEM, "value": partition_of(key)}], "deceasedDateTime": "2024-05-31T23:30:00Z"}
         return {"resource": resource, "request": {"method": "PUT", "url": url} | ({"ifMatch": f'W/"{condition}"'} if condition else {})}
 
     def get(self, node: Node, key: str) -> Version | None:
@@ -137,10 +140,17 @@ class FHIR:
         return self._version(json.loads(answer.body)) if answer.status == 200 else None
 
     def scan(self, node: Node, partition: str) -> dict[str, Version]:
-        answer = self._request(node, "GET", f"Patient?identifier={IDENTIFIER_SYSTEM}%7C{partition}&_sort=-family&_count=100", (200,))
+        token, form = f"{IDENTIFIER_SYSTEM}%7C{partition}", next(self.search_forms)
+        if form == "match":
+            wanted = {"resourceType": "Patient", "identifier": [{"system": IDENTIFIER_SYSTEM, "value": partition}]}
+            answer = self._request(node, "POST", "Patient/$match?count=100", (200,), wanted)
+        else:
+            query = {"plain": f"identifier={token}", "sorted": f"identifier={token}&_sort=-family",
+                     "filter": f"_filter=identifier+eq+{token}", "local": f"identifier={token}&death-date=2024-06-01"}[form]
+            answer = self._request(node, "GET", f"Patient?{query}&_count=100", (200,))
         resources = [entry["resource"] for entry in json.loads(answer.body).get("entry", []) if entry["search"]["mode"] == "match"]
         names = [resource["name"][0]["family"].lower() for resource in resources]
-        if names != sorted(names, reverse=True):
+        if form == "sorted" and names != sorted(names, reverse=True):
             raise Unexpected(f"{node.name}: a sorted search returned {names}")
         return {model_key(self.keyspace, resource["id"].encode()): self._version(resource) for resource in resources}
 

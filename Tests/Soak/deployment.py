@@ -13,6 +13,7 @@ from lib.cluster import Node, free_base_port, http_get
 from lib.secured import SecuredCluster
 from lib.spinectl import Spinectl
 
+from .apis import TIME_ZONE
 from .connections import Unavailable
 from .timing import ELECTION_MILLISECONDS, HEARTBEAT_MILLISECONDS, REQUEST_SECONDS
 from .waiting import Failure, eventually
@@ -31,7 +32,7 @@ class Deployment(SecuredCluster):
 
     def __init__(self, folder: Path, binaries: Path, chance: Random) -> None:
         port = free_base_port(VOTERS + 1)
-        super().__init__(folder, binaries, nodes=VOTERS, base_port=port, flags=FLAGS)
+        super().__init__(folder, binaries, nodes=VOTERS, base_port=port, flags=[*FLAGS, *TIME_ZONE])
         self.chance = chance
         self.voters: list[Node] = list(self.nodes)
         port += 10 * VOTERS

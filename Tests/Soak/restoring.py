@@ -9,7 +9,7 @@ from random import Random
 from lib.secured import SecuredCluster
 from lib.spinectl import Spinectl
 
-from .apis import FHIR, KeyValues, is_fhir
+from .apis import FHIR, TIME_ZONE, KeyValues, is_fhir
 from .check_restore import Contents, Manifest, Restore, check_restore
 from .client import PARTITIONS
 from .connections import Connections
@@ -50,7 +50,7 @@ def _restore(world: World, moment: int, words: list[str]) -> Restore | str:
     """Returns the error message if the restore is refused."""
     folder = world.folder / "restored"
     shutil.rmtree(folder, ignore_errors=True)
-    cluster = SecuredCluster(folder, world.binaries, tls=False, nodes=1, flags=["--disk-reserve-bytes", "0"])
+    cluster = SecuredCluster(folder, world.binaries, tls=False, nodes=1, flags=["--disk-reserve-bytes", "0", *TIME_ZONE])
     cluster.prepare()
     result = Spinectl(world.binaries).run(
         "snapshot", "restore", *world.trust[1:], "--identity", world.identity, *words, "--data-dir", cluster.nodes[0].data,

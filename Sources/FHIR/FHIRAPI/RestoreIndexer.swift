@@ -1,5 +1,6 @@
 import AccessControl
 import Consensus
+import FHIRCore
 import FHIRSearch
 import Logging
 import NIOCore
@@ -17,9 +18,11 @@ package struct RestoreIndexer: Sendable {
 
     private let store: any Store
     private let context: RequestContext
+    private let zone: LocalZone
 
     /// - Parameter store: without access control.
-    package init(store: any Store, keyspace: KeyspaceID) {
+    package init(store: any Store, keyspace: KeyspaceID, zone: LocalZone) {
+        self.zone = zone
         self.store = store
         context = RequestContext.system.with(keyspace)
     }
@@ -54,7 +57,8 @@ package struct RestoreIndexer: Sendable {
         else {
             guard
                 let begin = try await offload({
-                    try Reindexing.nextCommand(SearchView(reader), level: store.clusterLevel)
+                    try Reindexing.nextCommand(
+                        SearchView(reader), level: store.clusterLevel, zone: zone)
                 })
             else { return false }
             try await submit(begin, restoreID)

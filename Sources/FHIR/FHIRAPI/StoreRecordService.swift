@@ -62,6 +62,10 @@ package struct StoreRecordService: RecordService {
         try await submit(Command.Body.derived(command))
     }
 
+    package func retain(_ command: RetentionCommand) async throws(RecordServiceError) {
+        _ = try await apply(.retention(command))
+    }
+
     package func expunge(_ key: Bytes) async throws(RecordServiceError) -> Int {
         guard case .expunged(let versions) = try await apply(.expunge(key: key)).result else {
             preconditionFailure("an expunge has another command's result")

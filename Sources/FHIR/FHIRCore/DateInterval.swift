@@ -1,7 +1,7 @@
 /// The time that a partial date names: `1970-03` is all of March 1970. Half-open, in microseconds
-/// since 1970-01-01T00:00:00Z. Dates without a time zone are taken in UTC.
+/// since 1970-01-01T00:00:00Z. Dates without a time zone are taken in a `LocalZone`.
 ///
-/// Any two of these are nested or apart, never half over one another: each is one unit of a
+/// In UTC, any two of these are nested or apart, never half over one another: each is one unit of a
 /// calendar whose units nest. `DateTerms` relies on it.
 package struct DateInterval: Hashable, Sendable {
     package var lower: Int64
@@ -16,10 +16,17 @@ package struct DateInterval: Hashable, Sendable {
     }
 
     /// nil for what is no date: a day that the calendar does not have, a leap second.
-    package init?(_ text: some StringProtocol, form: Form = .element) {
+    package init?(_ text: some StringProtocol, form: Form = .element, zone: LocalZone = .utc) {
         var reader = DateReader(Array(text.utf8))
         guard let interval = reader.read(form) else { return nil }
         self = interval
+        guard !reader.hasOffset else { return }
+        let length = upper - lower
+        lower = zone.instant(ofLocal: lower)
+        // A day can have 23 or 25 hours, or none where a country has crossed the date line.
+        upper =
+            length < Calendar.microsecondsPerDay
+            ? lower + length : max(lower + 1, zone.instant(ofLocal: upper))
     }
 
     package init(lower: Int64, upper: Int64) {
@@ -32,6 +39,7 @@ package struct DateInterval: Hashable, Sendable {
 private struct DateReader {
     let bytes: [UInt8]
     var position = 0
+    var hasOffset = false
 
     init(_ bytes: [UInt8]) { self.bytes = bytes }
 
@@ -129,6 +137,7 @@ private struct DateReader {
 
     /// The zone's offset from UTC in microseconds, up to 14 hours.
     private mutating func readZone(_ form: DateInterval.Form) -> Int64? {
+        hasOffset = !atEnd
         if take("Z") { return 0 }
         if atEnd { return form == .search ? 0 : nil }
         let sign: Int64

@@ -21,7 +21,7 @@ extension SearchView {
             return criterion
         case ("_id", "not"): return try general(code, nil, escaped, of: type).negated
         case ("_lastUpdated", nil):
-            let parser = ValueParser(name: code, id: [], base: base, now: now)
+            let parser = ValueParser(name: code, id: [], base: base, now: now, zone: zone)
             return try lastUpdated(escaped.map { try parser.date($0) })
         case ("_list", nil):
             return .keys(Set(try values.flatMap { try members(ofList: $0, type: type) }))
@@ -119,7 +119,7 @@ extension SearchView {
     ///
     /// - Returns: nil if the type has no clinical date.
     package func careDate(_ text: String, isStart: Bool, of type: String) throws -> Criterion? {
-        guard let limit = DateInterval(text, form: .search) else {
+        guard let limit = DateInterval(text, form: .search, zone: zone) else {
             throw SearchError.invalid(isStart ? "start" : "end", "not a date")
         }
         let codes = [
@@ -131,8 +131,8 @@ extension SearchView {
                 $0.kind == .date
             })
         else { return nil }
-        return Criterion(matches: { subject in
-            let values = parameter.values(in: subject.node)
+        return Criterion(matches: { [zone] subject in
+            let values = parameter.values(in: subject.node, zone: zone)
             return values.isEmpty
                 || values.contains {
                     guard case .date(let span) = $0 else { return false }

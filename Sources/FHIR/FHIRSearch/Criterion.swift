@@ -73,12 +73,15 @@ extension SearchView {
     func parser(_ parameter: Parameter, name: String? = nil) -> ValueParser {
         ValueParser(
             name: name ?? parameter.code, id: parameter.id, base: base, now: now,
-            targets: parameter.targets, isBoolean: parameter.isBoolean, names: nameMatching)
+            targets: parameter.targets, isBoolean: parameter.isBoolean, names: nameMatching,
+            zone: zone, hasLocalDateTerms: hasLocalDateTerms)
     }
 
     func criterion(_ parameter: Parameter, _ test: ValueTest) -> Criterion {
         Criterion(
-            matches: { parameter.values(in: $0.node).contains(where: test.matches) },
+            matches: { [zone] in
+                parameter.values(in: $0.node, zone: zone).contains(where: test.matches)
+            },
             filters: isIndexed(parameter) ? test.filters : nil)
     }
 
@@ -144,8 +147,8 @@ extension SearchView {
             guard parameter != nil || code == "_id" || code == "_lastUpdated" else {
                 throw SearchError.unsupported("missing", of: code)
             }
-            return Criterion(matches: {
-                (parameter?.values(in: $0.node).isEmpty ?? false) == (value == "true")
+            return Criterion(matches: { [zone] in
+                (parameter?.values(in: $0.node, zone: zone).isEmpty ?? false) == (value == "true")
             })
         }
         guard let parameter else { return try general(code, modifier, values, of: type) }

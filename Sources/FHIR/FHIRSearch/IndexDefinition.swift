@@ -27,17 +27,26 @@ package struct IndexDefinition: Sendable {
     private(set) var inherited: Set<UInt64>?
     /// Whether every entry had its word terms when the pass began.
     private let inheritsWords: Bool
+    let zone: LocalZone
+    /// Whether some entries had the date terms of another zone when the pass began.
+    let changesZone: Bool
     package private(set) var generation: UInt64 = 0
 
     static func extractorVersion(at level: ClusterLevel) -> Int { level >= .three ? 3 : 2 }
 
-    init(_ specs: [ParameterSpec], version: Int, inherited: Set<UInt64>?, inheritsWords: Bool) {
+    init(
+        _ specs: [ParameterSpec], version: Int, inherited: Set<UInt64>?, inheritsWords: Bool,
+        zone: LocalZone = .utc, changesZone: Bool = false
+    ) {
+        self.zone = zone
+        self.changesZone = changesZone
         self.inheritsWords = inheritsWords
         self.specs = specs
         self.version = version
         self.inherited = inherited?.intersection(specs.map(\.digest))
+        let zoneBytes: Bytes = zone.json?.serialized() ?? []
         generation = fingerprint(
-            Term.bytes(UInt64(version)) + specs.flatMap { Term.bytes($0.digest) })
+            Term.bytes(UInt64(version)) + specs.flatMap { Term.bytes($0.digest) } + zoneBytes)
         for spec in specs {
             if let parameter = try? Parameter(custom: spec) {
                 custom[spec.type, default: []].append(parameter)
@@ -51,12 +60,13 @@ package struct IndexDefinition: Sendable {
             let version = Self.extractorVersions.first(where: {
                 json["version"] == .number("\($0)")
             }),
-            let listed = json["parameters"]?.array
+            let listed = json["parameters"]?.array, let zone = LocalZone(json["zone"])
         else { return nil }
         let inherited = json["inherited"]?.array?.compactMap { $0.string.flatMap { UInt64($0) } }
         self.init(
             listed.compactMap(ParameterSpec.init), version: version,
-            inherited: inherited.map(Set.init), inheritsWords: json["inheritsWords"] == true)
+            inherited: inherited.map(Set.init), inheritsWords: json["inheritsWords"] == true,
+            zone: zone, changesZone: json["changesZone"] == true)
     }
 
     var encoded: Bytes {
@@ -65,6 +75,8 @@ package struct IndexDefinition: Sendable {
             "inherited": inherited.map { .array($0.sorted().map { .string("\($0)") }) } ?? .null,
         ])
         if inheritsWords { json["inheritsWords"] = true }
+        json["zone"] = zone.json
+        if changesZone { json["changesZone"] = true }
         return JSONValue.object(json).serialized()
     }
 
@@ -96,7 +108,7 @@ package struct IndexDefinition: Sendable {
         let type = node.type.name
         var terms = [Term.all(of: type)]
         for parameter in Parameter.standard(of: type) + (custom[type] ?? []) {
-            for value in parameter.values(in: node) {
+            for value in parameter.values(in: node, zone: zone) {
                 Term.add(value, id: parameter.id, withWords: writesWords, to: &terms)
             }
         }
@@ -131,5 +143,25 @@ package struct IndexDefinition: Sendable {
         }
         visit(resource, "")
         return keys
+    }
+}
+
+extension LocalZone {
+    /// nil for UTC.
+    fileprivate var json: JSONValue? {
+        let listed: [JSONValue] = periods.map {
+            [.string("\($0.start)"), .string("\($0.offsetSeconds)")]
+        }
+        return self == .utc ? nil : ["name": .string(name), "periods": .array(listed)]
+    }
+
+    fileprivate init?(_ json: JSONValue?) {
+        var periods: [Period] = []
+        for pair in json?["periods"]?.array ?? [] {
+            let numbers: [Int64] = (pair.array ?? []).compactMap { Int64($0.string ?? "") }
+            guard numbers.count == 2 else { return nil }
+            periods.append(Period(start: numbers[0], offsetSeconds: numbers[1]))
+        }
+        self.init(name: json?["name"]?.string ?? Self.utc.name, periods: periods)
     }
 }

@@ -12,7 +12,7 @@ extension SearchView {
         try visitAll(selection, streams: false) { hit in
             let resource = try hit.resource(in: self)
             var (end, earliestEnd) = (Int64.min, Int64.max)
-            for case .date(let span) in date?.values(in: resource.node) ?? [] {
+            for case .date(let span) in date?.values(in: resource.node, zone: zone) ?? [] {
                 end = span.lastKnown
                 // A date without a time ties with every time of that day.
                 earliestEnd =

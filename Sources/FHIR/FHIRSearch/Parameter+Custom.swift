@@ -12,7 +12,11 @@ extension Parameter {
     /// Why an active SearchParameter cannot be used; nil if it can, or if it is not active.
     package static func problem(withDefinition resource: JSONValue) -> String? {
         do {
-            let parameters = try specs(of: resource).map { try Parameter(custom: $0) }
+            let specs = try specs(of: resource)
+            if let problem = UniqueParameter.problem(withDefinition: resource, specs) {
+                return problem
+            }
+            let parameters = try specs.map { try Parameter(custom: $0) }
             let canMatch = parameters.flatMap(\.paths).contains { $0.elementTypes?.isEmpty != true }
             return parameters.isEmpty || canMatch
                 ? nil : "its expression names no element of its base types"
@@ -50,6 +54,7 @@ extension Parameter {
             targets: resource["target"]?.array?.compactMap(\.string).filter(ResourceType.exists)
                 ?? [],
             isPhonetic: kind == .string && resource["xpathUsage"]?.string == "phonetic")
+        spec.isUnique = UniqueParameter.isAsked(by: resource)
         if kind == .composite { spec.components = try components(of: resource) }
         let bases = resource["base"]?.array?.compactMap(\.string) ?? []
         let types = Schema.r4.resourceTypes.filter { type in
@@ -70,13 +75,17 @@ extension Parameter {
     {
         let listed = resource["component"]?.array ?? []
         let components = listed.compactMap { component -> ParameterSpec.Component? in
-            guard
-                let kind = component["definition"]?.string.flatMap(Schema.r4.searchParameter(url:))?
-                    .kind,
+            let definition = component["definition"]?.string.flatMap(
+                Schema.r4.searchParameter(url:))
+            guard let kind = definition?.kind,
                 kind != .composite, kind != .special,
                 let expression = component["expression"]?.string
             else { return nil }
-            return ParameterSpec.Component(kind: kind, expression: expression)
+            // HAPI's unique parameters name the resource, and mean the values of the component's definition.
+            let meansDefinition =
+                !UniqueParameter.flags(in: resource).isEmpty && ResourceType.exists(expression)
+            let defined: String? = meansDefinition ? definition?.expression : nil
+            return ParameterSpec.Component(kind: kind, expression: defined ?? expression)
         }
         guard components.count == listed.count, components.count >= 2 else {
             throw SearchError(

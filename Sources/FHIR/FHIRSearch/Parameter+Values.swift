@@ -7,7 +7,8 @@ import JSON
 /// Extracts a parameter's values (R4 "Search", "Summary of search parameter types and data types"). An element that is
 /// malformed for its type has none.
 extension Parameter {
-    func values(in resource: FHIRNode) -> [ElementValue] {
+    /// - Parameter zone: matters only for dates.
+    func values(in resource: FHIRNode, zone: LocalZone = .utc) -> [ElementValue] {
         var values: [ElementValue] = []
         var contained = ContainedResources()
         for item in Self.items(paths, in: resource, &contained) {
@@ -15,13 +16,13 @@ extension Parameter {
                 let parts = components.map { component in
                     var values: [ElementValue] = []
                     for part in Self.items(component.paths, in: item.node, &contained) {
-                        Self.add(part, as: component.kind, to: &values, &contained)
+                        Self.add(part, as: component.kind, zone, to: &values, &contained)
                     }
                     return values
                 }
                 if !parts.contains(where: \.isEmpty) { values.append(.composite(parts)) }
             } else {
-                Self.add(item, as: kind, to: &values, &contained)
+                Self.add(item, as: kind, zone, to: &values, &contained)
             }
         }
         guard isPhonetic else { return values }
@@ -65,7 +66,7 @@ extension Parameter {
     }
 
     private static func add(
-        _ item: FHIRPathValue, as kind: Kind, to values: inout [ElementValue],
+        _ item: FHIRPathValue, as kind: Kind, _ zone: LocalZone, to values: inout [ElementValue],
         _ contained: inout ContainedResources
     ) {
         let (json, type) = (item.json, item.node?.type.code ?? "")
@@ -75,7 +76,7 @@ extension Parameter {
         case .reference: addReferences(item, to: &values, &contained)
         case .uri:
             if let text = json.string { values.append(url(text, isCanonical: type == "canonical")) }
-        case .date: if let span = timeSpan(json, type) { values.append(.date(span)) }
+        case .date: if let span = timeSpan(json, type, zone) { values.append(.date(span)) }
         case .number: if let span = numberSpan(json) { values.append(.number(span)) }
         case .quantity:
             guard let span = numberSpan(json) else { return }
@@ -212,22 +213,26 @@ extension Parameter {
         return .url(String(text[..<bar]), version: String(text[bar...].dropFirst()))
     }
 
-    private static func timeSpan(_ json: JSONValue, _ type: String) -> TimeSpan? {
+    private static func timeSpan(_ json: JSONValue, _ type: String, _ zone: LocalZone) -> TimeSpan?
+    {
         if let text = json.string {
-            guard type != "string", let interval = DateInterval(text) else { return nil }
+            guard type != "string", let interval = DateInterval(text, zone: zone) else {
+                return nil
+            }
             return TimeSpan(lower: interval.lower, upper: interval.upper)
         }
         if type == "Timing" {
             // "Only the outer limits matter."
             let parts = (json["event"]?.array ?? []) + [json["repeat"]?["boundsPeriod"] ?? .null]
-            let spans = parts.compactMap { timeSpan($0, "") }
+            let spans = parts.compactMap { timeSpan($0, "", zone) }
             guard let lower = spans.map(\.lower).min(), let upper = spans.map(\.upper).max() else {
                 return nil
             }
             return TimeSpan(lower: lower, upper: upper)
         }
         let (start, end) = (
-            json["start"].flatMap { timeSpan($0, "") }, json["end"].flatMap { timeSpan($0, "") }
+            json["start"].flatMap { timeSpan($0, "", zone) },
+            json["end"].flatMap { timeSpan($0, "", zone) }
         )
         guard start != nil || end != nil else { return nil }
         let span = TimeSpan(lower: start?.lower ?? .min, upper: end?.upper ?? .max)

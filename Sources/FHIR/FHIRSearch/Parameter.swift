@@ -166,6 +166,8 @@ struct ParameterSpec: Hashable, Sendable {
     var targets: [String] = []
     var components: [Component] = []
     var isPhonetic = false
+    /// It does not affect the terms, so `json` and `digest` leave it out.
+    var isUnique = false
 
     var json: JSONValue {
         [

@@ -68,9 +68,10 @@ package enum Reindexing {
     ///
     /// - Parameters:
     ///   - level: decides the extractor version of a new pass.
+    ///   - zone: with this node's version of its rules. Below level 3, the index stays in UTC.
     ///   - restart: begin a new pass even if the definition has not changed.
     package static func nextCommand(
-        _ view: SearchView, level: ClusterLevel, restart: Bool = false,
+        _ view: SearchView, level: ClusterLevel, zone: LocalZone = .utc, restart: Bool = false,
         recordsMax: Int = recordsMax
     ) throws -> DerivedCommand? {
         let (state, current) = (view.indexState, view.definition)
@@ -81,13 +82,17 @@ package enum Reindexing {
         } catch let error as SearchError where error.kind == .indexing {
             specs = current?.specs ?? []
         }
-        guard let state, let current, specs == current.specs, !current.isOutdated(at: level),
-            !restart
+        // A new leader may not have learned yet of the level at which the current pass began.
+        let version = max(IndexDefinition.extractorVersion(at: level), current?.version ?? 0)
+        let zone = version >= 3 ? zone : .utc
+        guard let state, let current, specs.map(\.digest) == current.specs.map(\.digest),
+            !current.isOutdated(at: level), current.zone.name == zone.name, !restart
         else {
-            // A new leader may not have learned yet of the level at which the current pass began.
-            let version = max(IndexDefinition.extractorVersion(at: level), current?.version ?? 0)
+            let changesZone =
+                current.map { $0.zone != zone || $0.changesZone && state?.cursor != nil } ?? false
             let wanted = IndexDefinition(
-                specs, version: version, inherited: complete, inheritsWords: view.hasWordTerms)
+                specs, version: version, inherited: complete, inheritsWords: view.hasWordTerms,
+                zone: zone, changesZone: changesZone)
             return .begin(
                 generation: wanted.generation, definition: wanted.encoded,
                 replacing: state?.pass ?? 0)

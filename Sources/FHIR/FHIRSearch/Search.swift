@@ -55,7 +55,7 @@ package struct Search {
         case "_filter" where name == "_filter":
             let filter = try FilterExpression(parsing: value)
             hasFilter = true
-            try countParameter(values: filter.comparisons.count)
+            try countParameter(times: filter.conjuncts.count, values: filter.comparisons.count)
             for (number, type) in types.enumerated() {
                 let parsed = try filter.conjuncts.map { try view.criterion(for: $0, of: type) }
                 criteria[number].criteria += parsed
@@ -80,8 +80,8 @@ package struct Search {
         return true
     }
 
-    private mutating func countParameter(values: Int) throws {
-        parameterCount += 1
+    private mutating func countParameter(times: Int = 1, values: Int) throws {
+        parameterCount += times
         valueCount += values
         guard parameterCount <= view.limits.parametersMax else {
             throw SearchError(
@@ -133,9 +133,12 @@ package struct Search {
     }
 
     /// - Parameter types: counts only these; nil for all.
-    package func count(of types: [String]? = nil) throws -> Int {
-        try criteria.filter { types?.contains($0.type) != false }
-            .reduce(0) { try $0 + view.count($1.type, $1.criteria) }
+    package func count(of types: [String]? = nil, estimating: Bool = false) throws -> Int {
+        try criteria.filter { types?.contains($0.type) != false }.reduce(0) { sum, one in
+            guard estimating else { return try sum + view.count(one.type, one.criteria) }
+            let share = min(view.limits.estimateWorkMax, view.limits.workMax / criteria.count)
+            return try sum + view.estimate(one.type, one.criteria, within: share)
+        }
     }
 
     /// Reads the matches, type by type, until `body` returns false.

@@ -58,6 +58,8 @@ package struct SearchLimits: Sendable {
     /// An index row costs 1, an entry `entryWork`, and a resource `resourceWork` plus 1 per 256 bytes. A unit takes
     /// about a microsecond.
     package var workMax = 5_000_000
+    /// The work of `_total=estimate` on one type.
+    package var estimateWorkMax = 200_000
     package static let entryWork = 4
     package static let resourceWork = 20
     /// Rows of one term are cheaper, because they are not copied.

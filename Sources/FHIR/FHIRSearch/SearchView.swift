@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRSchema
 import JSON
 import Primitives
 import RecordModel
@@ -35,6 +36,9 @@ package final class SearchView {
     /// Set for the criteria of a conditional interaction, in which one word of a name must not
     /// select a person.
     package var matchesWholeNames = false
+    package let zone: LocalZone
+    /// Whether all date terms were computed in `zone`.
+    package let hasLocalDateTerms: Bool
     let hasWordTerms: Bool
     /// Whether every search finds all matches by the words of names: with word terms, or with no index.
     private let findsWords: Bool
@@ -64,6 +68,7 @@ package final class SearchView {
     ///   - definition: decodes the stored definition for a pass; the caller may cache it.
     package init(
         _ reader: RecordReader, at revision: Revision? = nil, limits: SearchLimits = SearchLimits(),
+        zone: LocalZone = .utc,
         definition: ((DerivedIndexState) throws -> IndexDefinition?)? = nil
     ) throws {
         self.reader = reader
@@ -80,6 +85,11 @@ package final class SearchView {
         let complete = state.flatMap { current?.complete(in: $0) }
         let hasWords = state.flatMap { current?.hasWords(in: $0) } ?? false
         indexed = complete
+        // Members may have different versions of a zone's rules. All use those that the index was built with.
+        let indexZone = current?.zone ?? zone
+        self.zone = indexZone.name == zone.name ? indexZone : zone
+        hasLocalDateTerms =
+            indexZone.name == zone.name && (state?.cursor == nil || current?.changesZone != true)
         hasWordTerms = hasWords
         findsWords = hasWords || complete == nil
     }
@@ -260,6 +270,12 @@ package final class SearchView {
         return try ParameterSpec.all(
             in: try confined(to: nil) { try findAll("SearchParameter", criteria) }
         ) { try $0.resource(in: self).tree }
+    }
+
+    /// Whether the parameter's index terms hold its sort values.
+    func sortsByTerms(_ parameter: Parameter) -> Bool {
+        isIndexed(parameter) && !parameter.sortedTags.isEmpty
+            && (parameter.kind != .date || hasLocalDateTerms)
     }
 
     func isIndexed(_ parameter: Parameter) -> Bool {

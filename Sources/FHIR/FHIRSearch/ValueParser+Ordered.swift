@@ -15,6 +15,8 @@ enum Prefix: String {
 struct DateTest {
     var prefix: Prefix
     var span: TimeSpan
+    /// False if the index has terms of another time zone, which only narrow the candidates.
+    var trustsTerms: Bool
 
     func matches(_ value: TimeSpan) -> Bool {
         let isWithin = span.lower <= value.lower && value.upper <= span.upper
@@ -53,6 +55,13 @@ struct DateTest {
             matches: { if case .date(let value) = $0 { matches(value) } else { false } },
             filters: Term.dateTags.map { tag, lengthMax in
                 let starts = starts(lengthMax: lengthMax)
+                guard trustsTerms else {
+                    let margin = LocalZone.differenceMax
+                    return TermFilter.between(
+                        Term.make(id, tag),
+                        Term.bytes(max(starts.lowerBound, .min + margin) - margin),
+                        Term.bytes(min(starts.upperBound, .max - margin) + margin))
+                }
                 var filter = TermFilter.between(
                     Term.make(id, tag), Term.bytes(starts.lowerBound), Term.bytes(starts.upperBound)
                 )
@@ -110,14 +119,16 @@ extension ValueParser {
     func date(_ text: String) throws(SearchError) -> DateTest {
         let (prefix, rest) = Prefix.split(SearchValue.unescape(text))
         // A time zone's + that was not escaped in the URL has become a space.
-        guard let interval = DateInterval(rest.replacing(" ", with: "+"), form: .search) else {
+        guard let interval = DateInterval(rest.replacing(" ", with: "+"), form: .search, zone: zone)
+        else {
             throw invalid("not a date such as 2024, 2024-03-01 or ge2024-03-01T09:30:00Z")
         }
         // For `ap`, R4 recommends 10% of the gap between now and the date.
         let margin = prefix == .ap ? abs(now - interval.lower) / 10 : 0
         return DateTest(
             prefix: prefix,
-            span: TimeSpan(lower: interval.lower - margin, upper: interval.upper + margin))
+            span: TimeSpan(lower: interval.lower - margin, upper: interval.upper + margin),
+            trustsTerms: hasLocalDateTerms)
     }
 
     private func numberTest(_ text: String) throws(SearchError) -> NumberTest {

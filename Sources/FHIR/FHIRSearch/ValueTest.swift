@@ -35,6 +35,8 @@ struct ValueParser {
     var targets: [String] = []
     var isBoolean = false
     var names = NameMatching.start
+    var zone = LocalZone.utc
+    var hasLocalDateTerms = true
 
     func invalid(_ reason: String) -> SearchError { .invalid(name, reason) }
 

@@ -52,6 +52,8 @@ struct Preferences: Sendable {
     var isAsync = false
     /// A search reports its plan in `X-Search-Plan`.
     var explains = false
+    /// An export file has lines at which its download can resume.
+    var checkpoints = false
 
     init() {}
 
@@ -66,6 +68,7 @@ struct Preferences: Sendable {
             case "handling=lenient": isStrict = false
             case "respond-async": isAsync = true
             case "explain": explains = true
+            case "checkpoints": checkpoints = true
             default: break
             }
         }

@@ -1,3 +1,4 @@
+import FHIRCore
 import FHIRSearch
 import FHIRValidation
 import RPC
@@ -43,6 +44,7 @@ package struct FHIRServerSettings: Sendable {
     package var limiter: ConnectionLimiter?
     package var subscriptions = SubscriptionSettings()
     package var validation = ValidationMode.strict
+    package var zone = LocalZone.utc
     /// Reject dangling local references, and the deletion of a resource that is referred to.
     package var checksReferences = false
     /// Reject unknown parameters unless the client asks for `handling=lenient`.

@@ -100,7 +100,7 @@ struct FHIRListeners {
             let indexer = FHIRIndexer(records: records, settings: settings, logger: logger)
             async let indexing: Void = indexer.run()
             let restored = KeyspaceID(name: base.name).map {
-                RestoreIndexer(store: store, keyspace: $0)
+                RestoreIndexer(store: store, keyspace: $0, zone: settings.zone)
             }
             async let restoring: Void? = { [logger] in await restored?.run(logger: logger) }()
             await SubscriptionDispatcher(

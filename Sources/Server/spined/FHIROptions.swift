@@ -1,5 +1,6 @@
 import ArgumentParser
 import BearerTokens
+import FHIRCore
 import FHIRServer
 import Logging
 import NHSAPI
@@ -48,6 +49,14 @@ struct FHIROptions: ParsableArguments {
             "For FHIR requests without Prefer: handling, report unknown parameters (lenient) or reject them (strict)."
     )
     var fhirHandling = Handling.lenient
+    @Option(
+        help: "The time zone of FHIR dates that have none, such as Europe/London. (default: UTC)",
+        transform: { text in
+            if let zone = LocalZone(named: text) { return zone }
+            throw ValidationError(
+                "expected UTC or a name of the tz database, such as Europe/London")
+        })
+    var fhirTimeZone: LocalZone?
     @OptionGroup var tokens: FHIRTokenOptions
 
     /// Blocks: reads the files. nil without `--fhir-jwks`.
@@ -64,6 +73,7 @@ struct FHIROptions: ParsableArguments {
         settings.facades = NHSFacades.all()
         settings.cors = fhirCorsOrigins ?? CORSPolicy()
         settings.validation = fhirValidation
+        settings.zone = fhirTimeZone ?? .utc
         settings.subscriptions.hosts = fhirSubscriptionHosts ?? []
         settings.subscriptions.trustedCAFile = fhirSubscriptionTrustedCaFile
         settings.checksReferences = fhirReferentialIntegrity

@@ -103,6 +103,18 @@ extension RecordReader {
         }
     }
 
+    /// Where the history floor would be without one hold; the present floor if there is no such hold.
+    package func historyFloor(withoutHold name: Bytes) throws(RecordReadFailure) -> Revision {
+        let shard = try shard()
+        return try reading { () throws(RecordStoreError) in
+            let holds = try shard.holds()
+            guard holds.contains(where: { $0.name == name }) else { return shard.historyFloor }
+            return try shard.floor(
+                keeping: try shard.retention(), holds.filter { $0.name != name },
+                at: newestTimestamp)
+        }
+    }
+
     /// Whether an entry that tells the time would let something go.
     ///
     /// - Parameter time: microseconds since 1970.

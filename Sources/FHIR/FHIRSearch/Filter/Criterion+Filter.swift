@@ -86,8 +86,9 @@ extension SearchView {
         case (.token, .in), (.token, .ni): return try test(parameter, "in", text)
         case (.date, .po):
             // `ap` without a margin is any overlap.
-            return DateTest(prefix: .ap, span: try parser(parameter).date("eq" + value).span).test(
-                parameter.id)
+            var overlap = try parser(parameter).date("eq" + value)
+            overlap.prefix = .ap
+            return overlap.test(parameter.id)
         case (.date, _), (.number, _), (.quantity, _):
             return try Prefix(rawValue: comparing.rawValue).map {
                 try test(parameter, nil, $0.rawValue + value)

@@ -38,7 +38,9 @@ package final class PatientRecords {
         if let active = activeView { return try body(active) }
         let newest =
             try newestView
-            ?? SearchView(view.reader, limits: view.limits) { [view] _ in view.definition }
+            ?? SearchView(view.reader, limits: view.limits, zone: view.zone) { [view] _ in
+                view.definition
+            }
         (newestView, activeView) = (newest, newest)
         defer { activeView = nil }
         let before = newest.work

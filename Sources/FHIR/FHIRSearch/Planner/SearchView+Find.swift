@@ -109,21 +109,6 @@ extension SearchView {
             ? found.hits : nil
     }
 
-    package func count(_ type: String, _ criteria: [Criterion]) throws -> Int {
-        var count = 0
-        guard let selection = try selection(type, criteria) else { return 0 }
-        let add = { count += 1 }
-        let stoppedAt = try visit(selection, workMax: work + limits.workMax, onProvenMatch: add) {
-            _ in
-            count += 1
-            return true
-        }
-        guard stoppedAt == nil else {
-            throw SearchError.tooCostly("there are too many resources to count")
-        }
-        return count
-    }
-
     private func matches(_ resource: Resource, _ criteria: [Criterion]) throws -> Bool {
         try charge(criteria.count)
         return try criteria.allSatisfy { try $0.matches(Subject(resource)) }
@@ -158,7 +143,7 @@ extension SearchView {
     }
 
     /// - Parameter onProvenMatch: called in place of `body` where the postings prove a match, which saves reading its entry.
-    private func visit(
+    func visit(
         _ selection: Selection, descending: Bool = false, streams: Bool = true, workMax: Int? = nil,
         onProvenMatch: (() -> Void)? = nil, _ body: (Hit) throws -> Bool
     ) throws -> VersionPosition? {
@@ -241,13 +226,12 @@ extension SearchView {
         let seeksMax = 32
         var (terms, seeks) = (Set<Bytes>(), 0)
         for filter in filters {
-            var range = filter.range
+            var cursor = try reader.terms(in: filter.range, descending: false)
             while true {
                 seeks += 1
                 guard seeks <= seeksMax else { return nil }
-                guard let term = try reader.postings(in: range).next()?.term else { break }
+                guard let term = try cursor.next() else { break }
                 if filter.matches(term) { terms.insert(term) }
-                range.lower = term + [0]
             }
         }
         return Array(terms)

@@ -61,7 +61,7 @@ final class Ranking {
         for (type, own) in criteria {
             guard let parameter = try view.parameter(keys[0].code, of: type),
                 parameter.kind == .date,
-                parameter.hasOneElement
+                parameter.hasOneElement, view.hasLocalDateTerms
             else { continue }
             dateFilters[type] = own.compactMap(\.filters).filter { filters in
                 !filters.isEmpty && filters.allSatisfy { $0.range.lower.starts(with: parameter.id) }
@@ -126,7 +126,7 @@ extension SearchView {
             return passing.map { parameter.sortValue(ofTerm: $0, descending: key.descending) }.min(
                 by: key.precedes)
         }
-        if !tags.isEmpty, isIndexed(parameter), let entry = hit.entry {
+        if sortsByTerms(parameter), let entry = hit.entry {
             let terms = entry.terms.filter { term in
                 term.starts(with: parameter.id)
                     && tags.contains { $0.tag.rawValue == term[parameter.id.count] }
@@ -137,12 +137,12 @@ extension SearchView {
         hit.loaded = resource
         if !required.isEmpty {
             var terms: [Bytes] = []
-            for value in parameter.values(in: resource.node) {
+            for value in parameter.values(in: resource.node, zone: zone) {
                 Term.add(value, id: parameter.id, withWords: false, to: &terms)
             }
             return firstValue(of: terms)
         }
-        return key.firstValue(of: parameter.values(in: resource.node))
+        return key.firstValue(of: parameter.values(in: resource.node, zone: zone))
     }
 }
 

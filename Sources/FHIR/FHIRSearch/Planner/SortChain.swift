@@ -15,7 +15,7 @@ struct SortChain {
                 \.node)
             if case .embedded(let node) = value { nodes.append(node) }
             let values: [ElementValue] = nodes.flatMap {
-                byTarget[$0.type.name]?.values(in: $0) ?? []
+                byTarget[$0.type.name]?.values(in: $0, zone: view.zone) ?? []
             }
             try view.charge(values.count)
             return key.firstValue(of: values)

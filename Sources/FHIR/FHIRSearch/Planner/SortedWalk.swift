@@ -11,8 +11,7 @@ extension SearchView {
     func rank(_ type: String, _ criteria: [Criterion], into ranking: Ranking) throws {
         guard let selection = try selection(type, criteria) else { return }
         guard isIndexed, selection.keys == nil,
-            let parameter = try parameter(ranking.keys[0].code, of: type), isIndexed(parameter),
-            !parameter.sortedTags.isEmpty
+            let parameter = try parameter(ranking.keys[0].code, of: type), sortsByTerms(parameter)
         else {
             try visitAll(selection, streams: false) { hit in
                 try ranking.add(hit)

@@ -13,6 +13,7 @@ enum FHIRInteraction: String, CaseIterable, Sendable {
     case validate = "$validate"
     case everything = "$everything"
     case lastN = "$lastn"
+    case match = "$match"
     case document = "$document"
     case meta = "$meta"
     case metaAdd = "$meta-add"
@@ -73,7 +74,7 @@ extension FHIRRequest {
         case .capabilities, .smartConfiguration: return .isPublic
         case .bundle: return .perEntry
         case .read, .vread, .instanceHistory, .document: return .some(.read, of: type)
-        case .typeSearch, .systemSearch, .typeHistory, .systemHistory, .everything, .lastN:
+        case .typeSearch, .systemSearch, .typeHistory, .systemHistory, .everything, .lastN, .match:
             return .some(.search, of: type)
         case .create:
             let hasCriteria = ifNoneExist != nil || query.contains(where: \.isCreateCriterion)

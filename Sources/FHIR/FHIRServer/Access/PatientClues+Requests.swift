@@ -58,7 +58,7 @@ extension PatientClues {
                 let name = parameter["name"]?.string ?? ""
                 let value = parameter.object?.members.first { $0.name.hasPrefix("value") }?.value
                 if case .number(let digits)? = value { return (name, digits) }
-                return (name, value?.string)
+                return (name, (value?["reference"] ?? value)?.string)
             }
         add(
             named.compactMap { name, value in value.map { QueryItem(name: name, value: $0) } },

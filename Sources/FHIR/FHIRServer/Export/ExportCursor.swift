@@ -6,7 +6,7 @@ import RecordStore
 /// A position in one file of an export. The file is read in chunks of bounded cost, each from a
 /// view of its own, so a slow client holds no snapshot of the store.
 struct ExportCursor: Sendable {
-    private enum Source: Sendable {
+    enum Source: Sendable {
         /// The changes between `_since` and the job's revision.
         case changes(from: VersionPosition)
         case records(Walk)
@@ -24,7 +24,7 @@ struct ExportCursor: Sendable {
     /// the scan takes only resources that are unchanged since the job's revision. Before it goes
     /// on, it follows the change log to its end and takes the old version of each resource that
     /// was changed ahead of it. Each resource is thus taken once, and no keys are remembered.
-    private struct Scan: Sendable {
+    struct Scan: Sendable {
         var nextKey: Bytes
         var nextChange: VersionPosition
         /// The index has supplied the versions up to this position.
@@ -32,7 +32,7 @@ struct ExportCursor: Sendable {
     }
 
     /// Reads the resources that are linked to each patient's record, such as its practitioners and letters.
-    private struct Walk: Sendable {
+    struct Walk: Sendable {
         /// The first is the one whose `keys` are being read.
         var patients: ArraySlice<String>
         var keys: ArraySlice<Bytes>?
@@ -45,12 +45,12 @@ struct ExportCursor: Sendable {
     /// A search reads all changes since its revision. Beyond this many revisions, a scan is used.
     private static let indexLagMax: Int64 = 10_000
 
-    private let selection: ExportSelection
-    private let file: String
-    private var source = Source.finished
+    let selection: ExportSelection
+    let file: String
+    var source = Source.finished
 
     var isFinished: Bool { if case .finished = source { true } else { false } }
-    private var prefix: Bytes { Bytes("\(file)/".utf8) }
+    var prefix: Bytes { Bytes("\(file)/".utf8) }
 
     init(_ selection: ExportSelection, file: String) {
         self.selection = selection

@@ -41,10 +41,21 @@ struct ExportJob: Sendable {
         return JSONValue.object(object).serialized()
     }
 
+    /// The files read the versions at this revision and above.
+    func oldestRevision(in reader: RecordReader) -> Revision {
+        let before = firstRevision.map { Revision($0.rawValue - 1) } ?? revision
+        let oldest = max(min(before, revision), .initial)
+        return reader.skippedRevisions.resumption(after: oldest) ?? oldest
+    }
+
+    func hasHistory(in reader: RecordReader) -> Bool {
+        oldestRevision(in: reader) >= reader.historyFloor
+            && (try? reader.checkReadable(revision)) != nil
+    }
+
     /// Throws 410 if retention has erased versions that the files need.
     func checkHistory(_ reader: RecordReader) throws(FHIRFailure) {
-        let oldest = firstRevision.map { Revision($0.rawValue - 1) } ?? revision
-        guard oldest >= reader.historyFloor, (try? reader.checkReadable(revision)) != nil else {
+        guard hasHistory(in: reader) else {
             throw FHIRFailure(
                 410, .notFound,
                 "The versions that this export reads are no longer retained. Start a new export")

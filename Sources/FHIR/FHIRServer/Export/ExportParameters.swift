@@ -23,7 +23,7 @@ struct ExportParameters: Sendable {
     private var elements: [(type: String?, name: String)] = []
 
     /// - Parameter isSystemLevel: false for the levels of Patient and Group.
-    init(_ items: [QueryItem], isSystemLevel: Bool) throws(FHIRFailure) {
+    init(_ items: [QueryItem], isSystemLevel: Bool, zone: LocalZone) throws(FHIRFailure) {
         var rest = items
         let listed = try FHIRService.takeTypes(from: &rest)
         let allowed = ResourceType.all.filter { isSystemLevel || RecordTypes.all.contains($0) }
@@ -44,7 +44,8 @@ struct ExportParameters: Sendable {
                         400, .notSupported, "_outputFormat: only \(Self.mediaType) is supported")
                 }
             case "_since":
-                guard since == nil, let time = DateInterval(restored, form: .search) else {
+                guard since == nil, let time = DateInterval(restored, form: .search, zone: zone)
+                else {
                     throw FHIRFailure(
                         400, .value, "_since takes one instant, such as 2024-03-01T09:30:00Z")
                 }

@@ -16,7 +16,8 @@ struct ExportSelection: Sendable {
     /// - Parameter view: at the job's revision.
     init(_ job: ExportJob, in view: SearchView) throws {
         self.job = job
-        parameters = try ExportParameters(job.items, isSystemLevel: job.isSystemLevel)
+        parameters = try ExportParameters(
+            job.items, isSystemLevel: job.isSystemLevel, zone: view.zone)
         let route = FHIRRoute.operation("export", type: "Group", id: job.group, version: nil)
         let members = try OperationCall(FHIRRequest(method: .get, route: route, base: job.base))
             .patients(in: view)

@@ -50,7 +50,9 @@ extension FHIRService {
             throw FHIRFailure(400, .required, "$export needs the header Prefer: respond-async")
         }
         let items = try Self.exportItems(call)
-        let since = try ExportParameters(items, isSystemLevel: call.type == nil).since
+        let since = try ExportParameters(
+            items, isSystemLevel: call.type == nil, zone: settings.zone
+        ).since
         var rest = items
         let searchable = Set(try access.searchableTypes(try Self.takeTypes(from: &rest)))
         let path = [request.base, call.type, call.id, "$export"].compactMap(\.self)
@@ -93,6 +95,8 @@ extension FHIRService {
         let url = "\(request.base)/$export-poll-status?_jobId=\(id)"
         var answer = Self.accepted("The export's status is at \(url)")
         answer.headers["Content-Location"] = url
+        answer.warning = await updateExportHold()
+        try await withView(linearizable: false) { [job] in try job.checkHistory($0.reader) }
         return answer
     }
 
@@ -134,7 +138,9 @@ extension FHIRService {
 
     private static func firstRevision(since: Int64, _ reader: RecordReader) throws -> Revision {
         let first = try reader.firstRevision(notBefore: UInt64(max(0, since)))
-        guard reader.historyFloor <= .initial || first > reader.historyFloor.next else {
+        // Otherwise overlapping exports could keep expired history for ever.
+        let floor = try reader.historyFloor(withoutHold: exportHoldName)
+        guard floor <= .initial || first > floor.next else {
             throw FHIRFailure(
                 410, .notFound,
                 "_since: the changes since that time are no longer retained. Export without _since")

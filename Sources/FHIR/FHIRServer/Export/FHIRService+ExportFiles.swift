@@ -9,7 +9,7 @@ import Synchronization
 
 extension FHIRService {
     private static let exportChunkBytesMax = 1 << 20
-    /// A download cannot be resumed, so it waits for a node that is briefly overloaded.
+    /// Most clients cannot resume a download, so it waits for a node that is briefly overloaded.
     private static let exportRetriesMax = 20
     private static let exportRetryInterval: Duration = .milliseconds(250)
 
@@ -20,7 +20,9 @@ extension FHIRService {
         let (job, expiry) = try await exportJob(call, needsHistory: !isCancellation)
         if isCancellation {
             _ = try await execute(TxnRequest(success: [Self.deletion(job.key)]))
-            return Self.accepted("The export was cancelled")
+            var answer = Self.accepted("The export was cancelled")
+            answer.warning = await updateExportHold()
+            return answer
         }
         func entry(_ file: String) -> JSONValue {
             [
@@ -50,17 +52,22 @@ extension FHIRService {
 
     /// Bulk Data Access 2.0, "File Request".
     func exportFile(_ call: OperationCall) async throws -> FHIRAnswer {
-        try call.allow(only: ["_jobId", "_file"])
+        try call.allow(only: ["_jobId", "_file", "_after"])
         let job = try await exportJob(call, needsHistory: true).job
         guard let file = call.values("_file").last?.string, job.files.contains(file) else {
             throw FHIRFailure(404, .notFound, "The export's manifest lists no such file")
         }
         if file != ExportSelection.deletions { try access.require(.some(.search, of: file)) }
-        let selection = try await withView(base: job.base, at: job.revision, linearizable: false) {
-            try ExportSelection(job, in: $0)
+        let start = try await withView(base: job.base, at: job.revision, linearizable: false) {
+            view in
+            var cursor = ExportCursor(try ExportSelection(job, in: view), file: file)
+            if let checkpoint = call.values("_after").last?.string {
+                try cursor.resume(at: checkpoint, view.reader)
+            }
+            return cursor
         }
         // The first chunk is read now, while a failure can still be reported with its cause.
-        let download = Download(try await exportChunk(ExportCursor(selection, file: file), of: job))
+        let download = Download(try await exportChunk(start, of: job))
         var answer = FHIRAnswer(status: 200)
         answer.stream = FHIRStream(contentType: ExportParameters.mediaType) {
             var (cursor, lines) = download.state.withLock { $0 }
@@ -81,6 +88,12 @@ extension FHIRService {
                 throw withheld
             }
             download.state.withLock { [cursor] in $0 = (cursor, []) }
+            // A member of release 0.2.0 could not continue from one.
+            if call.request.prefer.checkpoints, records.status.clusterLevel >= .three,
+                let checkpoint = cursor.checkpoint
+            {
+                lines += "{\"checkpoint\":\"\(checkpoint)\"}\n".utf8
+            }
             return lines.isEmpty ? nil : lines
         }
         return answer

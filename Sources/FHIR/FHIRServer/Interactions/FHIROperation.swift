@@ -65,6 +65,12 @@ struct FHIROperation: Sendable {
             try await $0.lastN($1)
         },
         .init(
+            name: "match", types: ["Patient"], levels: [.type], methods: [.post],
+            definition: r4 + "Patient-match"
+        ) {
+            try await $0.match($1)
+        },
+        .init(
             name: "document", types: ["Composition"], levels: [.instance],
             definition: r4 + "Composition-document"
         ) {
@@ -194,7 +200,11 @@ struct OperationCall: Sendable {
             switch value {
             case .string(let text), .number(let text): return QueryItem(name: name, value: text)
             case .bool(let flag): return QueryItem(name: name, value: "\(flag)")
-            default: throw FHIRFailure(400, .value, "Parameter '\(name)' takes a primitive value")
+            default:
+                if let reference = value["reference"]?.string {
+                    return QueryItem(name: name, value: reference)
+                }
+                throw FHIRFailure(400, .value, "Parameter '\(name)' takes a primitive value")
             }
         }
     }

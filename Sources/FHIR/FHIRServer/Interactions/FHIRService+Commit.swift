@@ -35,6 +35,7 @@ struct Committed: Sendable {
     var resources: [KeptResource]
     /// For each resource, the validation findings that did not stop the write.
     var findings: [Findings]
+    var warning: String?
 
     var succeeded: Bool { applied.result.succeeded }
 }
@@ -47,18 +48,27 @@ extension FHIRService {
         var (attempts, rereads) = (0, 0)
         while true {
             var checked = allowed
+            let uniqueness = try await checkUniqueness(checked)
+            if uniqueness.outdatesCriteria {
+                let unsent = AppliedTxn(
+                    revision: .none, timestamp: HybridTimestamp(microseconds: 0),
+                    result: TxnResult(succeeded: false, results: []))
+                return Committed(applied: unsent, resources: allowed.resources, findings: findings)
+            }
+            uniqueness.protect(&checked)
             if settings.checksReferences { try await checkReferences(&checked) }
             let applied = try await applyAudited(checked, base: request.base)
+            if !applied.result.succeeded,
+                try await isOutdated(uniqueness, after: applied.result, of: writes)
+            {
+                try await backOff(&rereads)
+                (sent, allowed) = try await prepared(writes, request)
+                continue
+            }
             if !applied.result.succeeded, allowed.compares.count > writes.compares.count {
                 // A resource may have changed since it was read. The caller does not know about these reads.
                 let before = allowed.compares
-                rereads += 1
-                guard rereads <= limits.rereadsMax else { throw conflict() }
-                // Concurrent updates of one resource take turns, instead of all failing but one in each round.
-                let pauseMax = min(200, (1 << min(rereads - 1, 8)) - 1)
-                if pauseMax > 0 {
-                    try? await Task.sleep(for: .milliseconds(Int.random(in: 0...pauseMax)))
-                }
+                try await backOff(&rereads)
                 (sent, allowed) = try await prepared(writes, request)
                 if allowed.compares != before || writes.compares.isEmpty && writes.guards.isEmpty {
                     continue
@@ -69,9 +79,19 @@ extension FHIRService {
             if applied.result.succeeded || !settings.checksReferences
                 || attempts > limits.conflictRetriesMax
             {
-                return Committed(applied: applied, resources: allowed.resources, findings: findings)
+                return Committed(
+                    applied: applied, resources: allowed.resources, findings: findings,
+                    warning: uniqueness.warning)
             }
         }
+    }
+
+    /// Concurrent updates of one resource take turns, instead of all failing but one in each round.
+    private func backOff(_ rereads: inout Int) async throws(FHIRFailure) {
+        rereads += 1
+        guard rereads <= limits.rereadsMax else { throw conflict() }
+        let pauseMax = min(200, (1 << min(rereads - 1, 8)) - 1)
+        if pauseMax > 0 { try? await Task.sleep(for: .milliseconds(Int.random(in: 0...pauseMax))) }
     }
 
     /// Completes and authorizes the writes, and adds the compares under which the result holds.
@@ -170,13 +190,16 @@ extension FHIRService {
         let deletions = writes.deletions.map {
             DeleteRangeRequest(range: .key($0), wantsPrevious: isAudited)
         }
+        let guards = writes.guards.flatMap(\.derived)
+        // A failed derived guard runs neither branch, so a result tells it from a failed compare.
+        let probe = RangeRequest(range: .key(UniqueParameters.markerKey), countOnly: true)
         let txn = TxnRequest(
             compares: writes.compares,
             success: deletions.map { .deleteRange($0) }
                 + writes.resources.map { .put($0.put) } + writes.cursorOperations(base: base)
                 + writes.records.map { .put($0) },
+            failure: guards.isEmpty ? [] : [.range(probe)],
             guards: writes.guards.compactMap(\.query))
-        let guards = writes.guards.flatMap(\.derived)
         guard let definition = settings.caches.definition, records.status.supportsDerivedIndex
         else {
             guard guards.isEmpty else {

@@ -15,14 +15,15 @@ struct HistoryFilter: Sendable {
     /// Versions must have been current at this time or later.
     private(set) var currentFrom: Int64?
 
-    init(_ items: [QueryItem]) throws(FHIRFailure) {
+    init(_ items: [QueryItem], zone: LocalZone) throws(FHIRFailure) {
         var (lower, upper) = (Int64.min, Int64.max)
         for item in items where item.name == "_since" || item.name == "_at" {
             let prefix =
                 item.name == "_at" && item.value.first?.isLetter == true ? item.value.prefix(2) : ""
             guard
                 let time = DateInterval(
-                    item.value.dropFirst(prefix.count).replacing(" ", with: "+"), form: .search),
+                    item.value.dropFirst(prefix.count).replacing(" ", with: "+"), form: .search,
+                    zone: zone),
                 ["", "eq", "ge", "gt", "le", "lt"].contains(prefix)
             else {
                 throw FHIRFailure(
@@ -50,7 +51,7 @@ extension FHIRService {
         -> FHIRAnswer
     {
         let paging = try Paging(request.query, limits)
-        let filter = try HistoryFilter(request.query)
+        let filter = try HistoryFilter(request.query, zone: settings.zone)
         let shape = try ResultShape(request.query, types: type.map { [$0] } ?? [])
         let path = [type, id].compactMap(\.self).joined(separator: "/")
         let fingerprint = CRC32C.checksum(Bytes(path.utf8))

@@ -43,8 +43,13 @@ package struct FHIRIndexer: Sendable {
     package func step(recordsMax: Int = Reindexing.recordsMax) async throws(FHIRFailure) -> Bool {
         let status = service.records.status
         let command = try await service.withView(linearizable: false) {
-            status.isLeader
-                ? try Reindexing.nextCommand($0, level: status.clusterLevel, recordsMax: recordsMax)
+            if $0.isIndexed {
+                try service.settings.caches.uniqueParameters(in: $0, rereading: true)
+            }
+            return status.isLeader
+                ? try Reindexing.nextCommand(
+                    $0, level: status.clusterLevel, zone: service.settings.zone,
+                    recordsMax: recordsMax)
                 : nil
         }
         guard let command else { return false }
@@ -70,7 +75,8 @@ extension FHIRService {
                     "The search index needs cluster level 2 (spinectl upgrade status)")
             }
             let begin = try await withView {
-                try Reindexing.nextCommand($0, level: records.status.clusterLevel, restart: true)
+                try Reindexing.nextCommand(
+                    $0, level: records.status.clusterLevel, zone: settings.zone, restart: true)
             }
             if let begin { _ = try await submit(begin) }
         }
@@ -79,6 +85,7 @@ extension FHIRService {
             let isComplete =
                 view.indexState?.cursor == nil && pending.isEmpty
                 && view.definition?.isOutdated(at: records.status.clusterLevel) != true
+                && (view.hasLocalDateTerms || records.status.clusterLevel < .three)
             let status =
                 view.indexState == nil ? "not-started" : isComplete ? "complete" : "in-progress"
             let total = try view.reader.range(RangeRequest(range: .everything, countOnly: true))

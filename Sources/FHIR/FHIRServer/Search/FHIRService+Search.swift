@@ -213,7 +213,8 @@ extension FHIRService {
             if let page, start == nil, paging.offset == 0, page.next == nil {
                 count = total == "none" ? nil : matches.count
             } else if count == nil, isCountOnly || total == "accurate" || total == "estimate" {
-                count = try search.count(of: shownTypes)
+                let seen = matches.isEmpty ? 0 : paging.offset + matches.count
+                count = max(seen, try search.count(of: shownTypes, estimating: total == "estimate"))
             }
             let here = PageToken.SnapshotPosition(
                 revision: view.revision, now: view.now, query: query, total: count,

@@ -26,7 +26,7 @@ extension FHIRService {
                 reader throws(RecordReadFailure) in
                 do {
                     let view = try settings.caches.makeView(
-                        reader, at: revision, limits: limits.search)
+                        reader, at: revision, limits: limits.search, zone: settings.zone)
                     view.base = base
                     view.otherBases = settings.memberBases
                     view.confinement = access.confinement(permissions, base: settings.baseURL)

@@ -1,3 +1,4 @@
+import FHIRCore
 import FHIRSearch
 import Primitives
 import RecordModel
@@ -18,7 +19,30 @@ package final class FHIRCaches: Sendable {
     private let profiles = Mutex(
         (cache: LoadedDefinitions(), from: Revision.none, through: Revision.none))
 
+    private let unique = Mutex(UniqueParameters())
+
     package init() {}
+
+    /// They may be stale.
+    var uniqueParameters: UniqueParameters { unique.withLock { $0 } }
+
+    /// - Parameter rereading: also notices the changes that leave the marker alone, such as a revert.
+    @discardableResult func uniqueParameters(in view: SearchView, rereading: Bool = false) throws
+        -> UniqueParameters
+    {
+        let known = uniqueParameters
+        if !rereading,
+            try known.marker == view.reader.record(UniqueParameters.markerKey)?.modRevision,
+            try known.all.allSatisfy({
+                try view.reader.record(KeptResource.key("SearchParameter", $0.source)) != nil
+            })
+        {
+            return known
+        }
+        let read = try UniqueParameters(view)
+        unique.withLock { if $0.appliedIndex <= read.appliedIndex { $0 = read } }
+        return read
+    }
 
     /// The definition to compute a write's terms with. If it is stale, the store indexes the write later.
     var definition: IndexDefinition? { index.withLock { $0.definition } }
@@ -26,10 +50,12 @@ package final class FHIRCaches: Sendable {
     var isIndexReady: Bool { index.withLock { $0.isReady } }
     var isIndexRebuilding: Bool { index.withLock { $0.state?.cursor != nil } }
 
-    func makeView(_ reader: RecordReader, at revision: Revision?, limits: SearchLimits) throws
+    func makeView(
+        _ reader: RecordReader, at revision: Revision?, limits: SearchLimits, zone: LocalZone
+    ) throws
         -> SearchView
     {
-        let view = try SearchView(reader, at: revision, limits: limits) { state in
+        let view = try SearchView(reader, at: revision, limits: limits, zone: zone) { state in
             let known = self.index.withLock { $0 }
             if known.state?.pass == state.pass { return known.definition }
             return try reader.derivedDefinition().flatMap(IndexDefinition.init(decoding:))

@@ -41,6 +41,9 @@ package protocol RecordService: Sendable {
     /// - Returns: the result, if the command is a transaction.
     func submit(_ command: DerivedCommand) async throws(RecordServiceError) -> AppliedTxn?
 
+    /// Sets or releases a retention hold.
+    func retain(_ command: RetentionCommand) async throws(RecordServiceError)
+
     /// Erases a key with all its versions and index rows.
     ///
     /// - Returns: the number of versions erased; 0 if there is no such key.

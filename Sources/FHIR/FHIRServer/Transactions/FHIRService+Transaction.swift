@@ -80,7 +80,8 @@ extension FHIRService {
                     ? Self.deleted(result, committed.applied)
                     : written(
                         Self.isCreation(result) ? 201 : 200, committed, terse, number: number)
-                answer.warning = step.warning
+                answer.warning =
+                    step.warning ?? (step.type == "SearchParameter" ? committed.warning : nil)
                 answers[step.entry] = BundleEntry.response(
                     answer, base: request.base, withBody: true)
             }

@@ -18,7 +18,7 @@ struct FHIRExportCommand: AsyncParsableCommand {
     var patients = false
     @Option(help: "Only the members of the Group with this id, and their records.")
     var group: String?
-    @Argument(help: "Created if missing. It must not hold NDJSON files.")
+    @Argument(help: "Created if missing. An unfinished export in it is resumed.")
     var directory: String
 
     private var types: [String] {

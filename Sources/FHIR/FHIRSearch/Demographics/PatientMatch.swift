@@ -1,0 +1,192 @@
+import FHIRCore
+import FHIRValidation
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// `Patient/$match`: grades stored Patients against a description, with the name scoring of PDS traces.
+package struct PatientMatch: Sendable {
+    package enum Grade: String, Sendable { case certain, probable, possible }
+
+    package struct Candidate: Sendable {
+        package var patient: Resource
+        package var grade: Grade
+        fileprivate var likeness: Double
+
+        /// Each grade has a band of its own.
+        package var score: Double {
+            switch grade {
+            case .certain: 1
+            case .probable: 0.7 + 0.25 * likeness
+            case .possible: 0.1 + 0.5 * likeness
+            }
+        }
+    }
+
+    private static let itemsMax = 20
+    private static let nameBytesMax = 200
+    private static let conflictFactor = 0.8
+
+    private let wanted: Demographics
+    private let birthDate: String?
+    private let birthOrder: JSONValue?
+    private let identifiers: [String: Set<String>]
+    /// One for each name.
+    private let traces: [Trace]
+
+    package init(_ patient: JSONObject) throws(SearchError) {
+        // A label would hide the address, and only stored patients need that.
+        var unlabelled = patient
+        unlabelled["meta"] = nil
+        wanted = Demographics(unlabelled)
+        birthDate = patient["birthDate"]?.string
+        birthOrder = patient["multipleBirthInteger"]
+        identifiers = Self.identifiers(of: patient)
+        let listed = patient["identifier"]?.array ?? []
+        let counts: [Int] = [
+            listed.count, wanted.names.count, wanted.postcodes.count, wanted.phones.count,
+            wanted.emails.count,
+        ]
+        guard (counts + wanted.names.map(\.given.count)).allSatisfy({ $0 <= Self.itemsMax }) else {
+            throw SearchError(
+                .tooCostly,
+                "$match takes at most \(Self.itemsMax) identifiers, names, given names, addresses and contacts each"
+            )
+        }
+        guard listed.allSatisfy({ $0["system"]?.string != nil && $0["value"]?.string != nil })
+        else {
+            throw SearchError(.invalid, "$match needs the system and value of each identifier")
+        }
+        guard
+            wanted.names.flatMap({ $0.given + [$0.family] }).allSatisfy({
+                $0.count <= Self.nameBytesMax
+            })
+        else {
+            throw SearchError(
+                .invalid, "$match takes at most \(Self.nameBytesMax) bytes in a part of a name")
+        }
+        guard wanted.names.allSatisfy({ !$0.family.isEmpty }) else {
+            throw SearchError(.invalid, "$match needs the family of each name")
+        }
+        guard birthDate == nil || birthDate?.utf8.count == 10 && wanted.birth != nil else {
+            throw SearchError(.invalid, "$match needs a whole birthDate, such as 1980-03-01")
+        }
+        guard !identifiers.isEmpty || birthDate != nil && !wanted.names.isEmpty else {
+            throw SearchError(.invalid, "$match needs an identifier, or a name and a birthDate")
+        }
+        traces = wanted.names.map { name in
+            var trace = Trace(birth: Trace.allDays)
+            (trace.family, trace.given, trace.isFuzzy) = (name.family, name.given, true)
+            return trace
+        }
+    }
+
+    /// The best first.
+    package func candidates(in view: SearchView) throws -> [Candidate] {
+        var criteria: [Criterion] = []
+        if !identifiers.isEmpty, let parameter = Parameter.standard("identifier", of: "Patient") {
+            let tests: [ValueTest] = identifiers.flatMap { system, values in
+                values.map { view.parser(parameter).token(system: system, code: $0) }
+            }
+            criteria.append(view.criterion(parameter, .any(of: tests)))
+        }
+        if let birthDate, !traces.isEmpty,
+            let born = try view.criterion("birthdate", birthDate, of: "Patient")
+        {
+            criteria.append(born)
+        }
+        var (found, bytes): ([Candidate], Int) = ([], 0)
+        var hits = try view.findAll("Patient", [.any(of: criteria)])
+        let numbered = Set(
+            (identifiers[NHSNumber.system] ?? []).map { Bytes("Patient/\($0)".utf8) }
+        ).subtracting(hits.map(\.key))
+        hits += try view.findAll("Patient", [.keys(numbered)])
+        for hit in hits {
+            guard let candidate = try graded(hit.resource(in: view), view) else { continue }
+            found.append(candidate)
+            bytes += candidate.patient.record.value.count
+            guard bytes <= view.limits.includedBytesMax else {
+                throw SearchError(
+                    .tooCostly, "$match has too many candidates. Give more of the name")
+            }
+        }
+        if found.count(where: { $0.grade == .certain }) > 1 {
+            for number in found.indices where found[number].grade == .certain {
+                found[number].grade = .probable
+            }
+        }
+        return found.sorted { ($1.score, $0.patient.key.id) < ($0.score, $1.patient.key.id) }
+    }
+
+    private func graded(_ patient: Resource, _ view: SearchView) throws -> Candidate? {
+        var stored = Demographics(patient.tree)
+        // The traces judge names only.
+        stored.birth = 0
+        let parts: [Int] = [wanted, stored].map { $0.names.reduce(0) { $0 + 1 + $1.given.count } }
+        try view.charge(SearchLimits.resourceWork * parts[0] * parts[1])
+        let name: Double? =
+            traces.isEmpty ? 1 : traces.compactMap { $0.score(of: stored, at: view.now) }.max()
+        var held = Self.identifiers(of: patient.tree)
+        // PDS keeps a patient under the NHS number.
+        if held[NHSNumber.system] == nil, NHSNumber.isValid(patient.key.id) {
+            held[NHSNumber.system] = [patient.key.id]
+        }
+        let comparable: [Bool] = held.compactMap { system, values in
+            identifiers[system].map { !$0.isDisjoint(with: values) }
+        }
+        let sharesIdentifier = comparable.contains(true)
+        guard sharesIdentifier || name != nil && !traces.isEmpty else { return nil }
+        let genders = Set([wanted.gender, stored.gender].compactMap(\.self)).subtracting(["unknown"]
+        )
+        let order: JSONValue? = patient.tree["multipleBirthInteger"]
+        let isSibling: Bool = birthOrder != nil && order != nil && birthOrder != order
+        let conflicts: [Bool] = [
+            isSibling,
+            name == nil, comparable.contains(false), genders.count > 1,
+            birthDate != nil && birthDate != patient.tree["birthDate"]?.string,
+            Self.isRetired(patient.tree) || stored.confidentiality == .invalidated,
+        ]
+        // People move house, so these only lower the score where an identifier agrees.
+        let changes: [Bool] = [
+            (wanted.postcodes, stored.postcodes), (wanted.phones, stored.phones),
+            (wanted.emails, stored.emails),
+        ].map { own, other in
+            // Those of a restricted patient are not compared, so they never agree.
+            !own.isEmpty && (!other.isEmpty || stored.confidentiality != .unrestricted)
+                && Set(own.map(\.value)).isDisjoint(with: other.map(\.value))
+        }
+        // Twins share all but their given names.
+        let hasSameName = traces.contains {
+            !$0.given.isEmpty && $0.score(of: stored, at: view.now) == 1
+        }
+        var grade = Grade.possible
+        if !conflicts.contains(true) {
+            if sharesIdentifier {
+                grade = name == 1 ? .certain : .probable
+            } else if hasSameName, !changes.contains(true) {
+                grade = .probable
+            }
+        }
+        let likeness: Double = (conflicts + changes + [!sharesIdentifier]).reduce(name ?? 0.5) {
+            $1 ? $0 * Self.conflictFactor : $0
+        }
+        return Candidate(patient: patient, grade: grade, likeness: likeness)
+    }
+
+    private static func isRetired(_ patient: JSONObject) -> Bool {
+        patient["active"] == false
+            || (patient["link"]?.array ?? []).contains { $0["type"] == "replaced-by" }
+    }
+
+    /// The values by system.
+    private static func identifiers(of patient: JSONObject) -> [String: Set<String>] {
+        var values: [String: Set<String>] = [:]
+        for identifier in patient["identifier"]?.array ?? [] {
+            guard let system = identifier["system"]?.string, let value = identifier["value"]?.string
+            else { continue }
+            values[system, default: []].insert(value)
+        }
+        return values
+    }
+}

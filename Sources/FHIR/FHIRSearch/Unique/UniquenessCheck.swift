@@ -1,0 +1,130 @@
+import FHIRCore
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// Checks the state after one transaction against unique parameters. It sees hidden resources too.
+package struct UniquenessCheck {
+    package enum Holder: Sendable {
+        /// The index of a resource of the transaction.
+        case written(Int)
+        case stored(key: Bytes, Revision)
+    }
+
+    package struct Duplicate: Sendable {
+        package var parameter: UniqueParameter
+        /// `second` is stored only if both are.
+        package var first: Holder
+        package var second: Holder
+    }
+
+    private typealias Value = UniqueParameter.Value
+
+    private let view: SearchView
+    private let written: [(key: Bytes, tree: JSONObject)]
+    private let replaced: Set<Bytes>
+    /// The results hold for a write with these guards.
+    package private(set) var guards: [DerivedGuard] = []
+    /// A new parameter has too many stored resources to compare them with each other.
+    package private(set) var skippedStored = false
+
+    package init(
+        _ view: SearchView, writing written: [(key: Bytes, tree: JSONObject)],
+        deleting deleted: [Bytes]
+    ) {
+        self.view = view
+        self.written = written
+        replaced = Set(written.map(\.key) + deleted)
+    }
+
+    /// A resource may keep a value that it has, so that an older duplicate never blocks an update.
+    ///
+    /// - Parameter isNew: the transaction defines the parameter, so older duplicates count too.
+    package mutating func duplicate(of unique: UniqueParameter, isNew: Bool) throws -> Duplicate? {
+        let prefix = Bytes("\(unique.type)/".utf8)
+        var (holders, gained): ([Value: Holder], Set<Value>) = ([:], [])
+        for (number, resource) in written.enumerated() where resource.key.starts(with: prefix) {
+            let values = try unique.values(in: resource.tree)
+            gained.formUnion(
+                values.subtracting(isNew ? [] : try storedValues(resource.key, unique)))
+            for value in values {
+                if let other = holders.updateValue(.written(number), forKey: value),
+                    gained.contains(value)
+                {
+                    return Duplicate(parameter: unique, first: other, second: .written(number))
+                }
+            }
+        }
+        guard isNew || !holders.isEmpty else { return nil }
+        let (keys, usesIndex) = try candidates(unique, prefix, gained, isNew: isNew)
+        if !usesIndex || !holders.isEmpty {
+            let ranges: [TermRange] = Set(holders.keys.map(\.term)).map(TermRange.exact)
+            guards.append(
+                DerivedGuard(
+                    keyPrefix: prefix, clauses: usesIndex ? [ranges] : [], since: view.revision))
+        }
+        for key in keys where !replaced.contains(key) {
+            guard let stored = try view.storedResource(key) else { continue }
+            let holder = Holder.stored(key: key, stored.record.modRevision)
+            for value in try unique.values(in: stored.tree) where isNew || gained.contains(value) {
+                if let other = holders.updateValue(holder, forKey: value) {
+                    return Duplicate(parameter: unique, first: holder, second: other)
+                }
+            }
+        }
+        return nil
+    }
+
+    private func storedValues(_ key: Bytes, _ unique: UniqueParameter) throws -> Set<Value> {
+        // A damaged resource can still be replaced.
+        guard try view.reader.record(key)?.matchesChecksum == true,
+            let stored = try view.storedResource(key)
+        else { return [] }
+        return try unique.values(in: stored.tree)
+    }
+
+    /// The distinct keys of the stored resources to compare.
+    private mutating func candidates(
+        _ unique: UniqueParameter, _ prefix: Bytes, _ gained: Set<Value>, isNew: Bool
+    ) throws -> ([Bytes], usesIndex: Bool) {
+        guard view.definition != nil else {
+            throw SearchError(
+                .indexing, "A unique parameter needs the search index, which is not started yet")
+        }
+        let isIndexed = view.isIndexed(unique.parameter)
+        guard isNew || !gained.isEmpty else { return ([], isIndexed) }
+        if isNew || !isIndexed {
+            let limit = view.limits.unindexedMax
+            let all = try view.reader.keys(in: .prefix(prefix), limit: limit + 1)
+            // Until a pass over the whole base ends, each write would read all resources of the type.
+            if isNew, !isIndexed,
+                try all.count > limit
+                    || view.reader.keys(in: .everything, limit: 10 * limit + 1).count > 10 * limit
+            {
+                throw SearchError(
+                    .tooCostly,
+                    "In a base of this size, '\(unique.code)' must be indexed first. Store it with sp-unique false, "
+                        + "and set that to true once GET $reindex shows complete")
+            }
+            if all.count <= limit { return (all, false) }
+            guard isIndexed else {
+                throw SearchError(
+                    .indexing,
+                    "The unique parameter '\(unique.code)' is being indexed. GET $reindex shows the progress"
+                )
+            }
+            skippedStored = true
+        }
+        var keys = Set(try view.unindexed(prefix: prefix).map(\.key))
+        for term in Set(gained.map(\.term)) {
+            try view.chargeSeek()
+            let postings = try view.reader.postings(of: term, in: view.positions, descending: false)
+            while let position = try postings.next() {
+                try view.charge(SearchLimits.resourceWork)
+                keys.insert(try view.reader.derivedEntry(at: position).key)
+            }
+        }
+        return (Array(keys), true)
+    }
+}

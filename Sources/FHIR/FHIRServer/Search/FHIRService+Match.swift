@@ -1,0 +1,74 @@
+import FHIRCore
+import FHIRSearch
+import FHIRValidation
+import JSON
+import RecordModel
+
+extension FHIRService {
+    /// `Patient/$match`.
+    func match(_ call: OperationCall) async throws -> FHIRAnswer {
+        try call.allow(only: ["resource", "onlyCertainMatches", "count"])
+        var options = call
+        options.parameters.removeAll { $0.name == "resource" }
+        let items = try options.queryItems()
+        guard let sent = call.values("resource").first,
+            Set(call.parameters.map(\.name)).count == call.parameters.count,
+            let onlyCertain = Bool(
+                items.first { $0.name == "onlyCertainMatches" }?.value ?? "false"),
+            let count = Int(
+                items.first { $0.name == "count" }?.value ?? "\(limits.pageEntriesDefault)"),
+            count > 0
+        else {
+            throw FHIRFailure(
+                400, .value,
+                "$match takes one Patient as 'resource', and optionally one boolean 'onlyCertainMatches' and one 'count' of 1 or more"
+            )
+        }
+        let patient = try KeptResource.checked(sent, type: "Patient")
+        // The Patient need not be valid, but a detail that cannot be read would not count against a match.
+        if let fault = Self.validator.validate(sent, warnings: false, budget: budget).errors.first(
+            where: { [.structure, .tooCostly].contains($0.code) })
+        {
+            throw FHIRFailure(400, .structure, "\(fault.location): \(fault.message)")
+        }
+        let (match, base) = (try PatientMatch(patient), call.request.base)
+        return try await withView(base: base) { view in
+            let candidates = try match.candidates(in: view)
+            // The total, and the absence of a certain match, tell of candidates that are not returned.
+            var clues = PatientClues()
+            for candidate in candidates.prefix(limits.auditedCountPatientsMax) {
+                clues.add(candidate.patient.tree, key: candidate.patient.record.key)
+            }
+            audit?.note(clues, isWrite: false)
+            let found = candidates.filter {
+                !onlyCertain || $0.grade == .certain
+            }
+            var answer = FHIRAnswer(status: 200)
+            var entries: [JSONValue] = []
+            for candidate in found.prefix(min(count, limits.pageEntriesMax)) {
+                audit?.noteRead(candidate.patient)
+                answer.bytesRead += candidate.patient.record.value.count
+                entries.append(Self.entry(candidate, base: base))
+            }
+            var bundle = JSONObject([
+                "resourceType": "Bundle", "type": "searchset", "total": .number("\(found.count)"),
+            ])
+            if !entries.isEmpty { bundle["entry"] = .array(entries) }
+            answer.body = .object(bundle)
+            return answer
+        }
+    }
+
+    private static func entry(_ candidate: PatientMatch.Candidate, base: String) -> JSONValue {
+        let grade: JSONValue = [
+            "url": "http://hl7.org/fhir/StructureDefinition/match-grade",
+            "valueCode": .string(candidate.grade.rawValue),
+        ]
+        let score = (candidate.score * 1_000).rounded() / 1_000
+        return [
+            "fullUrl": .string("\(base)/Patient/\(candidate.patient.key.id)"),
+            "resource": candidate.patient.rendered,
+            "search": ["extension": [grade], "mode": "match", "score": .number("\(score)")],
+        ]
+    }
+}
