@@ -264,12 +264,13 @@ def test_watch_reports_a_full_disk(ctl):
         assert code == 1 and "cannot write to standard output" in said, (code, said)
 
 
-def test_watch_refuses_bad_input(ctl):
+def test_watch_refuses_bad_input(ctl, spinectl):
     """watch refuses bad input."""
     for words, wanted in [([], "<key>"), ([""], "KEY is empty"), (["k", "--rev=-1"], "--rev must"),
                           (["k", "--count", 0], "--count must"), (["k", "--count", "many"], "'many'"),
-                          (["a", "b", "--prefix"], "exclude each other"), (["a", "--", "echo"], "runs no command")]:
+                          (["a", "b", "--prefix"], "exclude each other")]:
         assert wanted in ctl.run("watch", *words, code=64).stderr, words
+    assert "runs no command" in spinectl.run("watch", "a", "--", "echo", code=64).stderr
     assert "range is empty" in ctl.run("watch", "b", "a", code=1).stderr
     assert "nowhere does not exist" in ctl.run("watch", "k", "--keyspace", "nowhere", code=1).stderr
 
