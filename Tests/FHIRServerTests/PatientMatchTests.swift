@@ -44,7 +44,7 @@ import Testing
             ("\(Self.person("Baby", "Elm")),'multipleBirthInteger':2", "9990000026:possible"),
             (
                 "'identifier':[{'system':'https://fhir.nhs.uk/Id/nhs-number','value':'9990000026'}]",
-                "9990000026:certain"
+                "9990000026:possible"
             ), (Self.person(String(repeating: "a", count: 201)), "400"),
             ("\(Self.person("Sam", "Yew")),'address':[{'postalCode':'M1 1AA'}]", "safe:possible"),
             ("\(ada),\(one)", "ada:certain twin:possible"),
@@ -53,7 +53,7 @@ import Testing
             ("\(ada),'gender':'male'", "ada:possible twin:possible"),
             ("\(ada),\(Self.number(9))", "ada:possible twin:possible"),
             ("\(ada),'address':[{'postalCode':'ls14ab'}]", "ada:probable twin:possible"),
-            ("\(ada),'address':[{'postalCode':'M1 1AA'}]", "twin:possible ada:possible"),
+            ("\(ada),'address':[{'postalCode':'M1 1AA'}]", "ada:possible twin:possible"),
             ("\(one),'birthDate':'1981-03-01'", "ada:possible"),
             ("\(one),'name':[{'family':'Oak'}]", "ada:possible"),
             (Self.number(3), "ben:probable copy:probable"), (Self.number(4), "merged:possible"),

@@ -127,16 +127,18 @@ package struct PatientMatch: Sendable {
         try view.charge(SearchLimits.resourceWork * parts[0] * parts[1])
         let name: Double? =
             traces.isEmpty ? 1 : traces.compactMap { $0.score(of: stored, at: view.now) }.max()
-        var held = Self.identifiers(of: patient.tree)
-        // PDS keeps a patient under the NHS number.
-        if held[NHSNumber.system] == nil, NHSNumber.isValid(patient.key.id) {
-            held[NHSNumber.system] = [patient.key.id]
-        }
+        let held = Self.identifiers(of: patient.tree)
+        // PDS keeps a patient under the NHS number, but any other id of ten digits may equal one by chance.
+        let hasNumberAsID: Bool =
+            held[NHSNumber.system] == nil
+            && identifiers[NHSNumber.system]?.contains(patient.key.id) == true
         let comparable: [Bool] = held.compactMap { system, values in
             identifiers[system].map { !$0.isDisjoint(with: values) }
         }
         let sharesIdentifier = comparable.contains(true)
-        guard sharesIdentifier || name != nil && !traces.isEmpty else { return nil }
+        guard sharesIdentifier || hasNumberAsID || name != nil && !traces.isEmpty else {
+            return nil
+        }
         let genders = Set([wanted.gender, stored.gender].compactMap(\.self)).subtracting(["unknown"]
         )
         let order: JSONValue? = patient.tree["multipleBirthInteger"]
@@ -171,7 +173,9 @@ package struct PatientMatch: Sendable {
         let likeness: Double = (conflicts + changes + [!sharesIdentifier]).reduce(name ?? 0.5) {
             $1 ? $0 * Self.conflictFactor : $0
         }
-        return Candidate(patient: patient, grade: grade, likeness: likeness)
+        // The upper half of the band is for the same name, so that a patient who has moved ranks above a twin.
+        let lift: Double = hasSameName || sharesIdentifier ? 1 : 0
+        return Candidate(patient: patient, grade: grade, likeness: (lift + likeness) / 2)
     }
 
     private static func isRetired(_ patient: JSONObject) -> Bool {
