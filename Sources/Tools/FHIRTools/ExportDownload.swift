@@ -44,8 +44,8 @@ final class ExportDownload {
         while let end = rest.firstIndex(of: UInt8(ascii: "\n")) {
             unfinishedLine += rest[...end]
             rest = rest[(end + 1)...]
-            if unfinishedLine.starts(with: Self.checkpointStart) {
-                written.checkpoint = try JSONParser.parse(unfinishedLine)["checkpoint"]?.string
+            if let checkpoint = try Self.checkpoint(in: unfinishedLine) {
+                written.checkpoint = checkpoint
                 reached = written
             } else {
                 output += unfinishedLine
@@ -62,6 +62,13 @@ final class ExportDownload {
         guard reached.checkpoint != resumable.checkpoint else { return }
         resumable = reached
         if savedAt.map({ .now - $0 >= Self.saveInterval }) ?? true { try save(resumable) }
+    }
+
+    /// A resource that was stored without validation may start with the same member.
+    private static func checkpoint(in line: [UInt8]) throws -> String? {
+        guard line.starts(with: checkpointStart) else { return nil }
+        let parsed = try JSONParser.parse(line)
+        return parsed["resourceType"] == nil ? parsed["checkpoint"]?.string : nil
     }
 
     /// - Returns: the number of lines.

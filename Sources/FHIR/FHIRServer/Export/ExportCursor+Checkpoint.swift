@@ -31,7 +31,7 @@ extension ExportCursor {
             writer.write(Tag.index.rawValue)
             write(after)
         case .scan(let scan):
-            guard !selection.confinedTypes.contains(file) else { return nil }
+            guard !scan.followsOmitted else { return nil }
             writer.write(Tag.scan.rawValue)
             write(scan.nextChange)
             write(scan.suppliedThrough)

@@ -29,6 +29,8 @@ struct ExportCursor: Sendable {
         var nextChange: VersionPosition
         /// The index has supplied the versions up to this position.
         var suppliedThrough: VersionPosition?
+        /// Whether `nextKey` names a resource that the file, and so the audit log, does not have.
+        var followsOmitted = false
     }
 
     /// Reads the resources that are linked to each patient's record, such as its practitioners and letters.
@@ -208,7 +210,9 @@ struct ExportCursor: Sendable {
             let keys = try reader.keys(in: rest, limit: Self.batchSize)
             for key in keys {
                 scan.nextKey = key + [0]
+                let length = chunk.bytes.count
                 try add(view.resource(key, at: reader.revision))
+                scan.followsOmitted = chunk.bytes.count == length
                 if chunk.isFullAfterRow() { return .scan(scan) }
             }
             if keys.count < Self.batchSize { return .finished }
