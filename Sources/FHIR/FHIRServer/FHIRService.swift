@@ -14,6 +14,8 @@ struct FHIRService: Sendable {
     var audit: RequestAudit?
     /// Shared by all the work of one HTTP request; nil for background work.
     var validationBudget: ValidationBudget?
+    /// For the checks that only warn. The entries of a batch share it.
+    var impliedRulesBudget: ValidationBudget?
 
     var limits: FHIRLimits { settings.limits }
 

@@ -64,6 +64,7 @@ struct FHIRResponder: HTTPResponder {
         let requestID = head.requestID ?? randomResourceID()
         var metered = self
         metered.service.validationBudget = ValidationBudget(limit: limits.validationStepsMax)
+        metered.service.impliedRulesBudget = ValidationBudget(limit: limits.validationStepsMax)
         var response = await metered.serve(request, head, requestID: requestID, client, logger)
         addCommonHeaders(to: &response, head, requestID: requestID)
         return response

@@ -105,7 +105,8 @@ extension FHIRService {
         return try await withView(base: request.base, linearizable: false) { view in
             // These checks must not fail a write, so they leave the request's budget alone.
             let (validator, budget) = (
-                try profileValidator(view), ValidationBudget(limit: limits.validationStepsMax)
+                try profileValidator(view),
+                impliedRulesBudget ?? ValidationBudget(limit: limits.validationStepsMax)
             )
             return try checked.map { number in
                 do {
