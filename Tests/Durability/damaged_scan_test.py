@@ -12,7 +12,7 @@ import grpc
 import pytest
 from Harness.checks import check
 from Harness.cluster import log
-from lib import etcd, processes
+from lib import etcd, fhir, processes, reindexing
 from lib.cluster import http_get
 
 # Enough for two tables of up to 64 MiB in the last level.
@@ -152,6 +152,9 @@ def test_a_scan_over_damage_fails(clusters, spinectl, keys, damage):
     cluster = clusters.serving(nodes=1, flags=FLAGS)
     node = cluster.nodes[0]
     load(node, keys)
+    # An unfinished index pass would resume at the restart, and meet the damage before any scan does.
+    processes.wait_until("level 3", lambda: cluster.json("upgrade", "status")["level"] >= 3, SECONDS)
+    reindexing.wait_complete(fhir.Server(node.fhir), SECONDS)
     damage(cluster, node)
     client = cluster.serve().client()
     check_reads(node, client, keys)

@@ -58,7 +58,10 @@ def site(module_sites):
 def route(site, group):
     """A member without a replica, and the member in its zone to which it forwards."""
     holders, others = split(site, group)
-    return others[0], next(node for node in holders if node.zone == others[0].zone)
+    # The system group's leader polls usage on its forwarding connections, so those are not reliably idle.
+    poller = site.leader("system")
+    entry = next(node for node in others if node is not poller)
+    return entry, next(node for node in holders if node.zone == entry.zone)
 
 
 @contextmanager
@@ -121,7 +124,7 @@ def paused_for_records(site, keyspace, group):
 
 def test_a_plain_keyspace_passes_a_paused_member(sites):
     site = sites()
-    site.wait_serving([site.add_storage("z1")])
+    site.wait_serving([site.add_storage(zone) for zone in ("z1", "z2")])
     site.ok("keyspace", "create", PLAIN)
     wait_placed(site, "the replicas")
     paused_for_records(site, PLAIN, PLAIN)
