@@ -51,8 +51,10 @@ struct RevertScan {
             }
             guard let newest else { return nil }
             // Keys that start with `$` are the FHIR layer's own: delivery positions and export jobs.
+            // Unique parameters are in force only while `$unique` exists.
             guard let last, last.key.starts(with: selection.prefix),
                 !keyspace.isFHIR || last.key.first != UInt8(ascii: "$")
+                    || last.isDeletion && last.key.elementsEqual("$unique".utf8)
             else { continue }
             guard var step = try step(from: last, to: before, newest: newest) else { continue }
             step.leasedPut = leasedPut?.rawValue

@@ -9,7 +9,8 @@ import RecordModel
 struct Uniqueness: Sendable {
     var parameters: UniqueParameters
     var guards: [DerivedGuard] = []
-    var changesParameters = false
+    /// Set if the write may change the parameters.
+    var marker: PutRequest?
     var warning: String?
     /// The duplicate is newer than the caller's criteria, which may match it and so must be evaluated again.
     var outdatesCriteria = false
@@ -20,10 +21,7 @@ struct Uniqueness: Sendable {
         if let since = guards.first?.since {
             writes.guards.append(WriteGuard(since: since, criteria: [], derived: guards))
         }
-        if changesParameters {
-            writes.records.append(
-                PutRequest(key: UniqueParameters.markerKey, value: Bytes("{}".utf8)))
-        }
+        if let marker { writes.records.append(marker) }
     }
 }
 
@@ -51,8 +49,9 @@ extension FHIRService {
                     "SearchParameter/\(taken.source) defines '\(taken.code)' of \(taken.type) as unique. Update that resource, or choose another code"
                 )
             }
-            result.changesParameters =
-                !added.isEmpty || !definitions.isEmpty && result.parameters.marker != nil
+            if !added.isEmpty || !definitions.isEmpty && result.parameters.marker != nil {
+                result.marker = result.parameters.markerRecord(after: view.revision)
+            }
             var check = UniquenessCheck(
                 view, writing: writes.resources.map { ($0.key, $0.tree) },
                 deleting: writes.deletions)
