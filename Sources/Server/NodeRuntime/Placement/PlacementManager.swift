@@ -14,6 +14,8 @@ final class PlacementManager: NodeComponent {
     private static let busyInterval: Duration = .milliseconds(50)
     /// A member that has been silent for this long loses the replicas that are joining there.
     private static let downAfter: Duration = .seconds(30)
+    /// How long a promoted replica has to apply its log and find that it lacks the space.
+    private static let spaceCheckTime: Duration = .seconds(1)
 
     let context: NodeContext
     let membership: MembershipManager
@@ -23,6 +25,9 @@ final class PlacementManager: NodeComponent {
     let health: PeerHealth
     private let keeper: MembershipKeeper
     private let silentSince = Mutex<[NodeID: ContinuousClock.Instant]>([:])
+    private let promotions = Mutex<
+        [GroupID: (replicas: [ReplicaID], seenAt: ContinuousClock.Instant)]
+    >([:])
 
     /// - Parameter keeper: wakes this manager.
     init(
@@ -236,13 +241,32 @@ final class PlacementManager: NodeComponent {
             switch step {
             case .order(let order): await membership.carryOut(order)
             case .record(let placement):
-                guard let view = views.first(where: { $0.group == placement.group }),
+                guard hasHadSpaceCheck(placement, records),
+                    let view = views.first(where: { $0.group == placement.group }),
                     await isCurrent(view)
                 else { continue }
                 _ = await write(records.writing(placement))
             }
         }
         return true
+    }
+
+    /// A replica that is filled from the log can be promoted before it has applied it. Its member can give the move up
+    /// only until the record says that it serves.
+    private func hasHadSpaceCheck(_ next: Placement, _ records: PlacementRecords) -> Bool {
+        let joining =
+            records.placement(of: next.group)?.replicas.filter { $0.state == .joining } ?? []
+        let promoted: [ReplicaID] = joining.filter { next.replica(on: $0.node)?.state == .serving }
+            .map(\.id)
+        return promoted.isEmpty
+            || promotions.withLock { seen in
+                if let known = seen[next.group], known.replicas == promoted {
+                    return .now - known.seenAt >= Self.spaceCheckTime
+                }
+                seen = seen.filter { records.placement(of: $0.key) != nil }
+                seen[next.group] = (promoted, .now)
+                return false
+            }
     }
 
     /// A deposed leader may not know of a replica that its successor has added, and must not have it erased.
