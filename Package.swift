@@ -372,7 +372,7 @@ let package = Package(
                 "FHIRTools", "Threading", "BackupRepository", "Cryptography", "ObjectStorage",
                 "RecoveryTools", "AccessModel", "AuditTrail", "BearerTokens",
                 arguments, unixSignals, "FHIRCore", "NodeRuntime", "Diagnosis", "OperatorTools",
-                "Transfers", "RecordStore",
+                "Transfers", "RecordStore", "FHIRSearch",
             ],
             swiftSettings: strict),
 
@@ -472,7 +472,8 @@ let package = Package(
                 "FHIRServer", "FHIRCore", "FHIRSearch", "FHIRSchema", "FHIRValidation",
                 "JSON",
                 "RecordModel", "RecordStore", "StorageEngine",
-                "Primitives", "NHSRecords", "RPC", hummingbirdTesting, "AccessModel", nioCore,
+                "Primitives", "NHSRecords", "RPC", "Transfers", hummingbirdTesting, "AccessModel",
+                nioCore,
                 nioPosix,
                 log,
             ]),

@@ -46,12 +46,17 @@ struct FHIRClient: Sendable {
     var settings = FHIRServerSettings()
     /// The `Authorization` header of every request.
     var authorization: String?
+    var partitions: TestPartitions?
 
     /// Runs the indexer for some steps, or until it has nothing to do.
     func index(steps: Int = .max, recordsMax: Int = 500) async throws {
-        let indexer = FHIRIndexer(
-            records: service, settings: settings, logger: Logger(label: "test"))
-        for _ in 0..<steps { guard try await indexer.step(recordsMax: recordsMax) else { return } }
+        for (records, settings) in partitions?.replicas ?? [(service, settings)] {
+            let indexer = FHIRIndexer(
+                records: records, settings: settings, logger: Logger(label: "test"))
+            for _ in 0..<steps {
+                guard try await indexer.step(recordsMax: recordsMax) else { break }
+            }
+        }
     }
 
     func send(
@@ -158,10 +163,14 @@ func withFHIR(_ settings: FHIRServerSettings, _ test: @Sendable (FHIRClient) asy
 {
     let service = try TestRecordService()
     let ids = IDCounter()
+    let partitions = try TestPartitions.count.map { try TestPartitions($0, settings) }
     let application = try makeFHIRApplication(
-        service: service, settings: settings, logger: Logger(label: "test"), newID: ids.next)
+        service: service, settings: partitions?.settings ?? settings, logger: Logger(label: "test"),
+        newID: { partitions == nil ? ids.next() : randomResourceID() })
     try await application.test(.router) { client in
-        try await test(FHIRClient(client: client, service: service, settings: settings))
+        try await test(
+            FHIRClient(client: client, service: service, settings: settings, partitions: partitions)
+        )
     }
 }
 

@@ -8,7 +8,7 @@ import Testing
 
 /// Compares the index with the evaluation of every resource, on random resources, writes and queries.
 @Suite struct IndexOracleTests {
-    private struct Chance {
+    struct Chance {
         var generator: SeededGenerator
         var observations = 30
         mutating func below(_ count: Int) -> Int { Int(generator.next() % UInt64(count)) }

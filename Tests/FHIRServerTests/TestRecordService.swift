@@ -31,7 +31,11 @@ final class TestRecordService: RecordService {
     private var store: RecordStore { current.withLock { $0 } }
     private let state = Mutex(State())
 
-    init() throws {
+    /// Gives each command its second, for stores that share a clock.
+    private let tick: (@Sendable () -> UInt64)?
+
+    init(tick: (@Sendable () -> UInt64)? = nil) throws {
+        self.tick = tick
         current = Mutex(try Self.emptyStore())
     }
 
@@ -152,7 +156,8 @@ final class TestRecordService: RecordService {
             let entry = LogEntry(
                 term: Term(1), index: state.index,
                 timestamp: HybridTimestamp(
-                    microseconds: (Self.firstSecond + state.index.rawValue) * 1_000_000),
+                    microseconds: (Self.firstSecond + (tick?() ?? state.index.rawValue)) * 1_000_000
+                ),
                 semantics: ClusterLevel.latest.semantics, payload: .command(command.encode()))
             guard let applied = try? store.apply([entry]) else { return nil }
             var operations: [Operation] = []

@@ -16,9 +16,9 @@ import Testing
         #expect(model.moves == 60)
     }
 
-    @Test func theLargestClusterConverges() {
+    @Test func aClusterOfTheMostMembersConverges() {
         var model = PlacementModel(nodes: 30)
-        model.create(Placement.keyspacesMax)
+        model.create(Placement.earlierKeyspacesMax)
         model.addNodes(33)
         model.settle(votersMin: 3)
         #expect((1...63).allSatisfy { 11...12 ~= model.count(on: $0) })

@@ -13,7 +13,7 @@ package enum ArchiveLimits {
     /// Bytes of one keyspace's name.
     package static let keyspaceNameBytesMax = 64
     /// Keyspaces in one recovery point.
-    package static let keyspacesMax = 1_024
+    package static let keyspacesMax = 4_096
     /// Bytes of the product version's text.
     package static let productVersionBytesMax = 64
     /// Bytes of the users and roles.

@@ -201,7 +201,14 @@ public final class SpineClient: Sendable {
     var metadata: RPCMetadata { Self.metadata(keyspace) }
 
     private static func metadata(_ keyspace: String) -> RPCMetadata {
-        keyspace == "default" ? [:] : ["spine-keyspace": keyspace]
+        if let dot = keyspace.firstIndex(of: "."), KeyspaceID(nameOrShard: keyspace)?.isFHIR == true
+        {
+            return [
+                "spine-keyspace": String(keyspace[..<dot]),
+                "spine-partition": String(keyspace[dot...].dropFirst()),
+            ]
+        }
+        return keyspace == "default" ? [:] : ["spine-keyspace": keyspace]
     }
 
     /// What is asked, in the forms that there are for it.

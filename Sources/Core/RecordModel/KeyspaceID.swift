@@ -50,7 +50,6 @@ import Primitives
             name.utf8.allSatisfy({ isLetter($0) || 0x30 <= $0 && $0 <= 0x39 || $0 == 0x2D })
         else { return nil }
         self.init(hashing: name)
-        if isFHIR { rawValue |= Self.fhirBit }
     }
 
     /// As `init(name:)`, but also for a shard, whose name is its keyspace's, a dot and a number.
@@ -59,13 +58,14 @@ import Primitives
         guard let whole = KeyspaceID(name: String(parts[0])) else { return nil }
         self = whole
         guard parts.count > 1 else { return }
-        guard whole.isPlaced, !whole.isFHIR, let number = UInt32(parts[1]) else { return nil }
+        guard whole.isPlaced, let number = UInt32(parts[1]) else { return nil }
         self = whole.shard(number)
         guard label == name else { return nil }
     }
 
     private init(hashing name: String) {
         rawValue = GroupID.firstPlaced | CRC32C.checksum(Bytes(name.utf8)) >> 2
+        if name.utf8.starts(with: "fhir-".utf8) { rawValue |= Self.fhirBit }
         label = name
     }
 
@@ -79,7 +79,7 @@ import Primitives
 
     package var isShard: Bool { label?.utf8.contains(0x2E) == true }
 
-    /// `fhir`, or a created FHIR base.
+    /// `fhir`, a created FHIR base, or a partition of one.
     package var isFHIR: Bool { self == .fhir || isPlaced && rawValue & Self.fhirBit != 0 }
 
     /// Whether an operator creates it. Its group then has replicas on some members only.

@@ -29,6 +29,7 @@ package struct ShardPlanner: Sendable {
 
     /// nil if nothing is due.
     package func nextStep(for map: ShardMap, at now: Duration) -> Step? {
+        if map.isPartitionedBase { return nil }
         if !map.retired.isEmpty { return .retire(map.retired) }
         if map.transferID != nil { return .transfer }
         return nextInspection <= now ? .inspect(maySplit: nextSplit <= now) : nil

@@ -36,6 +36,8 @@ package final class FHIRBases: FHIRBaseDirectory {
         /// nil for the built-in base.
         var replica: ReplicaID?
         var base: FHIRBase
+        /// Without access control.
+        var records: any RecordService
         var work: Task<Void, Never>
     }
 
@@ -50,6 +52,7 @@ package final class FHIRBases: FHIRBaseDirectory {
     private let work: Work
     /// nil once `run` has ended.
     private let served = Mutex<[KeyspaceID: Served]?>([:])
+    private let partitioned = Mutex<[KeyspaceID: FHIRBase]>([:])
 
     /// - Parameter store: without access control.
     package init(
@@ -71,7 +74,9 @@ package final class FHIRBases: FHIRBaseDirectory {
         repeat {
             let known = served.withLock { $0.map { Array($0.keys) } ?? [] }
             for keyspace in Set([.fhir] + known + member.keyspaces().filter(\.isFHIR)) {
-                _ = base(of: keyspace)
+                _ = replica(of: keyspace)
+            }
+            partitioned.withLock { bases in bases = bases.filter { store.shards(of: $0.key) != nil }
             }
         } while (try? await Task.sleep(for: Self.interval)) != nil
         for ended in (served.withLock { $0.take() } ?? [:]).values { ended.work.cancel() }
@@ -79,6 +84,37 @@ package final class FHIRBases: FHIRBaseDirectory {
 
     package func locate(_ name: String, confirming: Bool) async -> FHIRBaseLocation {
         guard let keyspace = KeyspaceID(name: name), keyspace.isFHIR else { return .unknown }
+        let found = await locate(keyspace, confirming: confirming)
+        // Partitions are read without `SecuredStore`, which makes this check for a plain base.
+        if case .here(let base) = found, base.partitioned != nil, await !access.hasConfirmedPolicy()
+        {
+            return .unavailable(reason: "no quorum has confirmed the users and roles")
+        }
+        return found
+    }
+
+    private func locate(partition: KeyspaceID, of incarnation: UInt64, confirming: Bool) async
+        -> PartitionedBase.Location
+    {
+        // A request would wait for a leader in vain, and keep those for other partitions waiting.
+        if store.availability(of: partition)?.hasMajority == false {
+            return .unavailable(reason: "it has no majority")
+        }
+        let gone = PartitionedBase.Location.unavailable(reason: "it has been moved or deleted")
+        switch await locate(partition, confirming: confirming) {
+        case .here:
+            guard let own = served.withLock({ $0?[partition] }),
+                own.base.partitioned?.incarnation == incarnation
+            else { return gone }
+            return .here(own.records, own.base.caches)
+        case .elsewhere(let members):
+            return .elsewhere(members.map(ForwardedRequests.connection(to:)))
+        case .unknown: return gone
+        case .unavailable(let reason): return .unavailable(reason: reason)
+        }
+    }
+
+    private func locate(_ keyspace: KeyspaceID, confirming: Bool) async -> FHIRBaseLocation {
         switch location(of: keyspace) {
         case .here(let base): return .here(base)
         case .elsewhere(let members) where !confirming: return .elsewhere(members)
@@ -109,15 +145,40 @@ package final class FHIRBases: FHIRBaseDirectory {
     private func location(of keyspace: KeyspaceID) -> FHIRBaseLocation {
         switch store.location(of: keyspace) {
         case .here:
-            base(of: keyspace).map { .here($0) }
+            replica(of: keyspace).map { .here($0) }
                 ?? .unavailable(reason: "this member no longer serves the base")
         case .elsewhere(let nodes): .elsewhere(nodes.compactMap(member.connection))
-        case .unknown: .unknown
+        case .unknown: partitionedBase(keyspace).map { .here($0) } ?? .unknown
+        }
+    }
+
+    /// nil unless the keyspace is partitioned. A new keyspace with the same name gets new caches.
+    private func partitionedBase(_ keyspace: KeyspaceID) -> FHIRBase? {
+        guard let map = store.shards(of: keyspace) else { return nil }
+        return partitioned.withLock { bases in
+            if let known = bases[keyspace], known.partitioned?.incarnation == map.incarnation {
+                return known
+            }
+            var base = FHIRBase(
+                name: keyspace.name,
+                records: StoreRecordService(store: store, keyspace: keyspace) { false },
+                gatekeeper: AccessGatekeeper(
+                    access: access, verifier: verifier, keyspace: keyspace), caches: FHIRCaches())
+            let groups = map.groups
+            base.partitioned = PartitionedBase(
+                partitions: groups.count, incarnation: map.incarnation
+            ) { [weak self] number, confirming in
+                await self?.locate(
+                    partition: groups[number - 1], of: map.incarnation, confirming: confirming)
+                    ?? .unavailable(reason: "this node is stopping")
+            }
+            bases[keyspace] = base
+            return base
         }
     }
 
     /// nil if this member has no replica. A new replica, which may be of a new keyspace with the same name, gets new caches.
-    private func base(of keyspace: KeyspaceID) -> FHIRBase? {
+    private func replica(of keyspace: KeyspaceID) -> FHIRBase? {
         served.withLock { served in
             guard served != nil else { return nil }
             let replica = keyspace.isPlaced ? member.replica(keyspace) : nil
@@ -127,28 +188,35 @@ package final class FHIRBases: FHIRBaseDirectory {
                 return known.base
             }
             served?.removeValue(forKey: keyspace)?.work.cancel()
-            guard isHere else { return nil }
-            let started = start(keyspace, on: replica)
+            guard isHere, let started = start(keyspace, on: replica) else { return nil }
             served?[keyspace] = started
             return started.base
         }
     }
 
-    private func start(_ keyspace: KeyspaceID, on replica: ReplicaID?) -> Served {
+    private func start(_ keyspace: KeyspaceID, on replica: ReplicaID?) -> Served? {
         let isServed: @Sendable () -> Bool = { [member] in
             replica == nil || member.replica(keyspace) == replica
         }
-        let base = FHIRBase(
-            name: keyspace.name,
+        var base = FHIRBase(
+            name: keyspace.whole.name,
             records: StoreRecordService(
                 store: SecuredStore(access), publicStore: store, keyspace: keyspace,
                 isServed: isServed),
-            gatekeeper: AccessGatekeeper(access: access, verifier: verifier, keyspace: keyspace),
+            gatekeeper: AccessGatekeeper(
+                access: access, verifier: verifier, keyspace: keyspace.whole),
             caches: FHIRCaches())
+        if keyspace.isShard {
+            guard let whole = partitionedBase(keyspace.whole)?.partitioned else { return nil }
+            (base.partitioned, base.partition) = (
+                whole, keyspace.name.split(separator: ".").last.flatMap { Int($0) }
+            )
+        }
         let direct = StoreRecordService(store: store, keyspace: keyspace, isServed: isServed)
         // Detached, because a request may be the first to find the replica, and the work is not done for its caller.
         return Served(
-            replica: replica, base: base, work: Task.detached { [work] in await work(base, direct) }
+            replica: replica, base: base, records: direct,
+            work: Task.detached { [work, base] in await work(base, direct) }
         )
     }
 }

@@ -84,7 +84,10 @@ package struct StoreRecordService: RecordService {
     ) {
         guard isServed() else { throw Self.moved }
         guard store.takesWrites else { throw RecordServiceError(.overloaded) }
-        let outcome = try await store.submit(body, RequestContext(origin, keyspace: keyspace))
+        var context = RequestContext(origin, keyspace: keyspace)
+        // A partition's store has no access control, which would name the author.
+        context.actor = FHIRCaller.current?.admission?.actor
+        let outcome = try await store.submit(body, context)
             .mapError { RecordServiceError($0) }.get()
         return (outcome, try outcome.result.mapError(RecordServiceError.refused).get())
     }

@@ -112,8 +112,10 @@ extension SearchView {
         case .everything: return true
         case .matching(let criterion):
             guard try criterion.matches(Subject(resource)) else { return false }
-            guard !isLatest,
-                let newest = try reader.history(of: resource.record.key, limit: 1).first,
+            guard
+                resource.position.isForeign && isLatest
+                    ? partitions?.known.isPast == true : !isLatest,
+                let newest = try lastVersion(of: resource.record.key),
                 newest.position != resource.position
             else { return true }
             return try content(of: newest).map { try criterion.matches(Subject($0)) } ?? false
@@ -124,7 +126,7 @@ extension SearchView {
         try charge(SearchLimits.resourceWork)
         var put: RecordVersion? = version
         if version.kind == .deletion {
-            put = try reader.history(of: version.key, limit: 1, before: version.modRevision).first
+            put = try lastVersion(of: version.key, before: version.modRevision)
         }
         guard let put, case .put(let record) = put.kind else { return nil }
         return Resource(record, position: put.position)

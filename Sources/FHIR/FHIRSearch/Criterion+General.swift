@@ -58,12 +58,12 @@ extension SearchView {
         }
         let starts = tests.map { $0.starts(lengthMax: precision) }
         var (lower, upper) = (positions.lowerBound, positions.upperBound)
-        if let earliest = starts.map(\.lowerBound).min(), earliest > 0 {
+        if let reader = ownReader, let earliest = starts.map(\.lowerBound).min(), earliest > 0 {
             let first = try reader.firstRevision(notBefore: UInt64(earliest))
             // The change log says nothing about the times of versions below the history floor.
             if first > reader.historyFloor.next { lower = .first(of: first) }
         }
-        if let latest = starts.map(\.upperBound).max(), latest < .max {
+        if let reader = ownReader, let latest = starts.map(\.upperBound).max(), latest < .max {
             upper = .first(
                 of: try reader.firstRevision(notBefore: UInt64(max(0, latest + precision))))
         }
@@ -159,19 +159,28 @@ extension SearchView {
                 }
                 continue
             }
-            for hit in try unindexed(prefix: Bytes("\(parameter.type)/".utf8)) {
-                add(try hit.resource(in: self), parameter)
-            }
-            var range = TermRange.prefix(parameter.id)
-            // One resource for each distinct term.
-            while isIndexed, let posting = try reader.postings(in: range).next() {
-                if let resource = try resource(reader.derivedEntry(at: posting.position).key) {
-                    add(resource, parameter)
-                }
-                range.lower = posting.term + [0]
-            }
+            try forEachLabelled(code, of: parameter.type) { add($0, parameter) }
+            let foreign = try foreignResources(
+                .labelled(type: parameter.type, code: code),
+                in: holders(named: nil, of: [parameter.type]))
+            for resource in foreign ?? [] { add(resource, parameter) }
         }
         return labels
+    }
+
+    /// Calls `body` with one of the view's own resources for each distinct term, and with those that are not indexed.
+    func forEachLabelled(_ code: String, of type: String, _ body: (Resource) -> Void) throws {
+        guard let parameter = Parameter.standard(code, of: type) else { return }
+        for hit in try unindexed(prefix: Bytes("\(type)/".utf8)) {
+            body(try hit.resource(in: self))
+        }
+        var range = TermRange.prefix(parameter.id)
+        while isIndexed, let posting = try reader.postings(in: range).next() {
+            if let resource = try resource(reader.derivedEntry(at: posting.position).key) {
+                body(resource)
+            }
+            range.lower = posting.term + [0]
+        }
     }
 
     func localReference(_ value: ElementValue) -> LocalReference? {

@@ -47,6 +47,11 @@ extension SearchView {
         }
 
         for (target, criterion) in inner { depend(on: target + "/", criterion) }
+        func notePatients(_ hits: [Hit]) {
+            let ids = Set(hits.compactMap { ResourceKey($0.key)?.id })
+            let name = "\(parameter.type).\(parameter.code)"
+            chainedPatients[name] = chainedPatients[name]?.intersection(ids) ?? ids
+        }
         var filters: [TermFilter]? = [.exact(Term.make(parameter.id, .embedded), isExact: false)]
         for (target, criterion) in inner.sorted(by: { $0.key < $1.key }) where filters != nil {
             guard isIndexed(parameter), let hits = try findFew(target, criterion),
@@ -55,15 +60,26 @@ extension SearchView {
                 filters = nil
                 break
             }
-            if target == "Patient" {
-                let ids = Set(hits.compactMap { ResourceKey($0.key)?.id })
-                let name = "\(parameter.type).\(parameter.code)"
-                chainedPatients[name] = chainedPatients[name]?.intersection(ids) ?? ids
-            }
+            if target == "Patient" { notePatients(hits) }
             for hit in hits {
                 filters? +=
                     try referenceTest(parameter, to: hit.resource(in: self)).inexact.filters ?? []
             }
+        }
+        // Lookups cannot narrow every criterion. Each partition then reports its own patients.
+        if partitions != nil, filters == nil, let patient = inner["Patient"],
+            let hits = try findFew("Patient", patient, .inOwnPartition)
+        {
+            notePatients(hits)
+        }
+        // An embedded target that has an NHS number gives its container that name.
+        var names: Set<String>?
+        if partitions != nil, rest == "identifier", let filters {
+            let parts: [Set<String>?] =
+                inner.map { $1.routingNames(on: $0) } + [
+                    RoutingNames.implied(by: Array(filters.dropFirst()), on: parameter.type)
+                ]
+            if !parts.contains(nil) { names = Set(parts.flatMap { $0 ?? [] }) }
         }
         var verdicts: [VersionPosition: Bool] = [:]
         return Criterion(
@@ -90,7 +106,7 @@ extension SearchView {
                         return verdict ?? false
                     }
                 }
-            }, filters: filters)
+            }, filters: filters, names: names)
     }
 
     /// `_has:Type:reference:rest=value`.
@@ -129,10 +145,7 @@ extension SearchView {
         }
         return Criterion(matches: { [self] subject in
             guard let target = try subject.key.flatMap({ try resource($0) }) else { return false }
-            let found = try find(
-                source, [criterion(link, referenceTest(link, to: target)), inner], limit: 1,
-                workMax: .max)
-            return !found.hits.isEmpty
+            return try hasMatch(source, [criterion(link, referenceTest(link, to: target)), inner])
         })
     }
 
@@ -189,10 +202,8 @@ extension SearchView {
             guard versioned, let version = target.version else {
                 return try resource(target.key).map { [$0] } ?? []
             }
-            guard let past = Int64(version).map({ Revision($0) }), past > .none, past <= revision
-            else { return [] }
-            let found = try resource(target.key, at: max(past, reader.historyFloor))
-            return found.map { $0.record.modRevision == past ? [$0] : [] } ?? []
+            return try Int64(version).flatMap { try resource(target.key, version: Revision($0)) }
+                .map { [$0] } ?? []
         }
         if let number = patientRecords.logicalNumber(value) {
             guard types.isEmpty || types.contains("Patient") else { return [] }
@@ -276,8 +287,16 @@ extension SearchView {
         var found = try unindexed(prefix: []).filter {
             let resource = try $0.resource(in: self)
             return try IndexDefinition.referencedKeys(in: resource.node.json).contains(key)
-                && shows(resource, isLatest: revision == reader.revision)
+                && shows(resource, isLatest: isCurrent)
         }
+        // Hidden resources must not use up the limit.
+        let most = confinement == nil ? limit : limits.foreignMax
+        guard
+            let foreign = try foreignResources(
+                .referrers(key, limit: most), in: holders(linkingTo: key)),
+            confinement == nil || foreign.count < most
+        else { throw Self.tooManyForeign }
+        found += try foreign.filter { try shows($0, isLatest: true) }.map { Hit($0, in: self) }
         guard isIndexed else { return Array(found.prefix(limit)) }
         let cursor = try reader.postings(
             of: Term.referring(to: key), in: positions, descending: false)

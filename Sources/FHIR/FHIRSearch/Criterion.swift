@@ -17,6 +17,9 @@ package struct Criterion {
     var positions: Range<VersionPosition>?
     /// Computes the same criterion with the fields above. That needs reads, which a test of one resource can skip.
     var locate: (() throws -> Criterion)?
+    /// A resource that matches has one of these `RoutingNames`, although the filters do not show it.
+    var names: Set<String>?
+    var isPartitionBound = false
 
     func located() throws -> Criterion { try locate?() ?? self }
 

@@ -29,6 +29,22 @@ package final class Resource: Sendable {
         self.node = node
     }
 
+    /// The same, as views outside its partition see it.
+    package init(_ other: Resource, from partition: Int) {
+        (record, key, tree, node) = (other.record, other.key, other.tree, other.node)
+        position =
+            other.position.isForeign ? other.position : other.version.position(from: partition)
+    }
+
+    /// - Throws: if a resource's record fails its checksum.
+    convenience init?(checking record: Record, position: VersionPosition) throws {
+        guard ResourceKey(record.key) == nil || record.matchesChecksum else {
+            throw SearchError(
+                .damaged, "Revision \(record.modRevision) of this record is not what was written")
+        }
+        self.init(record, position: position)
+    }
+
     /// `tree` with the `SubscriptionSecrets`. It must not reach a client.
     package var treeWithSecrets: JSONObject {
         Self.parseWithSecrets(record.value, as: key, revision: record.modRevision) ?? tree

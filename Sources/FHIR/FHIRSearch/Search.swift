@@ -26,8 +26,7 @@ package struct Search {
     private var includes: [Include] = []
     private var parameterCount = 0
     private var valueCount = 0
-    /// Whether it has the parameter `_filter`.
-    package private(set) var hasFilter = false
+    private var isPartitionBound = false
 
     package init(_ view: SearchView, types: [String]) {
         self.view = view
@@ -54,7 +53,6 @@ package struct Search {
             return true
         case "_filter" where name == "_filter":
             let filter = try FilterExpression(parsing: value)
-            hasFilter = true
             try countParameter(times: filter.conjuncts.count, values: filter.comparisons.count)
             for (number, type) in types.enumerated() {
                 let parsed = try filter.conjuncts.map { try view.criterion(for: $0, of: type) }
@@ -152,7 +150,37 @@ package struct Search {
 
     /// The order of positions is the order of `_lastUpdated`.
     package var isByPosition: Bool {
-        sort.isEmpty || sort.count == 1 && sort[0].code == "_lastUpdated"
+        sort.isEmpty
+            || sort.count == 1 && sort[0].code == "_lastUpdated"
+                && (view.partitions == nil || isPartitionBound)
+    }
+
+    /// Leaves out the matches in other partitions.
+    package mutating func keepToOwnPartition() {
+        narrow { _ in .inOwnPartition }
+        isPartitionBound = true
+    }
+
+    /// The partitions that may have matches.
+    package func partitions() throws -> Set<Int> {
+        Set(
+            try criteria.compactMap { try view.selection($0.type, $0.criteria) }.flatMap(
+                view.holders(of:)))
+    }
+
+    /// For each of a partition's matches, bytes that order it among those of the other partitions.
+    package func order(of matches: [Resource], in partition: Int) throws -> [Bytes] {
+        let ranking =
+            isByPosition ? nil : try Ranking(view, of: criteria, by: sort, after: nil, limit: 0)
+        let descending = isByPosition && sort.first?.descending == true
+        return try matches.map {
+            (try ranking?.order(of: $0) ?? [])
+                + $0.version.position(from: partition).bytes(descending: descending)
+        }
+    }
+
+    package func included(for matches: [Resource]) throws -> [Resource] {
+        try view.included(for: matches, includes)
     }
 
     /// A page ends early at `bytesMax` stored bytes, and when the work limit is reached.
@@ -170,7 +198,7 @@ package struct Search {
             try isByPosition
             ? first(limit, after: after) : Found(hits: firstSorted(limit, after: after))
         found.hits.removeFirst(min(offset, found.hits.count))
-        if after == nil, found.hits.isEmpty, found.stoppedAt != nil {
+        if after == nil, !isPartitionBound, found.hits.isEmpty, found.stoppedAt != nil {
             throw SearchError.tooCostly(
                 "nothing \(offset > 0 ? "beyond _offset " : "")matched among the resources that one request may examine"
             )
@@ -205,7 +233,9 @@ package struct Search {
         for (type, criteria) in criteria {
             // Without the index, only keys make a large type searchable.
             let keyed = criteria.filter { $0.keys != nil }
-            if let hit = try view.find(type, [only] + keyed, limit: 1).hits.first { return hit }
+            if let hit = try view.find(type, [only, .inOwnPartition] + keyed, limit: 1).hits.first {
+                return hit
+            }
         }
         throw SearchError(
             .expired,

@@ -74,6 +74,8 @@ package struct SearchLimits: Sendable {
     package var innerMatchesMax = 1_000
     /// Resources of a type that are examined one by one because they are not indexed yet.
     package var unindexedMax = 10_000
+    /// Resources of other partitions that an include, a chain or an operation examines in one step.
+    package var foreignMax = 10_000
     /// Changes since the first page that a later page undoes.
     package var changesMax = 1_000_000
     /// Resources that `_include` and `_revinclude` add to one page, and their stored bytes.

@@ -17,7 +17,22 @@ package final class SearchView {
         case above(system: String, code: String)
     }
 
-    package let reader: RecordReader
+    /// nil for a view that reaches every partition by lookups.
+    let ownReader: RecordReader?
+    /// In a partitioned base, it reads one partition only.
+    package var reader: RecordReader {
+        get throws {
+            guard let ownReader else {
+                throw SearchError(
+                    .unsupported, "This request is not supported in a partitioned base")
+            }
+            return ownReader
+        }
+    }
+    /// nil in a plain base.
+    package var partitions: PartitionReads?
+    /// Lookups disregard the revisions of earlier pages.
+    var readsNewest = false
     package let revision: Revision
     package let limits: SearchLimits
     package let indexState: DerivedIndexState?
@@ -57,6 +72,7 @@ package final class SearchView {
     var patientRecordsByBase: [String: PatientRecords] = [:]
     /// By type and key.
     var sortChains: [[String]: SortChain] = [:]
+    var computedTerms: [Bytes: DerivedTerms] = [:]
 
     private var retainedBytes = 0
     private var replaced: [Bytes]?
@@ -71,7 +87,7 @@ package final class SearchView {
         zone: LocalZone = .utc,
         definition: ((DerivedIndexState) throws -> IndexDefinition?)? = nil
     ) throws {
-        self.reader = reader
+        ownReader = reader
         self.revision = revision ?? reader.revision
         self.limits = limits
         try reader.checkReadable(self.revision)
@@ -93,6 +109,16 @@ package final class SearchView {
         hasWordTerms = hasWords
         findsWords = hasWords || complete == nil
     }
+
+    /// A view of a partitioned base that has no partition of its own.
+    package init(_ partitions: PartitionReads, limits: SearchLimits, zone: LocalZone) {
+        (self.partitions, self.limits, self.zone) = (partitions, limits, zone)
+        (ownReader, revision, indexState, definition) = (nil, .none, nil, nil)
+        (hasLocalDateTerms, hasWordTerms, findsWords) = (true, true, true)
+    }
+
+    /// Whether its own records have not changed since its revision.
+    var isCurrent: Bool { revision == ownReader?.revision ?? revision }
 
     var nameMatching: NameMatching {
         !findsWords ? .start : matchesWholeNames ? .wholeValue : .words
@@ -144,7 +170,7 @@ package final class SearchView {
 
     /// The store discards the result of a read that was given up, so the error reaches no client.
     func checkWanted() throws {
-        if reader.isAwaited?() == false {
+        if ownReader?.isAwaited?() == false {
             throw SearchError(.tooCostly, "The request was cancelled")
         }
     }
@@ -158,7 +184,7 @@ package final class SearchView {
         guard confinement != nil else { return try storedResource(key, at: past) }
         guard let type = ResourceKey(key)?.type, !hides(type),
             let found = try storedResource(key, at: past),
-            try shows(found, isLatest: (past ?? revision) == reader.revision)
+            try shows(found, isLatest: past.map { $0 == ownReader?.revision } ?? isCurrent)
         else { return nil }
         return found
     }
@@ -167,21 +193,19 @@ package final class SearchView {
     func storedResource(_ key: Bytes, at past: Revision? = nil) throws -> Resource? {
         try charge(SearchLimits.resourceWork)
         plan.resources += 1
-        guard let found = try reader.positionedRecord(key, at: past ?? revision) else { return nil }
+        guard let found = try positionedRecord(key, at: past) else { return nil }
         try charge(found.record.value.count / 256)
-        guard ResourceKey(key) == nil || found.record.matchesChecksum else {
-            throw SearchError(
-                .damaged,
-                "Revision \(found.record.modRevision) of this record is not what was written")
-        }
-        return Resource(found.record, position: found.position)
+        return try Resource(checking: found.record, position: found.position)
     }
 
     /// Disregards the confinement.
-    func hit(key: Bytes) throws -> Hit? { try storedResource(key).map { Hit($0, in: self) } }
+    func hit(key: Bytes, inOwnPartition: Bool) throws -> Hit? {
+        try storedResource(key, at: inOwnPartition ? revision : nil).map { Hit($0, in: self) }
+    }
 
     /// The resource, if it may stay in memory to be used again; otherwise it is read again then.
     func retained(_ resource: Resource) -> Resource? {
+        if resource.position.isForeign { return resource }
         retainedBytes += resource.record.value.count
         return retainedBytes <= limits.retainedBytesMax ? resource : nil
     }
@@ -189,6 +213,7 @@ package final class SearchView {
     /// The resources under a key prefix that the index does not describe at this revision, hidden ones included.
     func unindexed(prefix: Bytes) throws -> [Hit] {
         if let known = unindexedByPrefix[prefix] { return known }
+        guard let reader = ownReader else { return [] }
         let limit = limits.unindexedMax
         let live =
             isIndexed
@@ -196,7 +221,7 @@ package final class SearchView {
             : try reader.keys(in: prefix.isEmpty ? .everything : .prefix(prefix), limit: limit + 1)
         guard live.count <= limit else { throw indexing }
         let keys = Set(live).union(try replacedKeys().lazy.filter { $0.starts(with: prefix) })
-        let hits = try keys.compactMap(hit(key:))
+        let hits = try keys.compactMap { try hit(key: $0, inOwnPartition: true) }
         unindexedByPrefix[prefix] = hits
         return hits
     }
@@ -262,8 +287,17 @@ package final class SearchView {
         return Parameter.standardCodes(of: types) + custom.map(\.code)
     }
 
+    /// Whether the index's definition has the custom parameters that are active now.
+    package func indexesCurrentParameters() throws -> Bool {
+        try customSpecs(code: nil).prefix(Parameter.customIndexedMax).map(\.digest)
+            == definition?.specs.map(\.digest)
+    }
+
     /// Of several definitions of one code for a type, the newest counts.
     func customSpecs(code: String?) throws -> [ParameterSpec] {
+        if let shared = try partitions?.definitions() {
+            return shared.specs.filter { code == nil || $0.code == code }
+        }
         var criteria = [try criterion(equal: "active", "status", of: "SearchParameter")]
         if let code { criteria.append(try criterion(equal: code, "code", of: "SearchParameter")) }
         // Definitions apply to every caller.
@@ -279,7 +313,7 @@ package final class SearchView {
     }
 
     func isIndexed(_ parameter: Parameter) -> Bool {
-        !parameter.isCustom
+        !parameter.isCustom || ownReader == nil
             || indexed?.contains { parameter.id.suffix(8).elementsEqual(Term.bytes($0)) } == true
     }
 }

@@ -41,6 +41,8 @@ package struct FHIRFailure: Error, Sendable {
     /// For the audit log, with the `Type/id` that was asked for.
     var isDeniedByScope = false
     var deniedResource: String?
+    /// With `WriteSet.mayRenew`: nothing was written, and the new ids should belong to this partition.
+    var neededPartition: Int?
 
     package init(
         _ status: Int, _ code: IssueCode, _ diagnostics: String, expression: String? = nil,

@@ -33,6 +33,10 @@ package struct FHIRServerSettings: Sendable {
     var mount = FHIRBase.builtInName
     /// Supplies the records, gatekeeper and caches of each request's base. nil serves the built-in base only.
     package var bases: (any FHIRBaseDirectory)?
+    /// nil for a plain base.
+    package var partitioned: PartitionedBase?
+    /// The partition whose records and caches are used; nil while serving a request for the whole base.
+    package var partition: Int?
     /// The APIs beside `/fhir`.
     package var facades: [any FHIRFacade] = []
     package var limits: FHIRLimits
@@ -105,6 +109,11 @@ package struct FHIRLimits: Sendable {
     /// Parameters of one search, unknown ones and those for the result included.
     package var queryItemsMax = 1_000
     package var search = SearchLimits()
+    /// In a partitioned base: the matches that a page may skip, the runs of one view, and the bytes that it fetches from
+    /// other partitions. Beyond them, a request is 400.
+    package var partitionedOffsetMax = 10_000
+    package var lookupRoundsMax = 200
+    package var lookupBytesMax = 128 << 20
     /// Changes that one page of a type's or the system's history looks through.
     package var historyChangesMax = 1_000_000
     /// The audit log names the patients of a count of at most this many resources, if they are at most this many.

@@ -1,4 +1,5 @@
 import FHIRCore
+import FHIRSearch
 import FHIRValidation
 import JSON
 import Primitives
@@ -6,9 +7,9 @@ import RecordModel
 
 /// The FHIR interactions over a record store, without HTTP. Each is a file of its own.
 struct FHIRService: Sendable {
-    let records: any RecordService
-    let settings: FHIRServerSettings
-    let newID: @Sendable () -> String
+    var records: any RecordService
+    var settings: FHIRServerSettings
+    var newID: @Sendable () -> String
     var access = FHIRAccess.unrestricted
     /// nil unless a gatekeeper has admitted the request.
     var audit: RequestAudit?
@@ -16,6 +17,7 @@ struct FHIRService: Sendable {
     var validationBudget: ValidationBudget?
     /// For the checks that only warn. The entries of a batch share it.
     var impliedRulesBudget: ValidationBudget?
+    var snapshot = PartitionSnapshot()
 
     var limits: FHIRLimits { settings.limits }
 
@@ -60,21 +62,27 @@ struct FHIRService: Sendable {
 
     // The store's errors as failures of the request.
 
+    /// In a partitioned base, it writes to the first partition.
     func execute(_ txn: TxnRequest) async throws(FHIRFailure) -> AppliedTxn {
+        if settings.partitioned != nil {
+            return try await call(WriteCall(txn: txn), in: PartitionLayout.first)
+        }
         do { return try await records.execute(txn) } catch { throw FHIRFailure(error) }
     }
 
-    func record(
-        _ key: Bytes, at revision: Revision? = nil
-    ) async throws(FHIRFailure) -> Record? {
+    func record(_ key: Bytes, at revision: Revision? = nil) async throws(FHIRFailure) -> Record? {
+        if settings.partitioned != nil { return try await withView { try $0.record(key) } }
         do { return try await records.record(key, at: revision) } catch { throw FHIRFailure(error) }
     }
 
-    func history(
-        _ key: Bytes, limit: Int, before: Revision?
-    ) async throws(FHIRFailure) -> [RecordVersion] {
+    func lastVersion(of key: Bytes, before: Revision? = nil) async throws(FHIRFailure)
+        -> RecordVersion?
+    {
+        if settings.partitioned != nil {
+            return try await withView { try $0.lastVersion(of: key, before: before) }
+        }
         do {
-            return try await records.history(of: key, limit: limit, before: before)
+            return try await records.history(of: key, limit: 1, before: before).first
         } catch {
             throw FHIRFailure(error)
         }

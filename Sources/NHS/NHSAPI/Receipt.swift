@@ -23,7 +23,7 @@ struct Receipt: Sendable {
 
     /// The id and version of the resource that the request wrote; nil if it has not been applied.
     func outcome(in view: SearchView) throws -> (id: String, version: Revision)? {
-        guard let record = try view.reader.record(key) else { return nil }
+        guard let record = try view.record(key) else { return nil }
         let stored = try? JSONParser.parse(record.value)
         guard stored?["digest"]?.string == digest, let id = stored?["id"]?.string else {
             throw ServiceError(

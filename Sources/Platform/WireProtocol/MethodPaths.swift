@@ -122,6 +122,7 @@ package enum MethodPath {
     /// On the peer port only.
     package enum FHIRForwarding {
         package static let exchange = "/spine.v1.FHIRForwarding/Exchange"
+        package static let partition = "/spine.v1.FHIRForwarding/Partition"
     }
 
     /// On the peer port only.

@@ -29,9 +29,19 @@ extension AccessController {
         }
     }
 
+    /// Whether a quorum has confirmed the policy since this member started. Authentication may have been enabled while
+    /// it was down.
+    package func hasConfirmedPolicy() async -> Bool {
+        if cache.wasConfirmed { return true }
+        guard case .success = await cache.confirm() else { return false }
+        return true
+    }
+
     /// In Prometheus's text format. `/metrics` is public, so it names no base.
     package func baseMetrics(created: [KeyspaceID]) -> String {
-        let (policy, bases) = (self.policy, [KeyspaceID.fhir] + created.filter(\.isFHIR))
+        let (policy, bases) = (
+            self.policy, Set([KeyspaceID.fhir] + created.filter(\.isFHIR).map(\.whole))
+        )
         let audited = policy.isEnabled ? bases.count(where: policy.audits) : 0
         return MetricLine.text([
             MetricLine(

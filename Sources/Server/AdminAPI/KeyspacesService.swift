@@ -74,6 +74,14 @@ package struct KeyspacesService: StoreService {
                         "created keyspaces need cluster level 2; see spinectl upgrade status")
                         as EtcdError)
             }
+            if case .createSharded = request, keyspace.isFHIR,
+                await !store.awaitLevel(.three, context)
+            {
+                return call.fail(
+                    .precondition(
+                        "a partitioned base needs cluster level 3; see spinectl upgrade status")
+                        as EtcdError)
+            }
             var unarchived: String?
             if case .delete = request, keyspace.isPlaced,
                 store.location(of: keyspace) != .unknown || store.shards(of: keyspace) != nil

@@ -93,20 +93,24 @@ struct FHIRListeners {
         }
         return { base, records in
             var logger = logger
+            let name = base.partition.map { "\(base.name).\($0)" } ?? base.name
             if base.name != FHIRBase.builtInName {
-                logger[metadataKey: "keyspace"] = "\(base.name)"
+                logger[metadataKey: "keyspace"] = "\(name)"
             }
             let settings = common.of(base)
             let indexer = FHIRIndexer(records: records, settings: settings, logger: logger)
             async let indexing: Void = indexer.run()
-            let restored = KeyspaceID(name: base.name).map {
+            async let publishing: Void = { [logger] in
+                await DirectoryBuilder(records: records, settings: settings).run(logger: logger)
+            }()
+            let restored = KeyspaceID(nameOrShard: name).map {
                 RestoreIndexer(store: store, keyspace: $0, zone: settings.zone)
             }
             async let restoring: Void? = { [logger] in await restored?.run(logger: logger) }()
             await SubscriptionDispatcher(
                 records: records, settings: settings, client: client, logger: logger
             ).run()
-            _ = await (indexing, restoring)
+            _ = await (indexing, publishing, restoring)
         }
     }
 

@@ -5,6 +5,7 @@ import FHIRServer
 import Logging
 import NHSAPI
 import NodeRuntime
+import RecordModel
 
 /// The flags of the FHIR layer (docs/fhir.md). Give every member the same ones.
 struct FHIROptions: ParsableArguments {
@@ -57,7 +58,21 @@ struct FHIROptions: ParsableArguments {
                 "expected UTC or a name of the tz database, such as Europe/London")
         })
     var fhirTimeZone: LocalZone?
+    @Option(
+        help: "The FHIR base that holds the patients of PDS. It cannot be partitioned.",
+        transform: FHIROptions.baseName)
+    var pdsBase: String = FHIRBase.builtInName
+    @Option(
+        help: "The FHIR base that holds the pointers of the NRL.", transform: FHIROptions.baseName)
+    var nrlBase: String = FHIRBase.builtInName
     @OptionGroup var tokens: FHIRTokenOptions
+
+    private static func baseName(_ text: String) throws -> String {
+        guard KeyspaceID(name: text)?.isFHIR == true else {
+            throw ValidationError("expected fhir or fhir-NAME")
+        }
+        return text
+    }
 
     /// Blocks: reads the files. nil without `--fhir-jwks`.
     func makeVerifier(logger: Logger) throws(ConfigurationError) -> BearerVerifier? {
@@ -70,7 +85,7 @@ struct FHIROptions: ParsableArguments {
     var settings: FHIRServerSettings {
         var settings = FHIRServerSettings()
         settings.baseURL = fhirBaseUrl
-        settings.facades = NHSFacades.all()
+        settings.facades = NHSFacades.all(pdsBase: pdsBase, nrlBase: nrlBase)
         settings.cors = fhirCorsOrigins ?? CORSPolicy()
         settings.validation = fhirValidation
         settings.zone = fhirTimeZone ?? .utc

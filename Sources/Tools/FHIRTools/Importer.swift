@@ -142,23 +142,12 @@ package final class Importer: Sendable {
             return ready
         }
         guard let first = group.first else { return }
-        var body = Array(#"{"resourceType":"Bundle","type":"transaction","entry":["#.utf8)
-        for unit in group {
-            body += unit.entries
-            body.append(UInt8(ascii: ","))
-        }
-        body.removeLast()
-        body += "]}".utf8
-        let response = try client.send(.POST, "", headers: ["Prefer": "return=minimal"], body: body)
+        let response = try post(group, as: "transaction", client)
         if response.isSuccess {
             guard response.json?["type"] == "transaction-response" else {
                 throw ToolError("the response is not a transaction-response Bundle; check --url")
             }
-            let entries = group.reduce(0) { $0 + $1.targets.count }
-            return count.withLock {
-                $0 += entries
-                progress($0)
-            }
+            return accepted(group)
         }
         let issues = response.issues
         guard
@@ -167,11 +156,40 @@ package final class Importer: Sendable {
         let isUnresolved = response.status != 404 && issues.contains { $0["code"] == "not-found" }
         if isUnresolved, pass == .first || pass == .retry && group.count == 1 {
             try deferred.withLock { for unit in group { try $0.append(unit) } }
+        } else if group.count > 1, response.cause.contains("only one partition") {
+            // Halving would end in single resources, and validate each many times on the way.
+            let results = try post(group, as: "batch", client).json?["entry"]?.array ?? []
+            for (number, unit) in group.enumerated() {
+                let isStored =
+                    results.count == group.count
+                    && results[number]["response"]?["status"]?.string?.first == "2"
+                if isStored { accepted([unit]) } else { try send([unit], pass, client) }
+            }
         } else if group.count > 1 {
             try send(Array(group[..<(group.count / 2)]), pass, client)
             try send(Array(group[(group.count / 2)...]), pass, client)
         } else {
             notify(Self.rejection(of: first, response))
+        }
+    }
+
+    private func post(_ group: [ImportUnit], as type: String, _ client: FHIRClient) throws
+        -> FHIRClient.Response
+    {
+        var body = Array(#"{"resourceType":"Bundle","type":"\#(type)","entry":["#.utf8)
+        for unit in group {
+            body += unit.entries
+            body.append(UInt8(ascii: ","))
+        }
+        body.removeLast()
+        body += "]}".utf8
+        return try client.send(.POST, "", headers: ["Prefer": "return=minimal"], body: body)
+    }
+
+    private func accepted(_ units: [ImportUnit]) {
+        count.withLock { count in
+            count += units.reduce(0) { $0 + $1.targets.count }
+            progress(count)
         }
     }
 

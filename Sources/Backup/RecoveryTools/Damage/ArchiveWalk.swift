@@ -94,22 +94,25 @@ final class ArchiveWalk {
         for keyspace in try WholeKeyspace.all(in: source) where selection.includes(keyspace.id) {
             let identity = keyspace.identity(in: source)
             let earlier = followed[identity]
-            let isComplete =
-                isSameCluster
-                && Self.continues(
-                    earlier?.keyspace, keyspace, in: source, hasGap: gapStart < span.start)
-            if !isComplete { unexamined.insert(keyspace.id.name) }
-            var beforeGap: (rows: RowCursor, time: UTCTime)?
-            if let earlier, !isComplete, span.point.origin.isCurrent,
-                grid.mayInclude(after: gapStart, by: span.point.covered)
-            {
-                beforeGap = (earlier.keyspace.cursor { try earlier.source.rows(at: $0) }, gapStart)
-            }
             let counter = earlier?.counter ?? ChangeCounter(keyspace.id, grid, selection.actors)
-            try await counter.count(
-                keyspace.cursor { try source.rows(at: $0) }, after: earlier?.keyspace,
-                restoredThrough: source.restoredThrough(in: keyspace),
-                comparingWith: beforeGap, workspace)
+            for part in keyspace.orderedParts {
+                let old = earlier?.keyspace.orderedParts.first { $0.id == part.id }
+                let isComplete =
+                    isSameCluster
+                    && Self.continues(old, part, in: source, hasGap: gapStart < span.start)
+                if !isComplete { unexamined.insert(keyspace.id.name) }
+                var beforeGap: (rows: RowCursor, time: UTCTime)?
+                if let earlier, let old, !isComplete, span.point.origin.isCurrent,
+                    grid.mayInclude(after: gapStart, by: span.point.covered)
+                {
+                    beforeGap = (old.cursor { try earlier.source.rows(at: $0) }, gapStart)
+                }
+                try await counter.count(
+                    part.cursor { try source.rows(at: $0) }, of: part.id, after: old,
+                    restoredThrough: source.restoredThrough(in: part), comparingWith: beforeGap,
+                    workspace)
+            }
+
             let family = source.parts[keyspace.shards[0].index].family
             let last = manifests.lastIndex { !$0.parts(of: family).isEmpty } ?? 0
             followed[identity] = Followed(

@@ -34,7 +34,8 @@ final class ChangeCounter {
     private var samples: [Int: Bytes] = [:]
     private var leaseEnds = Timeline.Harm()
     /// At the end of the last rows that were counted.
-    private(set) var liveRecords = 0
+    var liveRecords: Int { liveByPart.values.reduce(0, +) }
+    private var liveByPart: [KeyspaceID: Int] = [:]
     private(set) var hasVersions = false
 
     init(_ keyspace: KeyspaceID, _ grid: Timeline.Grid, _ actors: ActorFilter) {
@@ -66,15 +67,22 @@ final class ChangeCounter {
     ///   - beforeGap: the rows of the last call, if `rows` may lack changes since, and the time at which they end.
     ///     A change whose time is lost is dated just after that.
     func count(
-        _ rows: RowCursor, after counted: WholeKeyspace?,
+        _ rows: RowCursor, of part: KeyspaceID, after counted: WholeKeyspace?,
         restoredThrough: (ArraySlice<UInt8>) -> Revision,
         comparingWith beforeGap: (rows: RowCursor, time: UTCTime)?, _ workspace: Workspace
     ) async throws {
         let undated = beforeGap?.time.adding(microseconds: 1).microseconds ?? 0
         var (row, old) = (try await rows.next(), try await beforeGap?.rows.nextKey())
-        var done = 0
-        liveRecords = 0
+        var (done, live) = (0, 0)
         while let key = Self.lower(row?.key, old?.key) {
+            if part.isBookkeeping(key) {
+                if row?.key == key {
+                    row = try await rows.next()
+                } else {
+                    old = try await beforeGap?.rows.nextKey()
+                }
+                continue
+            }
             try enterGroup(of: key)
             var expected: RowView?
             if old?.key == key {
@@ -116,12 +124,13 @@ final class ChangeCounter {
                 past.advance(to: version)
                 row = try await rows.next()
             }
-            if past.live != nil { liveRecords += 1 }
+            if past.live != nil { live += 1 }
             done += 1
             if done % 4_096 == 0 {
                 workspace.progress("reading the keys of \(keyspace)", done, of: 0)
             }
         }
+        liveByPart[part] = live
         hasVersions = hasVersions || done > 0
         try leaveGroup()
     }

@@ -92,7 +92,7 @@ package final class RevertPlan {
             let scan = try RevertScan(source, keyspace, undoing: period, selection)
             var isChecked = false
             while let step = try await scan.next() {
-                if !isChecked { try await keyspaces.check(keyspace) }
+                if !isChecked { try await keyspaces.check(keyspace.whole) }
                 isChecked = true
                 batch.append(step)
                 if batch.count == Self.concurrency { try await flush() }
@@ -185,7 +185,7 @@ package final class RevertPlan {
     /// - Parameter each: receives every step with what became of it.
     package func apply(_ each: (Step) -> Void) async throws {
         var sessions: [KeyspaceID: SpineSession] = [:]
-        for (keyspace, client) in clients where written.contains(keyspace) {
+        for (keyspace, client) in clients where written.contains(keyspace) && !keyspace.isShard {
             sessions[keyspace] = try await client.openSession()
         }
         var (batch, done) = ([Step](), [Action: Int]())
@@ -229,6 +229,12 @@ package final class RevertPlan {
             if try await checked(step, client).action != .none { step.action = .keepChangedLater }
             return step
         }
+        guard let session else {
+            throw BackupProblem(
+                .refused,
+                "partition \(step.keyspace) takes only FHIR resources; leave the other keys out with --prefix"
+            )
+        }
         let condition = [SpineCondition.modRevision(step.expected)]
         let write =
             step.earlier.map {
@@ -239,7 +245,7 @@ package final class RevertPlan {
                 )
             } ?? .delete(step.key, if: condition)
         var step = step
-        guard case .conflict = try await session?.write([write]) else { return step }
+        guard case .conflict = try await session.write([write]) else { return step }
         if step.expected == step.leasedPut {
             let again = try await checked(step, client)
             if again.expected == 0 { return try await Self.write(again, client, session) }

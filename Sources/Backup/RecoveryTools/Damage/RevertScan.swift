@@ -24,7 +24,7 @@ struct RevertScan {
         self.keyspace = keyspace
         self.period = period
         restoredThrough = source.restoredThrough(
-            in: try WholeKeyspace.all(in: source).first { $0.id == keyspace })
+            in: try WholeKeyspace.part(keyspace, of: source))
         self.selection = selection
     }
 

@@ -79,58 +79,77 @@ package struct StateDiff: Sendable {
         for keyspace in Set((first.keyspaces + second.keyspaces).map(\.id.whole)).sorted()
         where selection.includes(keyspace) {
             var groups: [String: Counts] = [:]
-            let cursors = (
-                try RowCursor.whole(keyspace, of: first), try RowCursor.whole(keyspace, of: second)
-            )
-            var nextAuthors = Authors()
-            var (a, done) = (try await cursors.0.nextKey(), 0)
-            var b = try await cursors.1.nextKey { nextAuthors.note($0, selection.actors) }
-            while let any = a ?? b {
-                let order =
-                    a.flatMap { a in b.map { compareBytes(a.key, $0.key) } } ?? (a == nil ? 1 : -1)
-                let (left, right) = (order <= 0 ? a : nil, order >= 0 ? b : nil)
-                let key = (left ?? right ?? any).key
-                if order <= 0 { a = try await cursors.0.nextKey() }
-                var authors = Authors()
-                if order >= 0 {
-                    swap(&authors, &nextAuthors)
-                    b = try await cursors.1.nextKey { nextAuthors.note($0, selection.actors) }
+            for part in try Self.parts(of: keyspace, first, second) {
+                let cursors = (
+                    try RowCursor.whole(part, of: first), try RowCursor.whole(part, of: second)
+                )
+                var nextAuthors = Authors()
+                var (a, done) = (try await cursors.0.nextKey(), 0)
+                var b = try await cursors.1.nextKey { nextAuthors.note($0, selection.actors) }
+                while let any = a ?? b {
+                    let order =
+                        a.flatMap { a in b.map { compareBytes(a.key, $0.key) } }
+                        ?? (a == nil ? 1 : -1)
+                    let (left, right) = (order <= 0 ? a : nil, order >= 0 ? b : nil)
+                    let key = (left ?? right ?? any).key
+                    if order <= 0 { a = try await cursors.0.nextKey() }
+                    var authors = Authors()
+                    if order >= 0 {
+                        swap(&authors, &nextAuthors)
+                        b = try await cursors.1.nextKey { nextAuthors.note($0, selection.actors) }
+                    }
+                    let since = Position(left)
+                    done += 1
+                    if done % 4_096 == 0 {
+                        workspace.progress("comparing the keys of \(keyspace)", done, of: 0)
+                    }
+                    guard key.starts(with: selection.prefix), !part.isBookkeeping(key),
+                        left?.isDeletion == false || right?.isDeletion == false,
+                        // A key without any version went with its keyspace or its history, and has no author.
+                        selection.actors.selectsAll || authors.selected > since
+                            || right == nil && selection.actors.includes(nil)
+                    else { continue }
+                    var name = Timeline.name(ofGroup: Timeline.group(of: key))
+                    if groups[name] == nil, groups.count >= Self.groupsMax { name = "(other)" }
+                    var group = groups[name] ?? Counts(keyspace: keyspace.name, group: name)
+                    defer { groups[name] = group }
+                    let (before, after) =
+                        left?.encoded == right?.encoded
+                        ? (nil, nil) : (try left?.record(), try right?.record())
+                    if haveSameContents(before, after) {
+                        group.unchanged += 1
+                        continue
+                    }
+                    let change: Change = before == nil ? .added : after == nil ? .removed : .changed
+                    switch change {
+                    case .added: group.added += 1
+                    case .removed: group.removed += 1
+                    case .changed: group.changed += 1
+                    }
+                    each(
+                        Difference(
+                            keyspace: keyspace, change: change, before: before, after: after,
+                            actors: authors.names(after: since)))
                 }
-                let since = Position(left)
-                done += 1
-                if done % 4_096 == 0 {
-                    workspace.progress("comparing the keys of \(keyspace)", done, of: 0)
-                }
-                guard key.starts(with: selection.prefix),
-                    left?.isDeletion == false || right?.isDeletion == false,
-                    // A key without any version went with its keyspace or its history, and has no author.
-                    selection.actors.selectsAll || authors.selected > since
-                        || right == nil && selection.actors.includes(nil)
-                else { continue }
-                var name = Timeline.name(ofGroup: Timeline.group(of: key))
-                if groups[name] == nil, groups.count >= Self.groupsMax { name = "(other)" }
-                var group = groups[name] ?? Counts(keyspace: keyspace.name, group: name)
-                defer { groups[name] = group }
-                let (before, after) =
-                    left?.encoded == right?.encoded
-                    ? (nil, nil) : (try left?.record(), try right?.record())
-                if haveSameContents(before, after) {
-                    group.unchanged += 1
-                    continue
-                }
-                let change: Change = before == nil ? .added : after == nil ? .removed : .changed
-                switch change {
-                case .added: group.added += 1
-                case .removed: group.removed += 1
-                case .changed: group.changed += 1
-                }
-                each(
-                    Difference(
-                        keyspace: keyspace, change: change, before: before, after: after,
-                        actors: authors.names(after: since)))
             }
             counts += groups.values.sorted { $0.group < $1.group }
         }
+    }
+
+    /// The parts to compare one by one. A key never changes its partition within one incarnation.
+    private static func parts(of keyspace: KeyspaceID, _ sources: any RestoreSource...) throws
+        -> [KeyspaceID]
+    {
+        let found = try sources.compactMap {
+            try WholeKeyspace.all(in: $0).first { $0.id == keyspace }
+        }
+        guard !keyspace.isFHIR || Set(found.map { $0.map?.identity }).count <= 1 else {
+            throw BackupProblem(
+                .refused,
+                "the partitions of \(keyspace) cannot be compared with another keyspace of that name; choose other moments, or another --keyspace"
+            )
+        }
+        return found.first?.orderedParts.map(\.id) ?? []
     }
 
     /// The names that stand for different keyspaces in two states of one cluster.
@@ -161,10 +180,12 @@ package struct RecordScope: Sendable {
 
     package func includes(_ other: KeyspaceID) -> Bool { keyspace ?? other.whole == other.whole }
 
-    /// Never shards.
+    /// Never shards, but each partition of a FHIR base.
     package func keyspaces(of source: any RestoreSource) -> [KeyspaceID] {
         var seen: Set<KeyspaceID> = []
-        return source.keyspaces.map(\.id.whole).filter { includes($0) && seen.insert($0).inserted }
+        return source.keyspaces.map(\.id.orderedPart).filter {
+            includes($0) && seen.insert($0).inserted
+        }
     }
 
     /// Rejects a keyspace that none of the sources holds.

@@ -37,6 +37,17 @@ struct WholeKeyspace {
             }
     }
 
+    /// The parts whose rows are each in key order: the partitions of a FHIR base, or else the whole keyspace.
+    var orderedParts: [WholeKeyspace] {
+        guard let map, map.isPartitionedBase else { return [self] }
+        return zip(map.groups, shards).map { WholeKeyspace(id: $0, shards: [$1], map: map) }
+    }
+
+    /// - Parameter id: a `KeyspaceID.orderedPart`.
+    static func part(_ id: KeyspaceID, of source: any RestoreSource) throws -> WholeKeyspace? {
+        try all(in: source).flatMap(\.orderedParts).first { $0.id == id }
+    }
+
     /// The same across splits and merges, and different after the keyspace is deleted and created again.
     func identity(in source: ChainSource) -> String {
         map?.identity ?? source.parts[shards[0].index].identity
@@ -50,6 +61,16 @@ struct WholeKeyspace {
     /// - Parameter rows: of the shard with this index.
     func cursor(_ rows: @escaping (Int) throws -> any RowStream) -> RowCursor {
         RowCursor(JoinedRows(shards.map(\.index), rows))
+    }
+}
+
+extension KeyspaceID {
+    /// The one of `WholeKeyspace.orderedParts` that has this group.
+    var orderedPart: KeyspaceID { isFHIR ? self : whole }
+
+    /// The claims, markers and fences of a partition, which are no records of users.
+    func isBookkeeping(_ key: ArraySlice<UInt8>) -> Bool {
+        isFHIR && isShard && key.first == UInt8(ascii: "$")
     }
 }
 
@@ -68,7 +89,7 @@ extension RestoreSource {
 extension RowCursor {
     /// The rows of all shards. Empty if the source lacks the keyspace.
     static func whole(_ keyspace: KeyspaceID, of source: any RestoreSource) throws -> RowCursor {
-        try WholeKeyspace.all(in: source).first { $0.id == keyspace }?.cursor {
+        try WholeKeyspace.part(keyspace, of: source)?.cursor {
             try source.rows(of: source.keyspaces[$0].id, skippingThrough: nil)
         } ?? RowCursor(nil)
     }

@@ -12,12 +12,16 @@ extension Drill {
         let shards = try source.shardMaps().flatMap { map in
             map.shards.map { (map.keyspace.shard($0.number), $0.keys) }
         }
+        var bases: [KeyspaceID: FHIRInspection] = [.fhir: fhir]
         for keyspace in source.keyspaces {
             let cursor = try RowCursor(source, keyspace.id)
-            let base = keyspace.id.isPlaced ? FHIRInspection(scratch: workspace.scratch) : fhir
+            let whole = keyspace.id.whole
+            let base = bases[whole] ?? FHIRInspection(scratch: workspace.scratch)
+            let isLastPart = source.keyspaces.last { $0.id.whole == whole }?.id == keyspace.id
+            bases[whole] = isLastPart ? nil : base
             var records = 0
             while let newest = try await cursor.nextKey() {
-                guard !newest.isDeletion else { continue }
+                guard !newest.isDeletion, !keyspace.id.isBookkeeping(newest.key) else { continue }
                 records += 1
                 if keyspace.id.isFHIR, let record = try newest.record() { try base.add(record) }
                 if records % 1_024 == 0 {
@@ -29,6 +33,11 @@ extension Drill {
                 options.countOnly = true
                 let keys = shards.first { $0.0 == keyspace.id }?.1 ?? .everything
                 let lower = keys.lower.isEmpty ? [0] : keys.lower
+                if keyspace.id.isFHIR, keyspace.id.isShard {
+                    let below = try await client.get(.range(lower, upTo: Bytes("$".utf8)), options)
+                        .count
+                    return try await below + client.get(.from(Bytes("%".utf8)), options).count
+                }
                 return try await client.get(
                     keys.upper.map { .range(lower, upTo: $0) } ?? .from(lower), options
                 ).count
@@ -42,9 +51,9 @@ extension Drill {
                     versions: keyspace.rowCount,
                     records: records, digest: "\(keyspace.digest)"))
             // At once, because each inspection holds a sorter's memory.
-            if keyspace.id.isPlaced, base.resources > 0 {
+            if keyspace.id.isPlaced, isLastPart, base.resources > 0 {
                 hasOtherResources = true
-                try await check(base, of: keyspace.id, at: node)
+                try await check(base, of: whole, at: node)
             }
         }
         try await compareDigests(node, source)
@@ -70,7 +79,7 @@ extension Drill {
         settings.timeout = .seconds(3_600)
         if isSecured { settings.credentials = node.credentials }
         let client = try SpineClient(
-            endpoints: [node.endpoint], keyspace: keyspace.whole.name, settings: settings)
+            endpoints: [node.endpoint], keyspace: keyspace.orderedPart.name, settings: settings)
         do {
             let value = try await body(client)
             await client.close()
@@ -89,7 +98,18 @@ extension Drill {
             try await client.createSnapshot { event in
                 if case .keyspaceStart(let started, _, _, _, _, _, _) = event { name = started }
                 if case .rows(let rows, _) = event {
-                    served[name, default: LogicalDigest()].add(rows: rows[...])
+                    var rest = rows[...]
+                    let restored = source.keyspaces.first { $0.id.name == name }
+                    while !rest.isEmpty {
+                        let row = try RowView(taking: &rest)
+                        // The node rebuilds the directory of a partitioned base as soon as it serves.
+                        if let restored, restored.id.isBookkeeping(row.key),
+                            row.modRevision > restored.point.revision
+                        {
+                            continue
+                        }
+                        served[name, default: LogicalDigest()].add(rows: row.encoded)
+                    }
                 }
             }
         }

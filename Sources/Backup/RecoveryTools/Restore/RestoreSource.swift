@@ -62,6 +62,14 @@ extension RestoreSource {
             let numbers =
                 stated?.shards.map(\.number).filter { ids.contains(parts[0].id.whole.shard($0)) }
                 ?? []
+            if let stated, stated.isPartitionedBase,
+                let missing = stated.groups.first(where: { !ids.contains($0) })
+            {
+                throw BackupProblem(
+                    .missing,
+                    "the backup lacks partition \(missing), so \(name) would be incomplete; choose the other keyspaces with --keyspace, and restore \(name) from another backup"
+                )
+            }
             guard let map = stated?.keeping(Set(numbers)), Set(map.groups) == ids,
                 map.replicas == parts[0].replicas
             else {

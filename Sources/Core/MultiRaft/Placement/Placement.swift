@@ -45,7 +45,9 @@ package struct Placement: Hashable, Sendable {
 
     package static let replicaCounts = [1, 3, 5]
     /// Every node reads all placements whenever group 0 changes.
-    package static let keyspacesMax = 250
+    package static let keyspacesMax = 2_000
+    /// The limit below cluster level 3.
+    package static let earlierKeyspacesMax = 250
 
     package var name: String
     package var group: GroupID

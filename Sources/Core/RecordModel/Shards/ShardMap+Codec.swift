@@ -27,8 +27,7 @@ extension ShardMap {
         var reader = ByteReader(bytes)
         let version = try reader.read(UInt8.self, "version")
         guard version == Self.version else { throw .unsupportedVersion(UInt64(version)) }
-        guard let keyspace = KeyspaceID(name: try reader.readText("name")), keyspace.isPlaced,
-            !keyspace.isFHIR
+        guard let keyspace = KeyspaceID(name: try reader.readText("name")), keyspace.isPlaced
         else { throw .invalid(field: "name", offset: 1) }
         self.init(
             keyspace: keyspace, incarnation: try reader.read(UInt64.self, "incarnation"),
@@ -53,6 +52,12 @@ extension ShardMap {
     }
 
     private var isValid: Bool {
+        if isPartitionedBase {
+            return self
+                == ShardMap(
+                    base: keyspace, partitions: shards.count, incarnation: incarnation,
+                    replicas: replicas)
+        }
         let numbers = (shards + targets).map(\.number) + retired
         return 1...Self.shardsMax ~= shards.count && nextNumber < 1 << 31
             && Set(numbers).count == numbers.count

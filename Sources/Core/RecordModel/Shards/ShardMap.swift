@@ -3,7 +3,7 @@ import Primitives
 /// The shards of a keyspace: one record of group 0 (docs/decisions/0041-shards-are-replaced.md).
 ///
 /// Invariants:
-/// 1. `shards` are in key order, and cover all keys without overlap.
+/// 1. `shards` are in key order, and cover all keys without overlap, unless they are the partitions of a FHIR base.
 /// 2. A shard's keys never change, and its number is never used again.
 /// 3. The targets of a change cover exactly the keys of its sources.
 package struct ShardMap: Hashable, Sendable {
@@ -102,6 +102,8 @@ package struct ShardMap: Hashable, Sendable {
     package func keeping(_ numbers: Set<UInt32>) -> ShardMap? {
         var map = settled
         map.shards.removeAll { !numbers.contains($0.number) }
+        // No other partition can stand in for a missing one.
+        if isPartitionedBase { return map.shards == shards ? map : nil }
         guard !map.shards.isEmpty else { return nil }
         map.shards[0].keys.lower = []
         for index in map.shards.indices {

@@ -125,9 +125,9 @@ extension PatientRecords {
 
     private func lastValue(of key: Bytes) throws -> Bytes? {
         try view.charge(SearchLimits.resourceWork)
-        var last = try view.reader.history(of: key, limit: 1).first
+        var last = try view.lastVersion(of: key)
         if let deletion = last, deletion.kind == .deletion {
-            last = try view.reader.history(of: key, limit: 1, before: deletion.modRevision).first
+            last = try view.lastVersion(of: key, before: deletion.modRevision)
         }
         guard case .put(let record)? = last?.kind else { return nil }
         return record.value

@@ -82,8 +82,9 @@ extension PatientRecords {
 
     /// The resources of a linked type that may be in the patient's record now.
     private func candidates(of type: String, for id: String) throws -> Set<Bytes> {
+        if let found = try walkElsewhere(type, id) { return found }
         let prefix = Bytes("\(type)/".utf8)
-        guard try !view.reader.keys(in: .prefix(prefix), limit: 1).isEmpty else { return [] }
+        guard try view.mayHave(type) else { return [] }
         var keys = Set(try filed(under: id).map(\.key))
         if type == "Binary" || type == "Provenance" { keys.formUnion(try dependents(of: id)) }
         if RecordTypes.shared.contains(type) { keys.formUnion(try namedKeys(of: id)) }
@@ -110,12 +111,25 @@ extension PatientRecords {
 
     // MARK: Walking one record
 
+    /// - Parameter type: a linked one, for its candidates; nil for `namedKeys`.
+    package func keys(of type: String?, for id: String) throws -> Set<Bytes> {
+        try type.map { try candidates(of: $0, for: id) } ?? namedKeys(of: id)
+    }
+
+    /// Leaves the walk to the patient's partition, which saves copying the record. nil if that is the view's own.
+    private func walkElsewhere(_ type: String?, _ id: String) throws -> Set<Bytes>? {
+        guard let home = view.partitions?.layout.home(of: id), home != view.partitions?.own else {
+            return nil
+        }
+        return Set(try view.ask(home, .walk(patient: id, type: type, base: base))?.keys ?? [])
+    }
+
     /// The resources that refer to the patient themselves.
     private func filed(under id: String) throws -> [Hit] {
         if let known = filedByPatient[id] { return known }
         let hits = try newest { view in
             try RecordTypes.filed.sorted().flatMap { type -> [Hit] in
-                guard try !view.reader.keys(in: .prefix(Bytes("\(type)/".utf8)), limit: 1).isEmpty,
+                guard try view.mayHave(type),
                     let criterion = criterion(.direct, [id], of: type)
                 else { return [] }
                 return try view.findAll(type, [criterion])
@@ -133,14 +147,16 @@ extension PatientRecords {
             LocalReference(type: "Patient", id: $0).key
         }
         let prefixes = ["Binary/", "Provenance/"].map { Bytes($0.utf8) }
-        let keys = try newest { view in
-            var positions: Set<VersionPosition> = []
+        let keys: [Bytes] = try newest { view in
+            var (positions, foreign): (Set<VersionPosition>, [Bytes]) = ([], [])
             for key in Set(own.map(\.key) + patients) {
+                foreign += try view.foreignDependents(of: key)
                 positions.formUnion(try view.positions(linkingTo: key, limit: .max))
             }
             positions.subtract(own.map(\.position))
             try view.charge(positions.count * SearchLimits.entryWork)
-            return try positions.map { try view.reader.derivedEntry(at: $0).key }
+            let indexed: [Bytes] = try positions.map { try view.reader.derivedEntry(at: $0).key }
+            return try foreign + indexed
                 + prefixes.flatMap { try view.unindexed(prefix: $0).map(\.key) }
         }
         let dependents = Set(keys.filter { key in prefixes.contains { key.starts(with: $0) } })
@@ -151,7 +167,7 @@ extension PatientRecords {
     /// The shared resources that the record refers to, directly or through other shared resources. Attachments are not
     /// read, so they may be missing or someone else's.
     func namedKeys(of id: String) throws -> Set<Bytes> {
-        if let known = namedByPatient[id] { return known }
+        if let known = try namedByPatient[id] ?? walkElsewhere(nil, id) { return known }
         func type(_ key: Bytes) -> String { ResourceKey(key)?.type ?? "" }
         let keys = try newest { view in
             var named: Set<Bytes> = []
@@ -254,17 +270,39 @@ extension PatientRecords {
                 return try !links || body(resource)
             }
             let positions = try view.positions(linkingTo: key, limit: Self.referrersMax + 1)
-            return try positions.count <= Self.referrersMax
-                && positions.allSatisfy {
+            guard positions.count <= Self.referrersMax,
+                try positions.allSatisfy({
                     try visit(Hit(view.reader.derivedEntry(at: $0), at: $0))
-                } && view.unindexed(prefix: []).allSatisfy(visit)
+                }), try view.unindexed(prefix: []).allSatisfy(visit),
+                let foreign = try view.foreignResources(
+                    .linking(key, types: [], limit: Self.referrersMax),
+                    in: view.holders(linkingTo: key))
+            else { return false }
+            return try positions.count + foreign.count <= Self.referrersMax
+                && foreign.allSatisfy { try visit(Hit($0, in: view)) }
         }
     }
 }
 
 extension SearchView {
+    fileprivate func mayHave(_ type: String) throws -> Bool {
+        try partitions != nil || !reader.keys(in: .prefix(Bytes("\(type)/".utf8)), limit: 1).isEmpty
+    }
+
+    /// The Binaries and Provenances in other partitions that may be filed through the key.
+    fileprivate func foreignDependents(of key: Bytes) throws -> [Bytes] {
+        guard partitions != nil, let id = ResourceKey(key)?.id else { return [] }
+        let types = ["Binary", "Provenance"]
+        return try holders(named: [id], of: types).filter { $0 != partitions?.own }.flatMap {
+            partition -> [Bytes] in
+            let reply = try ask(partition, .linking(key, types: types, limit: limits.foreignMax))
+            guard reply?.isTooLarge != true else { throw Self.tooManyForeign }
+            return reply?.keys ?? []
+        }
+    }
+
     /// The indexed resources that may link to a key, up to `limit` for each kind of link.
-    fileprivate func positions(linkingTo key: Bytes, limit: Int) throws -> Set<VersionPosition> {
+    func positions(linkingTo key: Bytes, limit: Int) throws -> Set<VersionPosition> {
         guard isIndexed else { return [] }
         var terms = [Term.referring(to: key), ResourceLink.term(key)]
         // Until the index has all links, a letter is found by its DocumentReference's `location`.

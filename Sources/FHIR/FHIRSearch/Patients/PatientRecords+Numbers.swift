@@ -83,10 +83,15 @@ extension PatientRecords {
             let clause = try? SearchClause.parse(type: "Patient", name: "identifier", value: token),
             clause.selectivity <= .token
         else { return [] }
-        let result = try view.reader.query(RecordQuery([clause], limit: Self.claimantsMax))
-        return try result.records.compactMap { try current($0.key) }.filter {
-            $0.key.type == "Patient"
-        }
+        let own =
+            try view.ownReader?.query(RecordQuery([clause], limit: Self.claimantsMax)).records ?? []
+        let found = try own.compactMap { try current($0.key) }.filter { $0.key.type == "Patient" }
+        guard view.partitions != nil else { return found }
+        let number = String(token.trimmingPrefix(NHSNumber.system + "|"))
+        let names: Set<String>? = number != token && ResourceID.isValid(number) ? [number] : nil
+        return try found
+            + (view.foreignResources(
+                .patients(identifier: token), in: view.holders(named: names, of: ["Patient"])) ?? [])
     }
 
     /// The birth date and the first name agree. Twins share all but the given names.

@@ -32,15 +32,11 @@ package final class PatientRecords {
 
     /// Runs `body` on the newest state, without confinement. The work counts towards the view's limit.
     func newest<Value>(_ body: (SearchView) throws -> Value) throws -> Value {
-        guard view.revision < view.reader.revision else {
+        guard !view.isCurrent || view.partitions?.known.isPast == true else {
             return try view.confined(to: nil) { try body(view) }
         }
         if let active = activeView { return try body(active) }
-        let newest =
-            try newestView
-            ?? SearchView(view.reader, limits: view.limits, zone: view.zone) { [view] _ in
-                view.definition
-            }
+        let newest = try newestView ?? view.atNewestRevision()
         (newestView, activeView) = (newest, newest)
         defer { activeView = nil }
         let before = newest.work
@@ -189,6 +185,19 @@ package final class PatientRecords {
 }
 
 extension SearchView {
+    fileprivate func atNewestRevision() throws -> SearchView {
+        let newest: SearchView
+        if ownReader == nil, let partitions {
+            newest = SearchView(partitions, limits: limits, zone: zone)
+        } else {
+            newest = try SearchView(reader, limits: limits, zone: zone) { [definition] _ in
+                definition
+            }
+        }
+        (newest.partitions, newest.readsNewest) = (partitions, partitions?.known.isPast == true)
+        return newest
+    }
+
     /// With the references under the view's base URL taken for local.
     package var patientRecords: PatientRecords { patientRecords(base: base) }
 

@@ -18,13 +18,15 @@ extension SearchView {
     /// the start of each is scaled up.
     func estimate(_ type: String, _ criteria: [Criterion], within units: Int) throws -> Int {
         // The scale would depend on hidden resources.
-        guard !isConfined(type), var selection = try selection(type, criteria) else {
+        guard !isConfined(type), var selection = try selection(type, criteria),
+            selection.foreignWindow == nil
+        else {
             return try count(type, criteria)
         }
         let (exact, stoppedAt) = try count(selection, within: units / 2)
         guard let stoppedAt else { return exact }
         var total = Double(exact)
-        let parts = equalParts(of: selection.window.beyond(stoppedAt, descending: false))
+        let parts = try equalParts(of: selection.window.beyond(stoppedAt, descending: false))
         for part in parts {
             selection.window = part
             let (found, end) = try count(selection, within: units / 2 / parts.count)
@@ -47,7 +49,7 @@ extension SearchView {
     /// One transaction can be larger than a sample. Where its changes are no longer retained, it is taken to end here.
     private func shareOfRevision(before position: VersionPosition) throws -> Double {
         guard position.subRevision > 0 else { return 0 }
-        guard position.revision > reader.historyFloor else { return 1 }
+        guard try position.revision > reader.historyFloor else { return 1 }
         let last = try reader.changeLog(
             in: position ..< .first(of: position.revision.next), descending: true
         ).next()
@@ -56,7 +58,8 @@ extension SearchView {
     }
 
     /// Without the revisions that restores have skipped.
-    private func equalParts(of window: Range<VersionPosition>) -> [Range<VersionPosition>] {
+    private func equalParts(of window: Range<VersionPosition>) throws -> [Range<VersionPosition>] {
+        let reader = try reader
         let gaps = reader.skippedRevisions.gaps
         let spans: [Range<VersionPosition>] = zip(
             [.none] + gaps.map(\.resumed), gaps.map(\.point) + [reader.revision]

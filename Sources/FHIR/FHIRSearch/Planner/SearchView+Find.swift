@@ -52,6 +52,10 @@ struct Selection {
     var window: Range<VersionPosition>
     /// False selects only among the resources that the index lacks.
     var readsIndex = true
+    /// The positions that resources of other partitions may have; nil leaves those out.
+    var foreignWindow: Range<VersionPosition>?
+    /// The candidates of the other partitions, if they have been fetched.
+    var foreign: [Hit]?
 
     var keys: Set<Bytes>? { criteria.compactMap(\.keys).min { $0.count < $1.count } }
 }
@@ -101,12 +105,19 @@ extension SearchView {
     }
 
     /// All matches if there are few and they are cheap to find; otherwise nil.
-    func findFew(_ type: String, _ criterion: Criterion) throws -> [Hit]? {
-        let found = try find(
-            type, [criterion], limit: limits.innerMatchesMax + 1,
-            workMax: work + limits.workMax / 10)
-        return found.stoppedAt == nil && found.hits.count <= limits.innerMatchesMax
-            ? found.hits : nil
+    func findFew(_ type: String, _ criteria: Criterion...) throws -> [Hit]? {
+        guard var selection = try selection(type, criteria) else { return [] }
+        if selection.keys == nil, selection.foreignWindow != nil {
+            guard let foreign = try foreignCandidates(selection, limit: limits.innerMatchesMax)
+            else { return nil }
+            selection.foreign = foreign
+        }
+        var hits: [Hit] = []
+        let stoppedAt = try visit(selection, workMax: work + limits.workMax / 10) { hit in
+            hits.append(hit)
+            return hits.count <= limits.innerMatchesMax
+        }
+        return stoppedAt == nil && hits.count <= limits.innerMatchesMax ? hits : nil
     }
 
     private func matches(_ resource: Resource, _ criteria: [Criterion]) throws -> Bool {
@@ -124,7 +135,10 @@ extension SearchView {
         streams: Bool = true, workMax: Int? = nil, _ body: (Hit) throws -> Bool
     ) throws -> VersionPosition? {
         guard var selection = try selection(type, criteria) else { return nil }
-        if let after { selection.window = selection.window.beyond(after, descending: descending) }
+        if let after {
+            selection.window = selection.window.beyond(after, descending: descending)
+            selection.foreignWindow = selection.foreignWindow?.beyond(after, descending: descending)
+        }
         return try visit(
             selection, descending: descending, streams: streams, workMax: workMax, body)
     }
@@ -137,9 +151,14 @@ extension SearchView {
         case .everything: break
         case .matching(let criterion): confining = [criterion]
         }
-        let criteria = try (confining + criteria).map { try $0.located() }
+        let isOwnOnly = partitions == nil || criteria.contains(where: \.isPartitionBound)
+        let criteria = try (confining + criteria.filter { !$0.isPartitionBound }).map {
+            try $0.located()
+        }
         let window = criteria.compactMap(\.positions).reduce(positions) { $0.clamped(to: $1) }
-        return Selection(type: type, criteria: criteria, confining: confining, window: window)
+        return Selection(
+            type: type, criteria: criteria, confining: confining, window: window,
+            foreignWindow: isOwnOnly ? nil : .first(of: Revision(.min)) ..< .first(of: .none))
     }
 
     /// - Parameter onProvenMatch: called in place of `body` where the postings prove a match, which saves reading its entry.
@@ -157,10 +176,21 @@ extension SearchView {
         let prefix = Bytes("\(type)/".utf8)
         let keys = selection.keys
         if keys != nil || !isIndexed { plan.note(keys != nil ? "keys" : "unindexed", on: type) }
-        let examined =
-            try keys?.filter { $0.starts(with: prefix) }.compactMap(hit(key:))
-            ?? unindexed(prefix: prefix)
-        var others = examined.filter { window.contains($0.position) }.sorted {
+        let foreignWindow = selection.foreignWindow
+        var examined =
+            try keys?.filter { $0.starts(with: prefix) }.compactMap {
+                try hit(key: $0, inOwnPartition: foreignWindow == nil)
+            } ?? unindexed(prefix: prefix)
+        if keys == nil, foreignWindow?.isEmpty == false {
+            guard
+                let foreign = try selection.foreign
+                    ?? foreignCandidates(selection, limit: limits.foreignMax)
+            else { throw Self.tooManyForeign }
+            examined += foreign
+        }
+        var others = examined.filter {
+            window.contains($0.position) || foreignWindow?.contains($0.position) == true
+        }.sorted {
             precedes($0.position, $1.position)
         }[...]
         /// Passes the resources that are not in the index, up to a position.
@@ -168,7 +198,7 @@ extension SearchView {
             while let other = others.first, position.map({ precedes(other.position, $0) }) ?? true {
                 others.removeFirst()
                 let resource = try other.resource(in: self)
-                if try shows(resource, isLatest: revision == reader.revision),
+                if try shows(resource, isLatest: isCurrent),
                     try matches(resource, criteria), try !body(other)
                 {
                     return false

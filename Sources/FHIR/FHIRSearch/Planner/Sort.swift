@@ -85,6 +85,18 @@ final class Ranking {
 
     var hits: [Hit] { leading.map(\.hit) }
 
+    /// Bytes whose order is that of the sort keys.
+    func order(of resource: Resource) throws -> Bytes {
+        var hit = Hit(resource, in: view)
+        hit.loaded = resource
+        return zip(try item(hit).values, keys).flatMap { (value: Bytes?, key: SortKey) -> Bytes in
+            guard let value else { return [2] }
+            let escaped: Bytes =
+                value.flatMap { (byte: UInt8) -> Bytes in byte == 0 ? [0, 0xFF] : [byte] } + [0, 0]
+            return [1] + (key.descending ? escaped.map { ~$0 } : escaped)
+        }
+    }
+
     private var leading: [Item] { Array(items.sorted(by: precedes).prefix(limit)) }
 
     private func item(_ hit: Hit) throws -> Item {
@@ -114,7 +126,11 @@ extension SearchView {
     ) throws -> Bytes? {
         guard let name = ResourceKey(hit.key) else { return nil }
         if key.code == "_id" { return Bytes(name.id.utf8) }
-        if key.code == "_lastUpdated" { return Term.bytes(hit.position.revision.rawValue) }
+        if key.code == "_lastUpdated" {
+            guard partitions != nil else { return Term.bytes(hit.position.revision.rawValue) }
+            return Term.bytes(
+                try hit.entry?.microseconds ?? hit.resource(in: self).record.timestamp.microseconds)
+        }
         if let chain = try sortChain(key.code, of: name.type) {
             return try chain.sortValues(of: hit.resource(in: self), by: key, self).min(
                 by: key.precedes)

@@ -43,7 +43,7 @@ package struct UniqueParameter: Sendable {
         -> [UniqueParameter]
     {
         try view.confined(to: nil) { try view.findAll("SearchParameter", []) }.filter {
-            $0.position.revision >= revision
+            ($0.loaded?.record.modRevision ?? $0.position.revision) >= revision
         }
         .flatMap { defined(by: try $0.resource(in: view).tree) }
     }

@@ -28,6 +28,8 @@ package struct UniquenessCheck {
     package private(set) var guards: [DerivedGuard] = []
     /// A new parameter has too many stored resources to compare them with each other.
     package private(set) var skippedStored = false
+    /// In a partitioned base, in place of guards: the values that no other write may gain meanwhile.
+    package private(set) var gainedValues: Set<Bytes> = []
 
     package init(
         _ view: SearchView, writing written: [(key: Bytes, tree: JSONObject)],
@@ -58,7 +60,12 @@ package struct UniquenessCheck {
         }
         guard isNew || !holders.isEmpty else { return nil }
         let (keys, usesIndex) = try candidates(unique, prefix, gained, isNew: isNew)
-        if !usesIndex || !holders.isEmpty {
+        if view.partitions != nil {
+            for value in gained {
+                gainedValues.insert(
+                    unique.parameter.id + Bytes(value.parts.joined().joined(separator: [0])))
+            }
+        } else if !usesIndex || !holders.isEmpty {
             let ranges: [TermRange] = Set(holders.keys.map(\.term)).map(TermRange.exact)
             guards.append(
                 DerivedGuard(
@@ -78,16 +85,37 @@ package struct UniquenessCheck {
 
     private func storedValues(_ key: Bytes, _ unique: UniqueParameter) throws -> Set<Value> {
         // A damaged resource can still be replaced.
-        guard try view.reader.record(key)?.matchesChecksum == true,
+        guard try view.record(key)?.matchesChecksum == true,
             let stored = try view.storedResource(key)
         else { return [] }
         return try unique.values(in: stored.tree)
+    }
+
+    private mutating func foreignCandidates(
+        _ unique: UniqueParameter, _ gained: Set<Value>, isNew: Bool
+    ) throws -> [Bytes] {
+        func keys(_ terms: [Bytes]?) throws -> [Bytes]? {
+            let criterion = Criterion(matches: { _ in true }, filters: terms?.map { .exact($0) })
+            let selection = Selection(
+                type: unique.type, criteria: [criterion], confining: [], window: view.positions)
+            return try view.foreignCandidates(selection, limit: view.limits.foreignMax)?.map(\.key)
+        }
+        if isNew, let all = try keys(nil) { return all }
+        skippedStored = skippedStored || isNew
+        // No resource has the bare ID as a term, but the lookup fails in a large partition that has not indexed it.
+        guard let found = try keys(gained.map(\.term) + (isNew ? [unique.parameter.id] : [])) else {
+            throw SearchView.tooManyForeign
+        }
+        return found
     }
 
     /// The distinct keys of the stored resources to compare.
     private mutating func candidates(
         _ unique: UniqueParameter, _ prefix: Bytes, _ gained: Set<Value>, isNew: Bool
     ) throws -> ([Bytes], usesIndex: Bool) {
+        if view.partitions != nil {
+            return (try foreignCandidates(unique, gained, isNew: isNew), true)
+        }
         guard view.definition != nil else {
             throw SearchError(
                 .indexing, "A unique parameter needs the search index, which is not started yet")

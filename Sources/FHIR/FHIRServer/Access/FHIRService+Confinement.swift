@@ -18,12 +18,18 @@ extension FHIRService {
 
     /// The record, unless it is missing or outside the scopes.
     func visibleRecord(
-        _ type: String, _ id: String, at revision: Revision? = nil,
+        _ type: String, _ id: String, asOf criteria: WriteGuard? = nil,
         for permissions: SMARTPermissions
     ) async throws(FHIRFailure) -> Record? {
         let key = KeptResource.key(type, id)
-        guard isConfined(permissions, type) else { return try await record(key, at: revision) }
-        return try await withView(at: revision, for: permissions) { try $0.resource(key)?.record }
+        var service = self
+        service.snapshot.revisions = criteria?.byPartition.mapValues(\.since) ?? [:]
+        guard isConfined(permissions, type) else {
+            return try await service.record(key, at: criteria?.since)
+        }
+        return try await service.withView(at: criteria?.since, for: permissions) {
+            try $0.resource(key)?.record
+        }
     }
 
     /// Checks that the writes stay within the scopes, both the new contents and the ones that they replace. Adds the
@@ -37,6 +43,13 @@ extension FHIRService {
                 })
         else { return writes }
         return try await withView { view in
+            try view.prefetch(
+                writes.deletions + writes.resources.filter { !$0.hasNewID }.map(\.key),
+                withLastVersions: true)
+            try view.prefetch(
+                writes.referencedKeys.filter {
+                    RecordTypes.personal.contains(ResourceKey($0)?.type ?? "")
+                })
             var checked = writes
             for key in deleted where isConfined(.delete, key.type) {
                 let key = KeptResource.key(key.type, key.id)
@@ -86,7 +99,7 @@ extension FHIRService {
             compares = Self.unchanged(key, replaced.live?.record)
         }
         if resource.type == "Subscription" {
-            let stored = try view.reader.record(key)
+            let stored = try view.record(key)
             try resource.addGrants(of: access, replacing: stored)
             compares += Self.unchanged(key, stored)
         }
@@ -119,7 +132,7 @@ extension FHIRService {
         let isDeleted = newest.kind == .deletion
         let lastPut =
             isDeleted
-            ? try view.reader.history(of: key, limit: 1, before: newest.modRevision).first : newest
+            ? try view.lastVersion(of: key, before: newest.modRevision) : newest
         guard case .put(let record)? = lastPut?.kind else { throw FHIRFailure.concealed(key) }
         let tree = try KeptResource.rendered(record).object ?? JSONObject()
         return Replaced(
@@ -191,7 +204,7 @@ extension SearchView {
     ///
     /// - Throws: 404 if there is none, or it is hidden.
     func newestVersion(_ key: Bytes) throws -> RecordVersion {
-        guard let newest = try reader.history(of: key, limit: 1).first, try shows(newest) else {
+        guard let newest = try lastVersion(of: key), try shows(newest) else {
             throw FHIRFailure.concealed(key)
         }
         return newest

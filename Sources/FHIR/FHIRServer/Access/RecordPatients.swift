@@ -2,6 +2,7 @@ import FHIRCore
 import FHIRSearch
 import JSON
 import Primitives
+import RecordModel
 import RecordStore
 
 /// The patients that the audit log names for a resource that is written outside the FHIR port, by a revert.
@@ -26,6 +27,11 @@ package enum RecordPatients {
             // A recovery cannot wait for the index.
             found = try view.patientRecords.patients(from: clues, withReferrers: false)
         }
-        return (found.ids, found.omission)
+        // A referrer, or the Patient with an NHS number, may be in another partition.
+        let isPartial =
+            reader.keyspace.isShard && RecordTypes.personal.contains(ResourceKey(key)?.type ?? "")
+        return (
+            found.ids, found.omission ?? (isPartial ? "only \(reader.keyspace) was searched" : nil)
+        )
     }
 }

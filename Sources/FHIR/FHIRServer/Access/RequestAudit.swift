@@ -75,6 +75,15 @@ final class RequestAudit: Sendable {
         }
     }
 
+    /// For reads whose patients have been looked up already.
+    func note(patients: [String], resources: [Bytes] = []) {
+        guard admission.auditsReads else { return }
+        state.withLock { state in
+            for id in patients { state.read.clues.add(patient: id) }
+            state.read.resources.formUnion(resources.map { String(decoding: $0, as: UTF8.self) })
+        }
+    }
+
     /// - Parameter content: the whole resource; nil if there is none.
     func noteRead(_ key: Bytes, _ content: @autoclosure () -> JSONObject?) {
         guard admission.auditsReads else { return }

@@ -9,6 +9,9 @@ package struct FHIRBase: Sendable {
     let records: any RecordService
     let gatekeeper: (any FHIRGatekeeper)?
     package let caches: FHIRCaches
+    /// As in `FHIRServerSettings`. Every member serves a partitioned base, with or without replicas.
+    package var partitioned: PartitionedBase?
+    package var partition: Int?
 
     package init(
         name: String, records: any RecordService, gatekeeper: (any FHIRGatekeeper)?,
@@ -44,10 +47,16 @@ extension FHIRServerSettings {
         (settings.mount, settings.gatekeeper, settings.caches) = (
             base.name, base.gatekeeper, base.caches
         )
+        (settings.partitioned, settings.partition) = (base.partitioned, base.partition)
         if base.name != FHIRBase.builtInName {
             settings.baseURL = baseURL.map { "\(BaseURL.root(of: $0))/\(base.name)" }
-            settings.facades = []
         }
+        settings.facades = facades.filter { $0.base == base.name }
         return settings
+    }
+
+    /// The base that the path names, or the one that its facade is bound to.
+    func baseName(of head: RequestHead) -> String {
+        facades.first { head.isUnder($0.mount) }?.base ?? head.baseName
     }
 }

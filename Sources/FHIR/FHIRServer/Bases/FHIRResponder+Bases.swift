@@ -18,7 +18,7 @@ extension FHIRResponder {
     ) async -> Response {
         let (head, start) = (RequestHead(request.head), ContinuousClock.now)
         var upload = Upload(request, from: client)
-        let name = head.baseName
+        let name = service.settings.baseName(of: head)
         var failure = FHIRFailure(.unavailable(reason: "no member serves the base /\(name)"))
         do throws(FHIRFailure) {
             // If no member takes the request, the replicas may have moved, or the keyspace may be gone.
@@ -32,6 +32,11 @@ extension FHIRResponder {
                         upload.conclude(&response, to: head)
                         return response
                     }
+                case .unknown where name != head.baseName:
+                    // 404 would say that the patient or pointer does not exist.
+                    throw FHIRFailure(
+                        .unavailable(
+                            reason: "this API is bound to the base \(name), which does not exist"))
                 case .unknown:
                     throw FHIRFailure(
                         404, .notFound,
@@ -45,7 +50,12 @@ extension FHIRResponder {
         }
         var encoder = ResponseEncoder(head)
         if let target = try? head.target() { encoder.apply(target.query) }
-        var response = encoder.response(failure)
+        let facade = service.settings.facades.first {
+            head.isUnder($0.mount) && $0.base != FHIRBase.builtInName
+        }
+        var response =
+            facade.map { encode(Self.response(of: $0, for: failure), $0, head, client: client) }
+            ?? encoder.response(failure)
         upload.conclude(&response, to: head)
         addCommonHeaders(to: &response, head, requestID: head.requestID ?? randomResourceID())
         service.settings.metrics.record(nil, status: failure.status, duration: .now - start)

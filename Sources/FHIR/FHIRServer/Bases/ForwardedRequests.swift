@@ -1,8 +1,10 @@
+import struct Foundation.Data
 import HTTPTypes
 import Hummingbird
 import Logging
 import NIOCore
 import RPC
+import SwiftProtobuf
 import Synchronization
 import WireProtocol
 
@@ -37,14 +39,44 @@ package final class ForwardedRequests: Sendable {
             MethodPath.FHIRForwarding.exchange: .bidirectional { [self] _, writer in
                 // The task is never cancelled: a write runs to its end, and is audited.
                 ForwardedCall(writer) { request, call in Task { await self.serve(request, call) } }
-            }
+            },
+            MethodPath.FHIRForwarding.partition: .unary { [self] message, call, reply in
+                let task = Task { await serve(partitionCall: message, reply) }
+                call.onCancel { task.cancel() }
+            },
         ]
     }
 
+    /// The calling end of `Partition`.
+    package static func connection(to member: RPCClient) -> PartitionedBase.Connection {
+        { bytes throws(RPCClientError) in
+            let reply = try await member.unary(
+                MethodPath.FHIRForwarding.partition,
+                RequestPart.with { $0.body = Data(bytes) }.encodedPart)
+            return Array(ResponsePart(part: reply)?.body ?? Data())
+        }
+    }
+
+    private func serve(partitionCall message: ByteBuffer, _ reply: RPCReply) async {
+        do {
+            guard let server = server.withLock({ $0 }),
+                let bytes = try await servePartitionCall(
+                    Array(RequestPart(part: message)?.body ?? Data()), among: server.bases,
+                    settings: server.responder.service.settings)
+            else {
+                return reply.fail(RPCStatus(.notFound, "this member does not serve the partition"))
+            }
+            reply.succeed(ResponsePart.with { $0.body = Data(bytes) }.encodedPart)
+        } catch {
+            reply.fail(RPCStatus(.invalidArgument, "the call cannot be decoded: \(error)"))
+        }
+    }
+
     private func serve(_ request: Request, _ call: ForwardedCall) async {
-        let name = RequestHead(request.head).baseName
         guard let server = server.withLock({ $0 }),
-            case .here(let base) = await server.bases.locate(name, confirming: true)
+            case .here(let base) = await server.bases.locate(
+                server.responder.service.settings.baseName(of: RequestHead(request.head)),
+                confirming: true)
         else { return call.refuse() }
         await call.send(
             await server.responder.serving(base).respond(

@@ -8,6 +8,9 @@ import RecordStore
 
 /// Collects the NDJSON lines of one chunk of an export file, and counts their cost.
 final class ExportChunk {
+    /// Takes the key of a line's resource, and its content if it has any.
+    typealias Note = (Bytes, JSONObject?) -> Void
+
     private typealias Test = (Resource) throws -> Bool
 
     private(set) var bytes: Bytes = []
@@ -21,19 +24,19 @@ final class ExportChunk {
     private let listsDeletions: Bool
     private let workMax: Int
     private let bytesMax: Int
-    private let audit: RequestAudit?
+    private let note: Note
     private var workAtStart: Int
     private var rows = 0
 
     init(
         _ selection: ExportSelection, file: String, _ view: SearchView, workMax: Int, bytesMax: Int,
-        audit: RequestAudit?
+        note: @escaping Note
     ) throws {
         self.selection = selection
         self.view = view
         self.workMax = workMax
         self.bytesMax = bytesMax
-        self.audit = audit
+        self.note = note
         listsDeletions = file == ExportSelection.deletions
         types = Set(selection.parameters.types)
         subset = selection.parameters.subset(of: file)
@@ -58,7 +61,7 @@ final class ExportChunk {
     /// Adds a resource that is known to be in the exported records, if it passes the filters.
     func addMember(_ resource: Resource) throws {
         guard try passesFilters(resource) else { return }
-        audit?.noteRead(resource)
+        note(resource.record.key, resource.tree)
         let whole = resource.rendered
         append(subset.map { Schema.r4.subset(whole, $0) } ?? whole)
     }
@@ -74,13 +77,13 @@ final class ExportChunk {
             .first
         guard let last, last.kind == .deletion, last.position == change.position else { return }
         if last.isExpunge {
-            audit?.noteRead(change.key, nil)
+            note(change.key, nil)
         } else {
             let before = Revision(change.position.revision.rawValue - 1)
             guard let deleted = try view.resource(change.key, at: before),
                 try isMember(deleted)
             else { return }
-            audit?.noteRead(deleted)
+            note(change.key, deleted.tree)
         }
         let request: JSONValue = ["method": "DELETE", "url": .string("\(key.type)/\(key.id)")]
         append(["resourceType": "Bundle", "type": "transaction", "entry": [["request": request]]])

@@ -59,13 +59,13 @@ struct ExportCursor: Sendable {
         self.file = file
         source =
             selection.walksRecords(for: file)
-            ? .records(Walk(patients: (selection.patients ?? []).sorted()[...])) : directSource
+            ? .records(Walk(patients: selection.ownPatients[...])) : directSource
     }
 
     private var directSource: Source {
         if let first = selection.job.firstRevision { return .changes(from: .first(of: first)) }
-        if let patients = selection.patients {
-            return file == "Patient" ? .patients(patients.sorted()[...]) : .index(after: nil)
+        if selection.patients != nil {
+            return file == "Patient" ? .patients(selection.ownPatients[...]) : .index(after: nil)
         }
         return selection.confinedTypes.contains(file) ? .index(after: nil) : scan(after: nil)
     }
@@ -83,14 +83,17 @@ struct ExportCursor: Sendable {
     ///   - view: at the job's revision.
     ///   - workMax: in the units of `SearchLimits.workMax`.
     ///   - bytesMax: the chunk ends with the line that reaches it.
-    ///   - audit: notes the resources of the lines.
-    mutating func read(_ view: SearchView, workMax: Int, bytesMax: Int, audit: RequestAudit? = nil)
+    ///   - note: called once for each line.
+    mutating func read(
+        _ view: SearchView, workMax: Int, bytesMax: Int,
+        note: @escaping ExportChunk.Note = { _, _ in }
+    )
         throws -> Bytes
     {
         try selection.job.checkHistory(view.reader)
         view.now = Int64(clamping: selection.job.time)
         let chunk = try ExportChunk(
-            selection, file: file, view, workMax: workMax, bytesMax: bytesMax, audit: audit)
+            selection, file: file, view, workMax: workMax, bytesMax: bytesMax, note: note)
         switch source {
         case .changes(let start): source = try readChanges(from: start, view, chunk)
         case .records(let walk): source = try readRecords(walk, view, chunk)
@@ -111,7 +114,8 @@ struct ExportCursor: Sendable {
         while let change = try log.next() {
             if file == ExportSelection.deletions {
                 try chunk.addIfDeleted(change)
-            } else if change.key.starts(with: prefix), let resource = try view.resource(change.key),
+            } else if change.key.starts(with: prefix),
+                let resource = try view.resource(change.key, at: view.revision),
                 resource.position == change.position
             {
                 try chunk.add(resource)
@@ -132,7 +136,13 @@ struct ExportCursor: Sendable {
                 guard !walk.written.contains(key), let resource = try view.resource(key) else {
                     continue
                 }
-                if resource.record.modRevision >= selection.job.firstRevision ?? .none,
+                // The resource may be in another partition, whose revisions cannot be compared.
+                let isChanged: Bool =
+                    view.partitions == nil
+                    ? resource.record.modRevision >= selection.job.firstRevision ?? .none
+                    : Int64(clamping: resource.record.timestamp.microseconds) >= selection
+                        .parameters.since ?? 0
+                if isChanged,
                     try records.isLinked(resource, to: id, among: all)
                 {
                     walk.written.insert(key)
@@ -164,12 +174,13 @@ struct ExportCursor: Sendable {
         -> Source
     {
         guard view.isIndexed, (selection.patients?.count ?? 0) <= view.limits.innerMatchesMax,
-            view.reader.revision.rawValue - view.revision.rawValue <= Self.indexLagMax
+            try view.reader.revision.rawValue - view.revision.rawValue <= Self.indexLagMax
         else { return scan(after: after) }
         guard let criteria = selection.members(file, in: view) else { return .finished }
         let found: Found
         do {
-            found = try view.find(file, criteria, after: after, limit: Self.batchSize)
+            found = try view.find(
+                file, criteria + [.inOwnPartition], after: after, limit: Self.batchSize)
         } catch let error as SearchError where error.kind != .damaged {
             // A scan has none of the limits of a search.
             return scan(after: after)
@@ -187,7 +198,7 @@ struct ExportCursor: Sendable {
     private func readKeys(_ start: Scan, _ view: SearchView, _ chunk: ExportChunk) throws -> Source
     {
         var scan = start
-        let (reader, prefix) = (view.reader, prefix)
+        let (reader, prefix) = (try view.reader, prefix)
         func add(_ resource: Resource?) throws {
             guard let resource, resource.record.modRevision <= view.revision else { return }
             if let supplied = start.suppliedThrough, resource.position <= supplied { return }
@@ -201,7 +212,7 @@ struct ExportCursor: Sendable {
             if change.previousRevision > .none, change.previousRevision <= view.revision,
                 change.key.starts(with: prefix), !change.key.lexicographicallyPrecedes(scan.nextKey)
             {
-                try add(view.resource(change.key))
+                try add(view.resource(change.key, at: view.revision))
             }
             if chunk.isFullAfterRow() { return .scan(scan) }
         }

@@ -25,6 +25,8 @@ struct ExportJob: Sendable {
     var files: [String] = []
     /// `FHIRAccess.owner` at kick-off; nil if authentication was off.
     var owner: String?
+    /// In a partitioned base, the revisions of all partitions in their order. Each has its own copy of the job.
+    var revisions: [Revision] = []
 
     var key: Bytes { Self.keyPrefix + id.utf8 }
 
@@ -35,6 +37,7 @@ struct ExportJob: Sendable {
         ])
         object["parameters"] = .string(PercentCoding.encode(items))
         object["files"] = .array(files.map { .string($0) })
+        if !revisions.isEmpty { object["revisions"] = .array(revisions.map { .string("\($0)") }) }
         if let owner { object["owner"] = .string(owner) }
         if let group { object["group"] = .string(group) }
         if let firstRevision { object["firstRevision"] = .string("\(firstRevision.rawValue)") }
@@ -80,6 +83,9 @@ extension ExportJob {
             id: id, request: request, base: base, isSystemLevel: json["system"] == true,
             group: json["group"]?.string, items: items, revision: revision, time: UInt64(time),
             firstRevision: json["firstRevision"]?.string.flatMap { EntityTag.version($0) },
-            files: files.compactMap(\.string), owner: json["owner"]?.string)
+            files: files.compactMap(\.string), owner: json["owner"]?.string,
+            revisions: (json["revisions"]?.array ?? []).compactMap {
+                EntityTag.version($0.string ?? "")
+            })
     }
 }

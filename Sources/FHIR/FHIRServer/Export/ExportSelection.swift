@@ -10,6 +10,8 @@ struct ExportSelection: Sendable {
     let parameters: ExportParameters
     /// The ids of the patients whose records are exported; nil for all.
     let patients: Set<String>?
+    /// Those whose Patient belongs to the view's partition, sorted.
+    let ownPatients: [String]
     /// The types of which the caller may read only some resources.
     let confinedTypes: Set<String>
 
@@ -26,13 +28,18 @@ struct ExportSelection: Sendable {
                 400, .value, "patient: Patient/\(outsider) is not an active member of the Group")
         }
         patients = parameters.patients ?? members
+        ownPatients = (patients ?? []).filter {
+            view.partitions?.layout.home(of: $0) == view.partitions?.own
+        }.sorted()
         confinedTypes = Set(parameters.types.filter(view.isConfined))
     }
 
     /// Checks the listed patients and the queries of `_typeFilter`.
     func validate(in view: SearchView) throws {
-        for id in parameters.patients?.sorted() ?? []
-        where try view.resource(KeptResource.key("Patient", id)) == nil {
+        for id in ownPatients
+        where try parameters.patients != nil
+            && view.resource(KeptResource.key("Patient", id)) == nil
+        {
             throw FHIRFailure(400, .notFound, "patient: Patient/\(id) does not exist")
         }
         for type in parameters.filters.keys.sorted() { _ = try filterTest(type, in: view) }

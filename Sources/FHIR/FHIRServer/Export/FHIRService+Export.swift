@@ -50,54 +50,73 @@ extension FHIRService {
             throw FHIRFailure(400, .required, "$export needs the header Prefer: respond-async")
         }
         let items = try Self.exportItems(call)
-        let since = try ExportParameters(
-            items, isSystemLevel: call.type == nil, zone: settings.zone
-        ).since
+        _ = try ExportParameters(items, isSystemLevel: call.type == nil, zone: settings.zone)
         var rest = items
-        let searchable = Set(try access.searchableTypes(try Self.takeTypes(from: &rest)))
+        _ = try access.searchableTypes(try Self.takeTypes(from: &rest))
         let path = [request.base, call.type, call.id, "$export"].compactMap(\.self)
         let query = request.query.isEmpty ? "" : "?" + PercentCoding.encode(request.query)
 
         // This entry changes nothing. Its timestamp separates the writes that the export contains
         // from all later ones, whatever the clock of this node says.
         let id = randomResourceID()
-        let barrier = try await execute(
-            TxnRequest(success: [Self.deletion(ExportJob.keyPrefix + id.utf8)]))
-        let draft = ExportJob(
+        let barrier = TxnRequest(success: [Self.deletion(ExportJob.keyPrefix + id.utf8)])
+        var draft = ExportJob(
             id: id, request: path.joined(separator: "/") + query, base: request.base,
-            isSystemLevel: call.type == nil, group: call.id, items: items,
-            revision: barrier.revision, time: barrier.timestamp.microseconds,
+            isSystemLevel: call.type == nil, group: call.id, items: items, revision: .none, time: 0,
             owner: access.grant.isUnrestricted ? nil : access.owner)
+        let url = "\(request.base)/$export-poll-status?_jobId=\(id)"
+        var answer = Self.accepted("The export's status is at \(url)")
+        answer.headers["Content-Location"] = url
+        if settings.partitioned == nil {
+            let applied = try await execute(barrier)
+            (draft.revision, draft.time) = (applied.revision, applied.timestamp.microseconds)
+            answer.warning = try await store(draft).warning
+        } else {
+            answer.warning = try await startInPartitions(draft, barrier: barrier)
+        }
+        return answer
+    }
+
+    /// Finds the job's files, and stores it in a plain base or one partition.
+    ///
+    /// - Parameter draft: its files are listed in any case.
+    func store(_ draft: ExportJob) async throws -> StartExportCall.Reply {
+        let since = try ExportParameters(
+            draft.items, isSystemLevel: draft.isSystemLevel, zone: settings.zone
+        ).since
+        let searchable = Set(try access.searchableTypes(nil))
         let (selection, types, expired) = try await withView(base: draft.base, at: draft.revision) {
             view in
             var job = draft
             job.firstRevision = try since.map { try Self.firstRevision(since: $0, view.reader) }
             let selection = try ExportSelection(job, in: view)
             try selection.validate(in: view)
+            let types = selection.parameters.types.filter(searchable.contains)
+            let populated = try Self.populated(types, in: view)
+            // A record's shared resources may be in other partitions.
             return (
                 selection,
-                try Self.populated(
-                    selection.parameters.types.filter(searchable.contains), in: view),
+                types.filter {
+                    populated.contains($0)
+                        || view.partitions != nil && selection.walksRecords(for: $0)
+                },
                 try expiredExports(at: job.time, view.reader)
             )
         }
         var job = selection.job
         for file in types + (since == nil ? [] : [ExportSelection.deletions])
-        where try await mayHaveLines(file, selection) {
-            job.files.append(file)
+        where !draft.files.contains(file) {
+            if try await mayHaveLines(file, selection) { job.files.append(file) }
         }
-        _ = try await execute(
+        job.files.sort()
+        _ = try await alone.execute(
             TxnRequest(
                 success: expired.map(Self.deletion) + [
                     .put(PutRequest(key: job.key, value: job.encoded))
                 ]))
-
-        let url = "\(request.base)/$export-poll-status?_jobId=\(id)"
-        var answer = Self.accepted("The export's status is at \(url)")
-        answer.headers["Content-Location"] = url
-        answer.warning = await updateExportHold()
+        let warning = await alone.updateExportHold()
         try await withView(linearizable: false) { [job] in try job.checkHistory($0.reader) }
-        return answer
+        return StartExportCall.Reply(files: job.files, warning: warning)
     }
 
     static func deletion(_ key: Bytes) -> RecordModel.Operation {
@@ -150,7 +169,7 @@ extension FHIRService {
 
     /// Drops the types that certainly have no resources at the view's revision.
     private static func populated(_ types: [String], in view: SearchView) throws -> [String] {
-        let reader = view.reader
+        let reader = try view.reader
         var changed: Set<String> = []
         let log = try reader.changeLog(
             in: .first(of: view.revision.next) ..< .first(of: reader.revision.next),

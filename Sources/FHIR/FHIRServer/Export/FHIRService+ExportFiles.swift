@@ -8,7 +8,7 @@ import RecordStore
 import Synchronization
 
 extension FHIRService {
-    private static let exportChunkBytesMax = 1 << 20
+    static let exportChunkBytesMax = 1 << 20
     /// Most clients cannot resume a download, so it waits for a node that is briefly overloaded.
     private static let exportRetriesMax = 20
     private static let exportRetryInterval: Duration = .milliseconds(250)
@@ -19,9 +19,8 @@ extension FHIRService {
         let isCancellation = call.request.method == .delete
         let (job, expiry) = try await exportJob(call, needsHistory: !isCancellation)
         if isCancellation {
-            _ = try await execute(TxnRequest(success: [Self.deletion(job.key)]))
             var answer = Self.accepted("The export was cancelled")
-            answer.warning = await updateExportHold()
+            answer.warning = try await cancelExport(job.id)
             return answer
         }
         func entry(_ file: String) -> JSONValue {
@@ -58,23 +57,21 @@ extension FHIRService {
             throw FHIRFailure(404, .notFound, "The export's manifest lists no such file")
         }
         if file != ExportSelection.deletions { try access.require(.some(.search, of: file)) }
-        let start = try await withView(base: job.base, at: job.revision, linearizable: false) {
-            view in
-            var cursor = ExportCursor(try ExportSelection(job, in: view), file: file)
-            if let checkpoint = call.values("_after").last?.string {
-                try cursor.resume(at: checkpoint, view.reader)
-            }
-            return cursor
-        }
+        let after = call.values("_after").last?.string
+        var start: any ExportFile =
+            try await settings.partitioned == nil
+            ? PlainExportFile(file, of: job, after: after, self)
+            : PartitionedExportFile(file, of: job, after: after, self)
         // The first chunk is read now, while a failure can still be reported with its cause.
-        let download = Download(try await exportChunk(start, of: job))
+        let first = try await nextChunk(of: &start)
+        let download = Download((start, first))
         var answer = FHIRAnswer(status: 200)
         answer.stream = FHIRStream(contentType: ExportParameters.mediaType) {
-            var (cursor, lines) = download.state.withLock { $0 }
-            while lines.isEmpty, !cursor.isFinished {
+            var (file, lines) = download.state.withLock { $0 }
+            while lines.isEmpty, !file.isFinished {
                 try Task.checkCancellation()
                 do {
-                    (cursor, lines) = try await exportChunk(cursor, of: job)
+                    lines = try await nextChunk(of: &file)
                 } catch let failure as FHIRFailure {
                     // 404: the client has cancelled the export.
                     if failure.status != 404, !Task.isCancelled {
@@ -87,10 +84,10 @@ extension FHIRService {
                 settings.metrics.exportFailures.add()
                 throw withheld
             }
-            download.state.withLock { [cursor] in $0 = (cursor, []) }
+            download.state.withLock { [file] in $0 = (file, []) }
             // A member of release 0.2.0 could not continue from one.
             if call.request.prefer.checkpoints, records.status.clusterLevel >= .three,
-                let checkpoint = cursor.checkpoint
+                let checkpoint = file.checkpoint
             {
                 lines += "{\"checkpoint\":\"\(checkpoint)\"}\n".utf8
             }
@@ -101,36 +98,32 @@ extension FHIRService {
 
     private final class Download: Sendable {
         /// The lines have been read but not sent.
-        let state: Mutex<(ExportCursor, Bytes)>
+        let state: Mutex<(any ExportFile, Bytes)>
 
-        init(_ first: (ExportCursor, Bytes)) { state = Mutex(first) }
+        init(_ first: (any ExportFile, Bytes)) { state = Mutex(first) }
     }
 
-    /// This node has seen the job, and so its revision: reads need no quorum.
-    private func exportChunk(_ cursor: ExportCursor, of job: ExportJob) async throws -> (
-        ExportCursor, Bytes
-    ) {
-        var retries = 0
-        while true {
-            do throws(FHIRFailure) {
-                return try await withView(base: job.base, at: job.revision, linearizable: false) {
-                    view in
-                    guard try !view.reader.keys(in: .key(job.key), limit: 1).isEmpty else {
-                        throw ExportJob.unknown
-                    }
-                    var cursor = cursor
-                    let lines = try cursor.read(
-                        view, workMax: limits.exportChunkWorkMax,
-                        bytesMax: Self.exportChunkBytesMax,
-                        audit: audit)
-                    return (cursor, lines)
-                }
-            } catch {
-                guard error.status == 503, retries < Self.exportRetriesMax else { throw error }
+    private func nextChunk(of file: inout any ExportFile) async throws -> Bytes {
+        for _ in 0..<Self.exportRetriesMax {
+            do { return try await file.read(self) } catch {
+                guard error.status == 503 else { throw error }
             }
-            retries += 1
             try await Task.sleep(for: Self.exportRetryInterval)
         }
+        return try await file.read(self)
+    }
+
+    /// - Returns: a warning for the client.
+    func cancelExport(_ id: String) async throws(FHIRFailure) -> String? {
+        guard let all = settings.partitioned?.layout.all else {
+            _ = try await execute(
+                TxnRequest(success: [Self.deletion(ExportJob.keyPrefix + id.utf8)]))
+            return await updateExportHold()
+        }
+        // The first partition comes last, so that the client can try again.
+        let others = try await call(CancelExportCall(id: id), inEach: all.dropFirst())
+        return try await call(CancelExportCall(id: id), in: PartitionLayout.first)
+            ?? others.values.compactMap(\.self).first
     }
 
     /// The job that `_jobId` names, and when it expires. Another caller's job is unknown.
@@ -140,9 +133,20 @@ extension FHIRService {
         guard let id = call.values("_jobId").last?.string, ResourceID.isValid(id) else {
             throw ExportJob.unknown
         }
-        return try await withView { view in
+        guard settings.partitioned != nil else {
+            return try await exportJob(id, needsHistory: needsHistory)
+        }
+        let reply = try await self.call(
+            ExportJobCall(id: id, needsHistory: needsHistory), in: PartitionLayout.first)
+        return (reply.job, UInt64(reply.expiry))
+    }
+
+    func exportJob(_ id: String, needsHistory: Bool) async throws(FHIRFailure) -> (
+        job: ExportJob, expiry: UInt64
+    ) {
+        try await withView { view in
             guard let record = try view.reader.record(ExportJob.keyPrefix + id.utf8),
-                exportExpiry(record) > view.reader.newestTimestamp.microseconds,
+                try exportExpiry(record) > view.reader.newestTimestamp.microseconds,
                 let job = ExportJob(id: id, decoding: record.value)
             else { throw ExportJob.unknown }
             guard

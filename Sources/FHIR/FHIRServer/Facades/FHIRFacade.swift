@@ -2,13 +2,16 @@ import AccessModel
 import HTTPTypes
 import JSON
 
-/// An API on the FHIR port that has its own routes, errors and access rules, over the same resources as `/fhir`.
+/// An API on the FHIR port that has its own routes, errors and access rules, over the resources of one base.
 ///
 /// The server authenticates, throttles and audits its requests. The facade decides what the caller may do, because the
 /// `ResourceStore` that it gets is not confined by SMART scopes.
 package protocol FHIRFacade: Sendable {
     /// The path of its base, such as `/personal-demographics/FHIR/R4`.
     var mount: String { get }
+    /// The FHIR base that holds its resources.
+    var base: String { get }
+    var supportsPartitions: Bool { get }
     /// Of all its responses.
     var contentType: String { get }
 

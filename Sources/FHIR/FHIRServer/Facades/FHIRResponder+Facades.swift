@@ -33,6 +33,13 @@ extension FHIRResponder {
             let routed = try facade.operation(for: request)
             operation = routed
             let handler = try routed.prepare()
+            guard facade.supportsPartitions || service.settings.partitioned == nil else {
+                throw FHIRFailure(
+                    .unavailable(
+                        reason:
+                            "this API needs a base without partitions, and \(facade.base) has them")
+                )
+            }
             var unconfined = admitted
             unconfined.access = FHIRAccess(grant: .unrestricted, actor: admitted.access.actor)
             body = try await receiveBody(head, &upload)
@@ -77,7 +84,8 @@ extension FHIRResponder {
             method: head.methodName,
             path: Array(target.path.dropFirst(facade.mount.utf8.count { $0 == UInt8(ascii: "/") })),
             query: target.query.map { ($0.name, $0.value) },
-            base: BaseURL.root(of: base) + facade.mount, grant: access.grant, actor: access.actor,
+            base: BaseURL.root(of: base, mount: facade.base) + facade.mount, grant: access.grant,
+            actor: access.actor,
             fields: head.fields)
     }
 
@@ -113,8 +121,7 @@ extension FHIRResponder {
         return try result.get()
     }
 
-    private static func response(of facade: any FHIRFacade, for error: any Error) -> FacadeResponse
-    {
+    static func response(of facade: any FHIRFacade, for error: any Error) -> FacadeResponse {
         var response = facade.response(for: error)
         let failure = error as? FHIRFailure
         if let seconds = failure?.retryAfterSeconds {
@@ -127,7 +134,7 @@ extension FHIRResponder {
         return response
     }
 
-    private func encode(
+    func encode(
         _ result: FacadeResponse, _ facade: any FHIRFacade, _ head: RequestHead,
         client: any FHIRConnection
     ) -> Response {

@@ -54,6 +54,14 @@ package struct ResourceStore: Sendable {
     /// A FHIR id that is never returned twice.
     package func newID() -> String { service.newID() }
 
+    /// The same for a resource that is filed under an NHS number.
+    package func newID(prefix: String, for number: String) -> String {
+        let id = prefix + service.newID()
+        return service.settings.partitioned.map {
+            $0.layout.id(like: id, in: $0.layout.home(of: number))
+        } ?? id
+    }
+
     /// Runs `body` on the newest state, after one read-index round. It may be run twice.
     ///
     /// - Throws: what `body` throws, with the errors of the search and the store as `FHIRFailure`.

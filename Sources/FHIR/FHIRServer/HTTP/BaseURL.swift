@@ -49,9 +49,9 @@ package enum BaseURL {
     }
 
     /// The URL below which `/fhir`, the other bases and the facades are mounted: the base without `/fhir`, or else its origin.
-    static func root(of base: String) -> String {
+    static func root(of base: String, mount: String = FHIRBase.builtInName) -> String {
         let parts = base.split(separator: "/", omittingEmptySubsequences: false)
-        let isMounted = parts.count > 3 && parts[parts.count - 1] == FHIRBase.builtInName
+        let isMounted = parts.count > 3 && parts[parts.count - 1] == mount
         return parts.prefix(isMounted ? parts.count - 1 : 3).joined(separator: "/")
     }
 

@@ -215,14 +215,13 @@ struct OperationCall: Sendable {
         let name = String(decoding: key, as: UTF8.self)
         if view.isConfined(type ?? "") { _ = try view.newestVersion(key) }
         if let version {
-            guard let revision = EntityTag.version(version), revision <= view.revision,
-                let found = try view.resource(key, at: max(revision, view.reader.historyFloor)),
-                found.record.modRevision == revision
+            guard let revision = EntityTag.version(version),
+                let found = try view.resource(key, version: revision)
             else { throw FHIRFailure(404, .notFound, "\(name) has no such version") }
             return found
         }
         if let found = try view.resource(key) { return found }
-        if try view.reader.history(of: key, limit: 1, before: nil).isEmpty {
+        if try view.lastVersion(of: key) == nil {
             throw FHIRFailure(404, .notFound, "\(name) is not known")
         }
         throw FHIRFailure(410, .deleted, "\(name) was deleted")

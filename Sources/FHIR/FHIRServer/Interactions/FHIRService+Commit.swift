@@ -6,40 +6,6 @@ import Primitives
 import RecordModel
 import RecordStore
 
-/// The writes of one request, which are applied together or not at all.
-struct WriteSet: Sendable {
-    var compares: [Compare] = []
-    /// Their results come first.
-    var deletions: [Bytes] = []
-    var resources: [KeptResource] = []
-    /// Puts of records that are not resources.
-    var records: [PutRequest] = []
-    var guards: [WriteGuard] = []
-    /// The readers of these resources do not know the FHIR base, so they need absolute URLs.
-    var keepsAttachmentURLs = false
-}
-
-/// Holds while no resource has been written that the criteria of a conditional interaction may match.
-struct WriteGuard: Sendable {
-    /// The revision at which the criteria were evaluated.
-    var since: Revision
-    /// Identifies the criteria.
-    var criteria: Set<QueryItem>
-    var query: QueryGuard?
-    var derived: [DerivedGuard] = []
-}
-
-struct Committed: Sendable {
-    var applied: AppliedTxn
-    /// As they were written.
-    var resources: [KeptResource]
-    /// For each resource, the validation findings that did not stop the write.
-    var findings: [Findings]
-    var warning: String?
-
-    var succeeded: Bool { applied.result.succeeded }
-}
-
 extension FHIRService {
     /// Validates the resources, and writes them with their index terms in one log entry.
     func commit(_ writes: WriteSet, _ request: FHIRRequest) async throws(FHIRFailure) -> Committed {
@@ -50,10 +16,7 @@ extension FHIRService {
             var checked = allowed
             let uniqueness = try await checkUniqueness(checked)
             if uniqueness.outdatesCriteria {
-                let unsent = AppliedTxn(
-                    revision: .none, timestamp: HybridTimestamp(microseconds: 0),
-                    result: TxnResult(succeeded: false, results: []))
-                return Committed(applied: unsent, resources: allowed.resources, findings: findings)
+                return Committed(applied: .unsent, resources: allowed.resources, findings: findings)
             }
             uniqueness.protect(&checked)
             if settings.checksReferences { try await checkReferences(&checked) }
@@ -87,7 +50,7 @@ extension FHIRService {
     }
 
     /// Concurrent updates of one resource take turns, instead of all failing but one in each round.
-    private func backOff(_ rereads: inout Int) async throws(FHIRFailure) {
+    func backOff(_ rereads: inout Int) async throws(FHIRFailure) {
         rereads += 1
         guard rereads <= limits.rereadsMax else { throw conflict() }
         let pauseMax = min(200, (1 << min(rereads - 1, 8)) - 1)
@@ -132,7 +95,7 @@ extension FHIRService {
         return try await withView(linearizable: false) { view in
             var versions: [Bytes: (version: Revision, tree: JSONObject?)] = [:]
             for (key, isEdit, keepsLabels) in keys {
-                guard let record = try view.reader.record(key) else { continue }
+                guard let record = try view.record(key) else { continue }
                 guard record.matchesChecksum || !keepsLabels else {
                     throw FHIRFailure(
                         409, .conflict,
@@ -186,6 +149,14 @@ extension FHIRService {
     }
 
     private func apply(_ writes: WriteSet, base: String) async throws(FHIRFailure) -> AppliedTxn {
+        if settings.partitioned != nil { return try await applyInPartition(writes, base: base) }
+        let write = transaction(writes, base: base)
+        return try await executeIndexed(write.txn, guards: write.guards, trees: write.trees)
+    }
+
+    func transaction(_ writes: WriteSet, base: String, subscriptionStarts: [Revision] = [])
+        -> WriteCall
+    {
         let isAudited = audit?.admission.auditsWrites == true
         let deletions = writes.deletions.map {
             DeleteRangeRequest(range: .key($0), wantsPrevious: isAudited)
@@ -196,10 +167,22 @@ extension FHIRService {
         let txn = TxnRequest(
             compares: writes.compares,
             success: deletions.map { .deleteRange($0) }
-                + writes.resources.map { .put($0.put) } + writes.cursorOperations(base: base)
+                + writes.resources.map { .put($0.put) }
+                + writes.cursorOperations(base: base, starts: subscriptionStarts)
                 + writes.records.map { .put($0) },
             failure: guards.isEmpty ? [] : [.range(probe)],
             guards: writes.guards.compactMap(\.query))
+        return WriteCall(
+            txn: txn, guards: guards,
+            trees: Dictionary(writes.resources.map { ($0.key, $0.tree) }) { $1 })
+    }
+
+    /// Applies the transaction with the index terms of its puts.
+    ///
+    /// - Parameter trees: the resources that need not be parsed.
+    func executeIndexed(_ txn: TxnRequest, guards: [DerivedGuard], trees: [Bytes: JSONObject])
+        async throws(FHIRFailure) -> AppliedTxn
+    {
         guard let definition = settings.caches.definition, records.status.supportsDerivedIndex
         else {
             guard guards.isEmpty else {
@@ -214,10 +197,16 @@ extension FHIRService {
             else { preconditionFailure("a transaction has another command's result") }
             return applied
         }
+        func terms(_ operation: Operation) -> [DerivedTerms] {
+            if case .txn(let nested) = operation { return nested.success.flatMap(terms) }
+            guard case .put(let put) = operation else { return [] }
+            let tree: JSONObject? =
+                trees[put.key]
+                ?? ResourceKey(put.key).flatMap { _ in try? JSONParser.parse(put.value).object }
+            return [definition.terms(of: tree, key: put.key)]
+        }
         do {
-            return try await send(
-                writes.resources.map { definition.terms(of: $0.tree, key: $0.key) }
-                    + writes.records.map { DerivedTerms(key: $0.key, terms: []) })
+            return try await send(txn.success.flatMap(terms))
         } catch  where error.status == 413 {
             // The resources may fit into a log entry without their terms. The indexer then adds those.
             return try await send([])
@@ -226,64 +215,5 @@ extension FHIRService {
 
     func submit(_ command: DerivedCommand) async throws(FHIRFailure) -> AppliedTxn? {
         do { return try await records.submit(command) } catch { throw FHIRFailure(error) }
-    }
-
-    /// `--fhir-referential-integrity`. Adds the conditions under which the result of the check still holds.
-    private func checkReferences(_ writes: inout WriteSet) async throws(FHIRFailure) {
-        let (compares, guards) = try await withView(for: .read) { [writes] view in
-            let ownPatient = access.grant.patient.map { KeptResource.key("Patient", $0) }
-            let (written, deleted) = (Set(writes.resources.map(\.key)), Set(writes.deletions))
-            var existing: Set<Bytes> = []
-            for resource in writes.resources {
-                for key in IndexDefinition.referencedKeys(in: .object(resource.tree))
-                where !written.contains(key) && !existing.contains(key) {
-                    // A hidden target counts as missing, or the outcome would show that it exists.
-                    let target = try view.confined(to: key == ownPatient ? nil : view.confinement) {
-                        try view.resource(key)
-                    }
-                    guard !deleted.contains(key), target != nil else {
-                        let isConfined = view.isConfined(ResourceKey(key)?.type ?? "")
-                        throw resource.located(
-                            FHIRFailure(
-                                422, .notFound,
-                                "The resource refers to \(String(decoding: key, as: UTF8.self)), which does not exist"
-                                    + (isConfined ? " or is outside the scopes for reading" : "")
-                            ))
-                    }
-                    existing.insert(key)
-                }
-            }
-            for key in writes.deletions {
-                let referrers = try view.confined(to: nil) {
-                    try view.resource(key) == nil
-                        ? [] : view.referrers(of: key, limit: written.count + deleted.count + 1)
-                }
-                if let other = referrers.first(where: {
-                    !written.contains($0.key) && !deleted.contains($0.key)
-                }) {
-                    let name = try view.resource(other.key) == nil ? "another resource" : other.name
-                    throw FHIRFailure(
-                        409, .businessRule,
-                        "\(String(decoding: key, as: UTF8.self)) cannot be deleted: \(name) refers to it"
-                    )
-                }
-            }
-            var guards: [WriteGuard] = []
-            if !deleted.isEmpty {
-                // Without the index, any put counts as a possible new reference.
-                guards = [
-                    view.isIndexed
-                        ? WriteGuard(
-                            since: view.revision, criteria: [],
-                            derived: [view.referrerGuard(writes.deletions)])
-                        : WriteGuard(
-                            since: view.revision, criteria: [],
-                            query: QueryGuard([], since: view.revision))
-                ]
-            }
-            return (existing.flatMap(Precondition.exists.compares), guards)
-        }
-        writes.compares += compares
-        writes.guards += guards
     }
 }

@@ -29,40 +29,36 @@ extension FHIRService {
         var sent: JSONValue?
         if case .json(let resource) = request.body, request.method != .patch { sent = resource }
         let items = Self.restoringPlusSigns(criteria, for: sent)
+        if settings.partitioned != nil {
+            return try await partitionedMatches(type, items, identity: identity, base: request.base)
+        }
         if !settings.caches.isIndexReady, !isConfined(.search, type),
             let clauses = try? clauses(type, items)
         {
             return try await matchesByRecordTerms(type, clauses, identity)
         }
         return try await withView(base: request.base) { view in
-            view.matchesWholeNames = true
-            var search = Search(view, types: [type])
-            for item in items where try !search.addFilter(item.name, item.value) {
-                throw SearchParameterError.unknown(parameter: item.name)
-            }
+            let search = try view.condition(items, on: type)
             let page = try search.page(from: nil, count: 2, bytesMax: .max)
-            if page.matches.count > 1 { throw Self.multipleMatches(type) }
-            guard page.next == nil else {
-                throw FHIRFailure(
-                    400, .tooCostly,
-                    "The criteria need too many resources to be examined. Add a parameter that few match"
-                )
-            }
-            var stillAll = WriteGuard(since: view.revision, criteria: identity)
-            // A guard on an identifier or id is checked by hash, so a bundle can have thousands.
-            let exact = items.compactMap {
-                try? SearchClause.parse(type: type, name: $0.name, value: $0.value)
-            }
-            .filter { $0.selectivity <= .token }
-            if exact.isEmpty, view.isIndexed {
-                stillAll.derived = search.guards
-            } else {
-                stillAll.query = QueryGuard(
-                    RecordQuery(exact.isEmpty ? [.all(of: type)] : exact, limit: 1).clauses,
-                    since: view.revision)
-            }
-            return Matches(record: page.matches.first?.record, stillAll: stillAll)
+            return Matches(
+                record: try Self.onlyMatch(page.matches, isComplete: page.next == nil, type),
+                stillAll: WriteGuard(
+                    items, of: type, identity, since: view.revision,
+                    derived: view.isIndexed ? search.guards : []))
         }
+    }
+
+    static func onlyMatch(_ matches: [Resource], isComplete: Bool, _ type: String)
+        throws(FHIRFailure) -> Record?
+    {
+        if matches.count > 1 { throw multipleMatches(type) }
+        guard isComplete else {
+            throw FHIRFailure(
+                400, .tooCostly,
+                "The criteria need too many resources to be examined. Add a parameter that few match"
+            )
+        }
+        return matches.first?.record
     }
 
     /// An unescaped `+` in criteria decodes to a space, and would never match the resource that it was taken from, so
@@ -126,6 +122,38 @@ extension FHIRService {
 
     static func multipleMatches(_ type: String) -> FHIRFailure {
         FHIRFailure(412, .multipleMatches, "More than one \(type) matches the criteria")
+    }
+}
+
+extension SearchView {
+    func condition(_ items: [QueryItem], on type: String) throws -> Search {
+        matchesWholeNames = true
+        var search = Search(self, types: [type])
+        for item in items where try !search.addFilter(item.name, item.value) {
+            throw SearchParameterError.unknown(parameter: item.name)
+        }
+        return search
+    }
+}
+
+extension WriteGuard {
+    /// - Parameter derived: the search's own guards; none without the index.
+    init(
+        _ items: [QueryItem], of type: String, _ identity: Set<QueryItem>, since: Revision,
+        derived: [DerivedGuard]
+    ) {
+        self.init(since: since, criteria: identity)
+        // A guard on an identifier or id is checked by hash, so a bundle can have thousands.
+        let exact = items.compactMap {
+            try? SearchClause.parse(type: type, name: $0.name, value: $0.value)
+        }.filter { $0.selectivity <= .token }
+        if exact.isEmpty, !derived.isEmpty {
+            self.derived = derived
+        } else {
+            query = QueryGuard(
+                RecordQuery(exact.isEmpty ? [.all(of: type)] : exact, limit: 1).clauses,
+                since: since)
+        }
     }
 }
 

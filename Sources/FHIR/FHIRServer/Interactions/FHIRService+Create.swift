@@ -27,7 +27,8 @@ extension FHIRService {
     func create(
         _ sent: JSONValue, _ type: String, _ request: FHIRRequest, _ guards: [WriteGuard]
     ) async throws(FHIRFailure) -> FHIRAnswer? {
-        var resource = try KeptResource(sent, type: type, id: newID(), method: request.method)
+        var resource = try KeptResource(
+            sent, type: type, id: naming([sent]).newID(), method: request.method)
         resource.hasNewID = true
         let committed = try await commit(
             WriteSet(

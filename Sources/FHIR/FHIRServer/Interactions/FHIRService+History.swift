@@ -51,82 +51,80 @@ extension FHIRService {
         -> FHIRAnswer
     {
         let paging = try Paging(request.query, limits)
-        let filter = try HistoryFilter(request.query, zone: settings.zone)
         let shape = try ResultShape(request.query, types: type.map { [$0] } ?? [])
         let path = [type, id].compactMap(\.self).joined(separator: "/")
+        let call = HistoryCall(
+            type: type, id: id, query: request.query, count: shape.isCountOnly ? 0 : paging.count,
+            bytesMax: limits.pageBytesMax)
+        let page =
+            try await settings.partitioned == nil
+            ? plainHistory(call, path, token: paging.token)
+            : partitionedHistory(call, path, token: paging.token)
+        var answer = FHIRAnswer(status: 200)
+        var entries: [JSONValue] = []
+        for version in page.versions {
+            guard let key = ResourceKey(version.key) else { continue }
+            if let record = version.content {
+                audit?.noteRead(record)
+            } else {
+                audit?.noteRead(version.key, nil)
+            }
+            answer.bytesRead += version.content?.value.count ?? 0
+            entries.append(try entry(version, key.type, key.id, request.base, shape))
+        }
+        var bundle = JSONObject(["resourceType": "Bundle", "type": "history"])
+        if paging.token == nil, page.next == nil { bundle["total"] = .number(String(page.count)) }
+        let used = request.query.filter {
+            HistoryFilter.names.contains($0.name) && $0.name != "_count" && $0.name != "_page"
+        }
+        bundle["link"] = paging.links(
+            [request.base, path, "_history"].filter { $0 != "" }.joined(separator: "/"), used,
+            next: page.next)
+        if !entries.isEmpty { bundle["entry"] = .array(entries) }
+        answer.body = .object(bundle)
+        return answer
+    }
+
+    /// The count is the total if the page is the only one.
+    typealias HistoryPage = (versions: [RecordVersion], count: Int, next: String?)
+
+    private func plainHistory(_ asked: HistoryCall, _ path: String, token: String?)
+        async throws(FHIRFailure) -> HistoryPage
+    {
         let fingerprint = CRC32C.checksum(Bytes(path.utf8))
-        var before: VersionPosition?
-        switch try paging.token.map({ token throws(FHIRFailure) in
+        var call = asked
+        switch try token.map({ token throws(FHIRFailure) in
             try PageToken(token, fingerprint: fingerprint).position
         }) {
         case nil: break
-        case .history(let revision) where id != nil && revision > .none:
-            before = .first(of: revision)
+        case .history(let revision) where call.id != nil && revision > .none:
+            call.before = .first(of: revision)
         case .snapshot(let position):
             guard case .after(let last) = position.cursor else { throw PageToken.failure }
-            before = last
+            call.before = last
         default: throw PageToken.failure
         }
-        let isCountOnly = shape.isCountOnly || paging.count == 0
-
-        return try await withView(for: id == nil ? .search : .read) { [before] view in
-            var answer = FHIRAnswer(status: 200)
-            var entries: [JSONValue] = []
-            var count = 0
-            var last: VersionPosition?
-            var isCut = false
-            let stoppedAt = try forEachVersion(type, id, filter, before: before, in: view) {
-                version, key in
-                isCut =
-                    !isCountOnly
-                    && (count == paging.count || answer.bytesRead >= limits.pageBytesMax)
-                guard !isCut else { return false }
-                count += 1
-                last = version.position
-                guard !isCountOnly else { return true }
-                if case .put(let record) = version.kind {
-                    audit?.noteRead(record)
-                } else {
-                    audit?.noteRead(version.key, nil)
-                }
-                answer.bytesRead += version.valueBytes
-                entries.append(try entry(version, key.type, key.id, request.base, shape))
-                return true
-            }
-            if isCountOnly, stoppedAt != nil {
-                throw FHIRFailure(
-                    400, .tooCostly, "There are too many versions to count. Add _since")
-            }
-            let token = (isCut ? last : stoppedAt).map { last in
-                let position: PageToken.Position =
-                    id == nil
-                    ? .snapshot(.init(revision: view.revision, cursor: .after(last)))
-                    : .history(before: last.revision)
-                return PageToken(fingerprint: fingerprint, position: position).text
-            }
-            var bundle = JSONObject(["resourceType": "Bundle", "type": "history"])
-            if before == nil, token == nil { bundle["total"] = .number(String(count)) }
-            let used = request.query.filter {
-                HistoryFilter.names.contains($0.name) && $0.name != "_count" && $0.name != "_page"
-            }
-            bundle["link"] = paging.links(
-                [request.base, path, "_history"].filter { $0 != "" }.joined(separator: "/"), used,
-                next: token)
-            if !entries.isEmpty { bundle["entry"] = .array(entries) }
-            answer.body = .object(bundle)
-            return answer
+        let reply = try await call.run(on: self)
+        var next: String?
+        if case .after(let last) = reply.page.next {
+            let position: PageToken.Position =
+                call.id == nil
+                ? .snapshot(.init(revision: reply.revision, cursor: .after(last)))
+                : .history(before: last.revision)
+            next = PageToken(fingerprint: fingerprint, position: position).text
         }
+        return (reply.page.items.map(\.value), reply.total, next)
     }
 
     /// Calls `body` with each version that passes the filter, newest first, until it returns false.
     ///
     /// - Returns: the last position examined, if `historyChangesMax` was reached.
-    private func forEachVersion(
+    func forEachVersion(
         _ type: String?, _ id: String?, _ filter: HistoryFilter, before: VersionPosition?,
         in view: SearchView,
-        _ body: (RecordVersion, ResourceKey) throws -> Bool
+        _ body: (RecordVersion) throws -> Bool
     ) throws -> VersionPosition? {
-        let reader = view.reader
+        let reader = try view.reader
         func firstRevision(_ time: Int64) throws -> Revision {
             try reader.firstRevision(notBefore: UInt64(max(0, time)))
         }
@@ -144,7 +142,7 @@ extension FHIRService {
         var steps = 0
         var examined: Int { steps + view.work }
 
-        if let type, let id, let key = ResourceKey(KeptResource.key(type, id)) {
+        if let type, let id {
             if view.isConfined(type) { _ = try view.newestVersion(KeptResource.key(type, id)) }
             var below = before?.revision
             while let version = try reader.history(
@@ -152,7 +150,7 @@ extension FHIRService {
             ).first {
                 below = version.modRevision
                 steps += SearchLimits.resourceWork
-                if try passes(version), try !body(version, key) { return nil }
+                if try passes(version), try !body(version) { return nil }
                 if Int64(version.timestamp.microseconds) < filter.written.lowerBound { return nil }
                 if examined >= limits.historyChangesMax { return version.position }
             }
@@ -172,11 +170,11 @@ extension FHIRService {
         let prefix = type.map { Bytes("\($0)/".utf8) } ?? []
         while let change = try log.next(), reader.isAwaited?() != false {
             steps += 1
-            if change.key.starts(with: prefix), let key = ResourceKey(change.key),
+            if change.key.starts(with: prefix), ResourceKey(change.key) != nil,
                 let version = try reader.version(of: change)
             {
                 steps += SearchLimits.entryWork
-                if try passes(version), try !body(version, key) { return nil }
+                if try passes(version), try !body(version) { return nil }
             }
             if examined >= limits.historyChangesMax { return change.position }
         }
@@ -219,12 +217,5 @@ extension FHIRService {
         if let outcome { response["outcome"] = outcome }
         entry["response"] = .object(response)
         return .object(entry)
-    }
-}
-
-extension RecordVersion {
-    fileprivate var valueBytes: Int {
-        if case .put(let record) = kind { return record.value.count }
-        return 0
     }
 }

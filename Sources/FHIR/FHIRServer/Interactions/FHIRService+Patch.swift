@@ -111,7 +111,7 @@ extension FHIRService {
             audit?.noteRead(record)
             return record
         } else {
-            newest = try await history(key, limit: 1, before: nil).first
+            newest = try await lastVersion(of: key)
         }
         guard let newest else { throw FHIRFailure(404, .notFound, "\(type)/\(id) is not known") }
         if case .put(let record) = newest.kind {

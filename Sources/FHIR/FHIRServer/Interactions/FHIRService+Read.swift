@@ -17,7 +17,7 @@ extension FHIRService {
             }
         }
         if let record = try await record(key) { return try content(record, request) }
-        guard let newest = try await history(key, limit: 1, before: nil).first else {
+        guard let newest = try await lastVersion(of: key) else {
             throw FHIRFailure(404, .notFound, "\(type)/\(id) is not known")
         }
         return try content(newest, type, id, request)
@@ -28,16 +28,25 @@ extension FHIRService {
         _ type: String, _ id: String, _ version: String, _ request: FHIRRequest
     ) async throws(FHIRFailure) -> FHIRAnswer {
         let unknown = FHIRFailure(404, .notFound, "\(type)/\(id) has no such version")
-        guard let revision = EntityTag.version(version) else { throw unknown }
+        guard let revision = EntityTag.version(version), revision.rawValue < .max else {
+            throw unknown
+        }
         if isConfined(.read, type) {
             let key = KeptResource.key(type, id)
             return try await withView(for: .read) { view in
-                guard revision <= view.revision,
-                    let found = try view.reader.history(of: key, limit: 1, before: revision.next)
-                        .first, found.modRevision == revision, try view.shows(found)
+                guard let found = try view.lastVersion(of: key, before: revision.next),
+                    found.modRevision == revision, try view.shows(found)
                 else { throw FHIRFailure.concealed(key) }
                 return try content(found, type, id, request)
             }
+        }
+        if settings.partitioned != nil {
+            guard
+                let found = try await lastVersion(
+                    of: KeptResource.key(type, id), before: revision.next),
+                found.modRevision == revision
+            else { throw unknown }
+            return try content(found, type, id, request)
         }
         let found: RecordVersion?
         do {

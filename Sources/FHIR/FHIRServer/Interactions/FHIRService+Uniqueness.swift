@@ -9,6 +9,7 @@ import RecordModel
 struct Uniqueness: Sendable {
     var parameters: UniqueParameters
     var guards: [DerivedGuard] = []
+    var exclusion: Exclusion?
     /// Set if the write may change the parameters.
     var marker: PutRequest?
     var warning: String?
@@ -18,6 +19,7 @@ struct Uniqueness: Sendable {
     /// Adds the conditions under which the result holds.
     func protect(_ writes: inout WriteSet) {
         writes.compares += parameters.compares
+        if let exclusion { writes.exclusions.append(exclusion) }
         if let since = guards.first?.since {
             writes.guards.append(WriteGuard(since: since, criteria: [], derived: guards))
         }
@@ -28,7 +30,23 @@ struct Uniqueness: Sendable {
 extension FHIRService {
     /// - Throws: 409 for a duplicate.
     func checkUniqueness(_ writes: WriteSet) async throws(FHIRFailure) -> Uniqueness {
-        let known = settings.caches.uniqueParameters
+        guard let base = settings.partitioned else {
+            return try await checkUniqueness(writes, settings.caches.uniqueParameters)
+        }
+        do {
+            return try await checkUniqueness(
+                writes, UniqueParameters(base.definitions.current(self)))
+        } catch {
+            guard error.code == .duplicate,
+                try await !areFree(writes.guards.compactMap(\.exclusion))
+            else { throw error }
+            return Uniqueness(parameters: UniqueParameters(), outdatesCriteria: true)
+        }
+    }
+
+    private func checkUniqueness(_ writes: WriteSet, _ known: UniqueParameters)
+        async throws(FHIRFailure) -> Uniqueness
+    {
         let definitions = writes.resources.filter { $0.type == "SearchParameter" }.map(\.tree)
         guard
             !definitions.isEmpty
@@ -36,8 +54,15 @@ extension FHIRService {
                     writes.resources.contains { $0.type == unique.type }
                 })
         else { return Uniqueness(parameters: known) }
+        let inFirst: Revision? =
+            try await known.isLeased && !definitions.isEmpty
+            ? call(LookupCall(lookups: []), in: PartitionLayout.first).revision : nil
         return try await withView { view in
-            var result = Uniqueness(parameters: try settings.caches.uniqueParameters(in: view))
+            var result = Uniqueness(parameters: known)
+            if !known.isLeased {
+                result.parameters = try settings.caches.uniqueParameters(in: view)
+            }
+            if inFirst != nil { result.parameters = try UniqueParameters(view) }
             let current = result.parameters.all
             let added = UniqueParameter.added(by: definitions, to: current)
             for unique in added { try checkMayAdd(unique) }
@@ -50,7 +75,7 @@ extension FHIRService {
                 )
             }
             if !added.isEmpty || !definitions.isEmpty && result.parameters.marker != nil {
-                result.marker = result.parameters.markerRecord(after: view.revision)
+                result.marker = result.parameters.markerRecord(after: inFirst ?? view.revision)
             }
             var check = UniquenessCheck(
                 view, writing: writes.resources.map { ($0.key, $0.tree) },
@@ -59,13 +84,18 @@ extension FHIRService {
                 guard
                     let duplicate = try check.duplicate(of: unique, isNew: number >= current.count)
                 else { continue }
-                guard case .stored(_, let revision) = duplicate.first,
+                guard !known.isLeased, case .stored(_, let revision) = duplicate.first,
                     writes.guards.contains(where: { $0.since < revision })
                 else { throw failure(duplicate, writes) }
                 result.outdatesCriteria = true
                 return result
             }
             result.guards = check.guards
+            if !check.gainedValues.isEmpty {
+                result.exclusion = Exclusion(names: Array(check.gainedValues)) {
+                    () throws(FHIRFailure) in try await !checkUniqueness(writes).outdatesCriteria
+                }
+            }
             if check.skippedStored {
                 result.warning =
                     "The stored resources are too many to compare, so they may have duplicates. New ones are refused"
@@ -78,6 +108,11 @@ extension FHIRService {
     func isOutdated(_ checked: Uniqueness, after failed: TxnResult, of writes: WriteSet)
         async throws(FHIRFailure) -> Bool
     {
+        if checked.parameters.isLeased { return false }
+        if settings.partitioned != nil {
+            return try await record(UniqueParameters.markerKey)?.modRevision
+                != checked.parameters.marker
+        }
         // A caller with guards of its own starts again by itself.
         if !checked.guards.isEmpty, writes.guards.isEmpty, failed.results.isEmpty { return true }
         return try await withView(linearizable: false) {

@@ -68,7 +68,7 @@ extension FHIRService {
                     continue
                 }
                 let resource = try KeptResource(sent, type: type, id: named, method: .put)
-                if try await visibleRecord(type, named, at: matches.stillAll.since, for: .update)
+                if try await visibleRecord(type, named, asOf: matches.stillAll, for: .update)
                     != nil
                 {
                     throw FHIRFailure(

@@ -10,6 +10,7 @@ import RecordStore
 package struct FHIRIndexer: Sendable {
     private static let interval: Duration = .milliseconds(200)
     private static let retryInterval: Duration = .seconds(1)
+    private static let definitionInterval: Duration = .seconds(2)
 
     private let service: FHIRService
     private let logger: Logger
@@ -23,9 +24,14 @@ package struct FHIRIndexer: Sendable {
     package func run() async {
         var idleAt: RecordServiceStatus?
         var pause = Duration.zero
+        var definitions: SharedDefinitions?
         while (try? await Task.sleep(for: pause)) != nil {
             pause = Self.interval
             let status = service.records.status
+            // A failure shows in the next step. This also keeps a copy ready for a loss of the first partition.
+            let shared = try? await service.settings.partitioned?.definitions.current(
+                service, ageMax: Self.definitionInterval)
+            if shared !== definitions { (definitions, idleAt) = (shared, nil) }
             guard status.supportsDerivedIndex, status != idleAt else { continue }
             let start = ContinuousClock.now
             do {
@@ -43,7 +49,7 @@ package struct FHIRIndexer: Sendable {
     package func step(recordsMax: Int = Reindexing.recordsMax) async throws(FHIRFailure) -> Bool {
         let status = service.records.status
         let command = try await service.withView(linearizable: false) {
-            if $0.isIndexed {
+            if $0.isIndexed, $0.partitions == nil {
                 try service.settings.caches.uniqueParameters(in: $0, rereading: true)
             }
             return status.isLeader
@@ -61,44 +67,5 @@ package struct FHIRIndexer: Sendable {
         case .step, .txn: break
         }
         return true
-    }
-}
-
-extension FHIRService {
-    /// `$reindex`: POST starts a pass over all records, and both methods report the progress.
-    func reindex(_ call: OperationCall) async throws(FHIRFailure) -> FHIRAnswer {
-        try call.allow(only: [])
-        if call.request.method == .post {
-            guard records.status.supportsDerivedIndex else {
-                throw FHIRFailure(
-                    503, .transient,
-                    "The search index needs cluster level 2 (spinectl upgrade status)")
-            }
-            let begin = try await withView {
-                try Reindexing.nextCommand(
-                    $0, level: records.status.clusterLevel, zone: settings.zone, restart: true)
-            }
-            if let begin { _ = try await submit(begin) }
-        }
-        let progress: JSONValue = try await withView { view in
-            let pending = try view.reader.unindexedKeys(prefix: [], oversized: false, limit: 1)
-            let isComplete =
-                view.indexState?.cursor == nil && pending.isEmpty
-                && view.definition?.isOutdated(at: records.status.clusterLevel) != true
-                && (view.hasLocalDateTerms || records.status.clusterLevel < .three)
-            let status =
-                view.indexState == nil ? "not-started" : isComplete ? "complete" : "in-progress"
-            let total = try view.reader.range(RangeRequest(range: .everything, countOnly: true))
-                .count
-            return [
-                ["name": "status", "valueCode": .string(status)],
-                ["name": "searchable", "valueBoolean": .bool(view.isIndexed)],
-                ["name": "visited", "valueDecimal": .number("\(view.indexState?.visited ?? 0)")],
-                ["name": "records", "valueDecimal": .number("\(total)")],
-            ]
-        }
-        return FHIRAnswer(
-            status: call.request.method == .post ? 202 : 200,
-            body: ["resourceType": "Parameters", "parameter": progress])
     }
 }

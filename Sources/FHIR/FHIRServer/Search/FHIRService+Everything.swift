@@ -17,19 +17,10 @@ extension FHIRService {
         if let types { _ = try access.searchableTypes(types) }
         let path = ["", call.type, call.id, "$everything"].compactMap(\.self).joined(separator: "/")
         let isEncounter = call.type == "Encounter"
-        let encounterTypes = Schema.r4.compartment(code: "Encounter")?.parameters ?? [:]
-        // Attachments are matches, because a page of matches can end early when they are large.
-        let matched =
-            isEncounter
-            ? Set(encounterTypes.keys).union(["Encounter"])
-            : RecordTypes.filed.union(RecordTypes.attachments)
-        // Any other resource, such as a Practitioner, is reached only through the matches.
-        let included = RecordTypes.shared.subtracting(RecordTypes.attachments)
-        let isWithin = types?.allSatisfy { matched.contains($0) && !included.contains($0) }
-        let searched = (isWithin == true ? types : nil) ?? matched.sorted()
+        let searched = Self.searchedTypes(showing: types, isEncounter: isEncounter)
         let isNarrowed = items.contains { ["_since", "start", "end"].contains($0.name) }
 
-        let additions: SearchAdditions = { view, page in
+        let additions: SearchsetRequest.Additions = { view, page in
             let ids =
                 isEncounter
                 ? try view.patientRecords.owners(of: call.instance(in: view))
@@ -49,36 +40,57 @@ extension FHIRService {
         }
         return try await searchset(
             path: path, items, call.request, shownTypes: types, additions: additions
-        ) { view, items in
-            var search = Search(view, types: searched)
-            let ids = try call.patients(in: view)
-            try search.restrict { type in
-                guard !isEncounter else {
-                    return try view.compartment("Encounter", id: call.id ?? "", of: type)
-                }
-                let extent: PatientRecords.Extent =
-                    RecordTypes.attachments.contains(type) ? .whole : .filed
-                return view.patientRecords.criterion(extent, ids, of: type)
+        )
+    }
+
+    private static func searchedTypes(showing types: [String]?, isEncounter: Bool) -> [String] {
+        let encounterTypes = Schema.r4.compartment(code: "Encounter")?.parameters ?? [:]
+        // Attachments are matches, because a page of matches can end early when they are large.
+        let matched =
+            isEncounter
+            ? Set(encounterTypes.keys).union(["Encounter"])
+            : RecordTypes.filed.union(RecordTypes.attachments)
+        // Any other resource, such as a Practitioner, is reached only through the matches.
+        let included = RecordTypes.shared.subtracting(RecordTypes.attachments)
+        let isWithin = types?.allSatisfy { matched.contains($0) && !included.contains($0) }
+        return (isWithin == true ? types : nil) ?? matched.sorted()
+    }
+
+    static func parseEverything(_ route: FHIRRoute, _ items: inout [QueryItem], _ view: SearchView)
+        throws -> Search
+    {
+        let call = try OperationCall(FHIRRequest(method: .get, route: route, base: view.base))
+        let isEncounter = call.type == "Encounter"
+        var search = Search(
+            view,
+            types: searchedTypes(showing: try takeTypes(from: &items), isEncounter: isEncounter))
+        let ids = try call.patients(in: view)
+        try search.restrict { type in
+            guard !isEncounter else {
+                return try view.compartment("Encounter", id: call.id ?? "", of: type)
             }
-            for item in items {
-                switch item.name {
-                case "_since":
-                    do {
-                        _ = try search.addFilter("_lastUpdated", "ge" + item.value)
-                    } catch let error as SearchError {
-                        throw FHIRFailure(
-                            400, .value, error.message.replacing("_lastUpdated", with: "_since"))
-                    }
-                case "start", "end":
-                    try search.narrow {
-                        try view.careDate(item.value, isStart: item.name == "start", of: $0)
-                    }
-                default: break
-                }
-            }
-            items = []
-            return search
+            let extent: PatientRecords.Extent =
+                RecordTypes.attachments.contains(type) ? .whole : .filed
+            return view.patientRecords.criterion(extent, ids, of: type)
         }
+        for item in items {
+            switch item.name {
+            case "_since":
+                do {
+                    _ = try search.addFilter("_lastUpdated", "ge" + item.value)
+                } catch let error as SearchError {
+                    throw FHIRFailure(
+                        400, .value, error.message.replacing("_lastUpdated", with: "_since"))
+                }
+            case "start", "end":
+                try search.narrow {
+                    try view.careDate(item.value, isStart: item.name == "start", of: $0)
+                }
+            default: break
+            }
+        }
+        items = []
+        return search
     }
 }
 

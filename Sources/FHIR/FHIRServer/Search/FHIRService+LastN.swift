@@ -6,7 +6,7 @@ extension FHIRService {
         let items = try call.queryItems()
         let given = items.filter { ["max", "_max"].contains($0.name.lowercased()) }
         guard given.isEmpty || given.map(\.name) == ["max"],
-            let max = Int(given.first?.value ?? "1"), max > 0
+            Int(given.first?.value ?? "1") ?? 0 > 0
         else {
             throw FHIRFailure(
                 400, .value, "$lastn takes one parameter 'max': a whole number, 1 or more")
@@ -16,12 +16,14 @@ extension FHIRService {
             throw FHIRFailure(400, .required, "$lastn needs the parameter patient or subject")
         }
         try checkCount(of: items)
-        return try await searchset(path: "/Observation/$lastn", items, call.request) {
-            view, items in
-            var search = Search(view, types: ["Observation"])
-            items = try items.filter { try $0.name != "max" && !search.add($0.name, $0.value) }
-            try search.keepLatestObservations(max: max)
-            return search
-        }
+        return try await searchset(path: "/Observation/$lastn", items, call.request)
+    }
+
+    static func parseLastN(_ items: inout [QueryItem], _ view: SearchView) throws -> Search {
+        let max = items.first { $0.name == "max" }.flatMap { Int($0.value) } ?? 1
+        var search = Search(view, types: ["Observation"])
+        items = try items.filter { try $0.name != "max" && !search.add($0.name, $0.value) }
+        try search.keepLatestObservations(max: max)
+        return search
     }
 }

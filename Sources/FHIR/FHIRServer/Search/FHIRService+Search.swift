@@ -17,7 +17,8 @@ extension FHIRService {
         // While the index is being built, the records' own terms answer the searches that they can.
         let others = items.filter { !Paging.names.contains($0.name) }
         var fallback: (type: String, ignored: IgnoredParameters)?
-        if let type = scope.type, scope.compartment == nil, paging.count > 0,
+        if settings.partitioned == nil, let type = scope.type, scope.compartment == nil,
+            paging.count > 0,
             !isConfined(.search, type),
             (try? clauses(type, others.filter { SearchClause.implements($0.name, of: type) }))
                 != nil,
@@ -35,9 +36,7 @@ extension FHIRService {
             && !request.prefer.explains
         if !(isTermPage ?? prefersTerms) || fallback == nil {
             do {
-                return try await searchset(path: scope.path, items, request) { view, items in
-                    try parse(&items, scope, view)
-                }
+                return try await searchset(path: scope.path, items, request)
             } catch
                 where error.status == 503 && fallback != nil && paging.token == nil
                 && !settings.caches.isIndexReady
@@ -73,7 +72,7 @@ extension FHIRService {
         }
     }
 
-    private static func outcomeEntry(
+    static func outcomeEntry(
         _ warning: String, _ code: FHIRFailure.IssueCode = .notSupported
     )
         -> JSONValue
@@ -86,6 +85,17 @@ extension FHIRService {
     }
 
     /// - Parameter items: the parameters to apply; afterwards, the unknown ones.
+    func parseSearch(_ route: FHIRRoute, _ items: inout [QueryItem], _ view: SearchView) throws
+        -> Search
+    {
+        switch route {
+        case .operation("lastn", _, _, _): try Self.parseLastN(&items, view)
+        case .operation("everything", _, _, _): try Self.parseEverything(route, &items, view)
+        case .search(let scope), .compartment(let scope): try parse(&items, scope, view)
+        default: try parse(&items, SearchScope(type: route.resourceType), view)
+        }
+    }
+
     private func parse(_ items: inout [QueryItem], _ scope: SearchScope, _ view: SearchView)
         throws -> Search
     {
@@ -122,155 +132,121 @@ extension FHIRService {
     }
 
     /// A chain that selects a few patients, by name for example, asks about them even if nothing matches.
-    private func noteChained(in view: SearchView) {
-        guard let audit else { return }
-        var clues = PatientClues()
-        for ids in view.chainedPatients.values where ids.count <= limits.auditedCountPatientsMax {
-            for id in ids { clues.add(patient: id) }
-        }
-        audit.note(clues, isWrite: false)
+    func chainedPatients(in view: SearchView) -> [String] {
+        view.chainedPatients.values.filter { $0.count <= limits.auditedCountPatientsMax }.flatMap(
+            \.self)
+    }
+
+    /// A filter can name one patient and count the resources of another.
+    func auditsCounts(of asked: SearchsetRequest) -> Bool {
+        audit?.admission.auditsReads == true
+            && (PatientClues(asked.request).ids.isEmpty
+                || asked.items.contains { $0.name == "_filter" })
     }
 
     /// A count of a few patients' resources says something about those patients, however they were selected. A count over
-    /// more is a statistic.
-    private func noteCounted(_ count: Int, by search: Search, _ request: FHIRRequest) throws {
-        guard audit?.admission.auditsReads == true, count <= limits.auditedCountMax,
-            // A filter can name one patient and count the resources of another.
-            PatientClues(request).ids.isEmpty
-                || search.hasFilter
-        else { return }
+    /// more is a statistic, and gives nil.
+    func countedPatients(_ count: Int, by search: Search) throws -> PatientClues? {
+        guard count <= limits.auditedCountMax else { return nil }
         var clues = PatientClues()
         try search.forEachMatch { resource in
             clues.add(resource.tree, key: resource.record.key)
             return clues.ids.count <= limits.auditedCountPatientsMax
         }
-        if clues.ids.count <= limits.auditedCountPatientsMax { audit?.note(clues, isWrite: false) }
+        return clues.ids.count <= limits.auditedCountPatientsMax ? clues : nil
     }
 
-    /// Takes the matches of a page. The warning tells of resources that are left out.
-    typealias SearchAdditions =
-        @Sendable (SearchView, [Resource]) throws -> (included: [Resource], warning: String?)
+    static func checkMayExplain(_ view: SearchView) throws {
+        guard ResourceType.all.contains(where: view.isConfined) else { return }
+        throw SearchError(
+            .forbidden,
+            "Prefer: explain needs permission to search all resources, because a plan counts hidden ones too"
+        )
+    }
 
-    /// One page of a search as a Bundle.
-    ///
-    /// - Parameters:
-    ///   - path: below the base, for the links.
-    ///   - shownTypes: matches of other types only lead to included resources; nil shows all.
-    ///   - additions: replaces the search's own includes.
-    ///   - parse: takes the parameters that select resources, and leaves those that it does not know.
+    /// One page of the search that the request's route names, as a Bundle.
     func searchset(
         path: String, _ items: [QueryItem], _ request: FHIRRequest, shownTypes: [String]? = nil,
-        additions: SearchAdditions? = nil,
-        parse: @escaping @Sendable (SearchView, inout [QueryItem]) throws -> Search
+        additions: SearchsetRequest.Additions? = nil
     ) async throws(FHIRFailure) -> FHIRAnswer {
-        let paging = try Paging(items, limits)
-        let total = items.last { $0.name == "_total" }?.value
-        guard [nil, "none", "estimate", "accurate"].contains(total) else {
+        let asked = SearchsetRequest(
+            path: path, items: items, request: request, paging: try Paging(items, limits),
+            shownTypes: shownTypes, additions: additions)
+        guard [nil, "none", "estimate", "accurate"].contains(asked.total) else {
             throw FHIRFailure(400, .value, "_total is none, estimate or accurate")
         }
-        let formNames = Paging.names.union(ResultShape.names).union(["_total", "_offset"])
-        let selecting = items.filter { !formNames.contains($0.name) }
-        let fingerprint = CRC32C.checksum(Bytes(path.utf8))
+        if settings.partitioned != nil { return try await partitionedPage(asked).answer(audit) }
         var start: PageToken.SnapshotPosition?
-        if let token = paging.token {
+        if let token = asked.paging.token {
             guard
-                case .snapshot(let position) = try PageToken(token, fingerprint: fingerprint)
+                case .snapshot(let position) = try PageToken(token, fingerprint: asked.fingerprint)
                     .position
             else { throw PageToken.failure }
             start = position
         }
         let level = records.status.clusterLevel
         return try await withView(base: request.base, at: start?.revision) { [start] view in
-            if request.prefer.explains, ResourceType.all.contains(where: view.isConfined) {
-                throw SearchError(
-                    .forbidden,
-                    "Prefer: explain needs permission to search all resources, because a plan counts hidden ones too"
-                )
-            }
-            view.now = start?.now ?? view.now
-            var unknown = selecting
-            let search = try parse(view, &unknown)
-            noteChained(in: view)
-            let codes = unknown.isEmpty ? [] : try view.parameterCodes(of: search.types)
-            let warning = try IgnoredParameters(unknown, request.prefer, codes: codes).warning
-            let ignored = Set(unknown)
-            let shape = try ResultShape(items, types: search.types)
-            let query = CRC32C.checksum(
-                Bytes(PercentCoding.encode(selecting.filter { !ignored.contains($0) }).utf8))
-            guard start == nil || start?.query == query else { throw PageToken.failure }
-
-            let isCountOnly = shape.isCountOnly || paging.count == 0
-            let page =
-                isCountOnly
-                ? nil
-                : try search.page(
-                    from: start?.cursor ?? .offset(paging.offset), count: paging.count,
-                    bytesMax: limits.pageBytesMax)
-            let matches = (page?.matches ?? []).filter {
-                shownTypes?.contains($0.key.type) != false
-            }
-            var count = start?.total
-            if let page, start == nil, paging.offset == 0, page.next == nil {
-                count = total == "none" ? nil : matches.count
-            } else if count == nil, isCountOnly || total == "accurate" || total == "estimate" {
-                let seen = matches.isEmpty ? 0 : paging.offset + matches.count
-                count = max(seen, try search.count(of: shownTypes, estimating: total == "estimate"))
-            }
-            let here = PageToken.SnapshotPosition(
-                revision: view.revision, now: view.now, query: query, total: count,
-                cursor: .offset(0),
-                offset: start == nil ? paging.offset : start?.offset)
-            func token(_ position: PageToken.SnapshotPosition) -> String {
-                PageToken(fingerprint: fingerprint, position: .snapshot(position)).text
-            }
-            let next = page.flatMap { here.next(after: $0, of: search, level: level) }.map(token)
-            let previous = page.flatMap { _ in
-                here.previous(count: paging.count, limits.search, level: level)
-            }.map(token)
-
-            let plan = request.prefer.explains ? view.plan.description : nil
-            if let count, count > matches.count, start?.total == nil {
-                try noteCounted(count, by: search, request)
-            } else if plan != nil, count == nil, matches.isEmpty,
-                audit?.admission.auditsReads == true
-            {
-                // The plan tells whether the offset skipped any matches.
-                try noteCounted(search.count(), by: search, request)
-            }
-            let added = try additions?(view, page?.matches ?? [])
-
-            var answer = FHIRAnswer(status: 200)
-            var entries: [JSONValue] = []
-            for (resources, mode) in [
-                (matches, "match"), (added?.included ?? page?.included ?? [], "include"),
-            ] {
-                for resource in resources {
-                    audit?.noteRead(resource)
-                    answer.bytesRead += resource.record.value.count
-                    entries.append([
-                        "fullUrl": .string(
-                            "\(request.base)/\(resource.key.type)/\(resource.key.id)"),
-                        "resource": shape.apply(
-                            to: resource.rendered, isIncluded: mode == "include"),
-                        "search": ["mode": .string(mode)],
-                    ])
-                }
-            }
-            if let warning { entries.append(Self.outcomeEntry(warning)) }
-            if let gap = added?.warning { entries.append(Self.outcomeEntry(gap, .incomplete)) }
-            var bundle = JSONObject(["resourceType": "Bundle", "type": "searchset"])
-            if let count { bundle["total"] = .number(String(count)) }
-            let used = items.filter {
-                !["_count", "_page", "_offset"].contains($0.name) && !ignored.contains($0)
-            }
-            bundle["link"] = paging.links(
-                request.base + path, used, next: next,
-                previous: previous.map { ($0, min(paging.count, here.offset ?? 0)) })
-            if !entries.isEmpty { bundle["entry"] = .array(entries) }
-            answer.body = .object(bundle)
-            answer.warning = warning
-            answer.headers["X-Search-Plan"] = plan
-            return answer
+            try plainPage(asked, from: start, level, view).answer(audit)
         }
+    }
+
+    private func plainPage(
+        _ asked: SearchsetRequest, from start: PageToken.SnapshotPosition?, _ level: ClusterLevel,
+        _ view: SearchView
+    ) throws -> SearchsetPage {
+        let (request, paging, total, selecting) = (
+            asked.request, asked.paging, asked.total, asked.selecting
+        )
+        if request.prefer.explains { try Self.checkMayExplain(view) }
+        view.now = start?.now ?? view.now
+        var unknown = selecting
+        let search = try parseSearch(request.route, &unknown, view)
+        audit?.note(patients: chainedPatients(in: view))
+        var result = try SearchsetPage(asked, types: search.types, unknown: unknown, view)
+        let query = CRC32C.checksum(
+            Bytes(PercentCoding.encode(selecting.filter { !result.ignored.contains($0) }).utf8))
+        guard start == nil || start?.query == query else { throw PageToken.failure }
+
+        let isCountOnly = result.shape.isCountOnly || paging.count == 0
+        let page =
+            isCountOnly
+            ? nil
+            : try search.page(
+                from: start?.cursor ?? .offset(paging.offset), count: paging.count,
+                bytesMax: limits.pageBytesMax)
+        try result.show(page?.matches ?? [], including: page?.included ?? [], view)
+        let shown = result.matches.count
+        result.total = start?.total
+        if let page, start == nil, paging.offset == 0, page.next == nil {
+            result.total = total == "none" ? nil : shown
+        } else if result.total == nil, isCountOnly || total == "accurate" || total == "estimate" {
+            result.total = max(
+                shown == 0 ? 0 : paging.offset + shown,
+                try search.count(of: asked.shownTypes, estimating: total == "estimate"))
+        }
+
+        let here = PageToken.SnapshotPosition(
+            revision: view.revision, now: view.now, query: query, total: result.total,
+            cursor: .offset(0), offset: start == nil ? paging.offset : start?.offset)
+        func token(_ position: PageToken.SnapshotPosition) -> String {
+            PageToken(fingerprint: asked.fingerprint, position: .snapshot(position)).text
+        }
+        if let page {
+            result.next = here.next(after: page, of: search, level: level).map(token)
+            result.previous = here.previous(count: paging.count, limits.search, level: level).map {
+                (token($0), min(paging.count, here.offset ?? 0))
+            }
+        }
+        result.plan = request.prefer.explains ? view.plan.description : nil
+        // Without a total, the plan tells whether the offset skipped any matches.
+        let tellsOfOthers: Bool =
+            result.total.map { $0 > shown && start?.total == nil }
+            ?? (result.plan != nil && shown == 0)
+        if tellsOfOthers, auditsCounts(of: asked),
+            let clues = try countedPatients(result.total ?? search.count(), by: search)
+        {
+            audit?.note(clues, isWrite: false)
+        }
+        return result
     }
 }

@@ -9,8 +9,16 @@ import RecordModel
 import RecordStore
 import Threading
 
+struct ViewOptions: Sendable {
+    var base = ""
+    var revision: Revision?
+    var isLinearizable = true
+    var permissions: SMARTPermissions = .search
+}
+
 extension FHIRService {
-    /// Runs `body` on the resources at one revision, with one read-index round. It may be run twice.
+    /// Runs `body` on the resources at one revision, with one read-index round. It may be run several times, and in a
+    /// partitioned base the earlier runs see too little.
     ///
     /// - Parameters:
     ///   - revision: nil for the newest.
@@ -20,20 +28,41 @@ extension FHIRService {
         for permissions: SMARTPermissions = .search,
         _ body: @escaping @Sendable (SearchView) throws -> Value
     ) async throws(FHIRFailure) -> Value {
+        let options = ViewOptions(
+            base: base, revision: revision, isLinearizable: linearizable, permissions: permissions)
+        if settings.partitioned != nil { return try await acrossPartitions(options, body).value }
+        return try await withReader(linearizable: linearizable) { reader in
+            let view = try settings.caches.makeView(
+                reader, at: revision, limits: limits.search, zone: settings.zone)
+            configure(view, options, reader)
+            let value = try body(view)
+            let history: Int? = (value as? HistoryCall.Reply)?.page.items.reduce(0) {
+                $0 + $1.bytes
+            }
+            return (value, (value as? FHIRAnswer)?.bytesRead ?? history ?? 0)
+        }
+    }
+
+    func configure(_ view: SearchView, _ options: ViewOptions, _ reader: RecordReader?) {
+        view.base = options.base
+        view.otherBases = settings.memberBases
+        view.confinement = access.confinement(options.permissions, base: settings.baseURL)
+        view.now = Int64(clamping: reader?.newestTimestamp.microseconds ?? wallClockMicroseconds())
+        view.codes = { [unowned view] in try codes($0, in: view) }
+    }
+
+    /// `RecordService.read` with the errors as failures of the request.
+    func withReader<Value: Sendable>(
+        linearizable: Bool = true,
+        _ body: @escaping @Sendable (RecordReader) throws -> (Value, bytes: Int)
+    ) async throws(FHIRFailure) -> Value {
         let result: Result<Value, FHIRFailure>
         do {
             result = try await records.read(linearizable: linearizable) {
                 reader throws(RecordReadFailure) in
                 do {
-                    let view = try settings.caches.makeView(
-                        reader, at: revision, limits: limits.search, zone: settings.zone)
-                    view.base = base
-                    view.otherBases = settings.memberBases
-                    view.confinement = access.confinement(permissions, base: settings.baseURL)
-                    view.now = Int64(clamping: reader.newestTimestamp.microseconds)
-                    view.codes = { [unowned view] in try codes($0, in: view) }
-                    let value = try body(view)
-                    return (.success(value), (value as? FHIRAnswer)?.bytesRead ?? 0)
+                    let (value, bytes) = try body(reader)
+                    return (.success(value), bytes)
                 } catch let failure as RecordReadFailure {
                     throw failure
                 } catch {
@@ -46,14 +75,21 @@ extension FHIRService {
         return try result.get()
     }
 
+    private func loadedDefinitions(_ view: SearchView) throws -> LoadedDefinitions {
+        guard let shared = try view.partitions?.definitions() else {
+            return try settings.caches.definitions(for: view)
+        }
+        return try partitioned.definitions.compiled(shared)
+    }
+
     func terminology(_ view: SearchView) throws -> Terminology {
-        let loaded = try settings.caches.definitions(for: view)
+        let loaded = try loadedDefinitions(view)
         return Terminology(
             source: StoredDefinitions(view: view, loaded: loaded), cache: loaded.cache.terminology)
     }
 
     func profileValidator(_ view: SearchView) throws -> ProfileValidator {
-        let loaded = try settings.caches.definitions(for: view)
+        let loaded = try loadedDefinitions(view)
         var validator = ProfileValidator(
             source: StoredDefinitions(view: view, loaded: loaded), cache: loaded.cache)
         validator.now = Temporal(
@@ -101,7 +137,8 @@ struct StoredDefinitions: DefinitionSource {
     func definition(_ type: String, url: String, version: String?) throws -> JSONValue? {
         // Of equal versions, the one written last.
         let stored = try view.confined(to: nil) {
-            try view.canonical(type, url: url, version: version)
+            try view.partitions?.definitions().canonical(type, url: url, version: version)
+                ?? view.canonical(type, url: url, version: version)
         }
         let newest = stored.reversed().max {
             Canonical.isVersion($0.tree["version"]?.string, before: $1.tree["version"]?.string)

@@ -69,8 +69,6 @@ package final class FHIRCaches: Sendable {
 
     private static let definitionPrefixes = ["StructureDefinition/", "ValueSet/", "CodeSystem/"].map
     { Bytes($0.utf8) }
-    /// Beyond this many changes, compiling the definitions again is cheaper than looking for a changed one.
-    private static let changesMax = 20_000
 
     /// Compiled profiles and terminology for the view's revision.
     func definitions(for view: SearchView) throws -> LoadedDefinitions {
@@ -84,26 +82,37 @@ package final class FHIRCaches: Sendable {
             return empty
         }
         if view.revision <= known.through { return known.cache }
-        var isValid =
-            known.through >= view.reader.historyFloor && known.through > .none
-            && view.revision.rawValue - known.through.rawValue <= Self.changesMax
-        if isValid {
-            let log = try view.reader.changeLog(
-                in: .first(of: known.through.next) ..< .first(of: view.revision.next),
-                descending: false)
-            var count = 0
-            while isValid, let change = try log.next() {
-                count += 1
-                isValid =
-                    count <= Self.changesMax
-                    && !Self.definitionPrefixes.contains { change.key.starts(with: $0) }
-            }
-        }
+        let isValid = try view.reader.isUnchanged(
+            Self.definitionPrefixes, after: known.through, through: view.revision)
         let new =
             isValid
             ? (known.cache, known.from, view.revision)
             : (LoadedDefinitions(), view.revision, view.revision)
         profiles.withLock { if $0.through < view.revision { $0 = new } }
         return new.0
+    }
+}
+
+extension RecordReader {
+    /// Beyond this many changes, loading the definitions again is cheaper than looking for a changed one.
+    private static let changesMax = 20_000
+
+    /// False if a key under one of the prefixes may have changed between the revisions.
+    func isUnchanged(_ prefixes: [Bytes], after first: Revision, through last: Revision) throws
+        -> Bool
+    {
+        guard first >= historyFloor, first > .none, first <= last,
+            last.rawValue - first.rawValue <= Self.changesMax
+        else { return false }
+        let log = try changeLog(
+            in: .first(of: first.next) ..< .first(of: last.next), descending: false)
+        var count = 0
+        while let change = try log.next() {
+            count += 1
+            if count > Self.changesMax || prefixes.contains(where: change.key.starts(with:)) {
+                return false
+            }
+        }
+        return true
     }
 }

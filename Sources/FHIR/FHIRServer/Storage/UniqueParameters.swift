@@ -15,17 +15,26 @@ struct UniqueParameters: Sendable {
     let appliedIndex: LogIndex
     /// Older definitions are not in force. The marker holds it, so that it survives a deletion and revert.
     private let since: Revision?
+    private(set) var isLeased = false
 
     /// For a base without the marker.
     init() { (all, marker, appliedIndex, since) = ([], nil, .zero, nil) }
 
     init(_ view: SearchView) throws {
-        let record = try view.reader.record(Self.markerKey)
-        marker = record?.modRevision
-        appliedIndex = view.reader.appliedIndex
-        let stored = record.flatMap { Int64(String(decoding: $0.value, as: UTF8.self)) }
-        since = stored.map { Revision($0) } ?? record?.createRevision
+        let record = try view.record(Self.markerKey)
+        (marker, since) = (record?.modRevision, record.map(Self.since(marker:)))
+        appliedIndex = view.partitions == nil ? try view.reader.appliedIndex : .zero
         all = try since.map { try UniqueParameter.all(in: view, since: $0) } ?? []
+    }
+
+    /// From a member's copy of a partitioned base's definitions, which its lease keeps current.
+    init(_ shared: SharedDefinitions) {
+        (all, marker, appliedIndex, since, isLeased) = (shared.unique, nil, .zero, nil, true)
+    }
+
+    static func since(marker: Record) -> Revision {
+        Int64(String(decoding: marker.value, as: UTF8.self)).map { Revision($0) }
+            ?? marker.createRevision
     }
 
     func markerRecord(after revision: Revision) -> PutRequest {
@@ -33,6 +42,6 @@ struct UniqueParameters: Sendable {
     }
 
     var compares: [Compare] {
-        (marker.map(Precondition.version) ?? .absent).compares(Self.markerKey)
+        isLeased ? [] : (marker.map(Precondition.version) ?? .absent).compares(Self.markerKey)
     }
 }

@@ -4,6 +4,7 @@ import FHIRSearch
 import JSON
 import Primitives
 import RecordModel
+import RecordStore
 
 extension KeptResource {
     fileprivate var switchesSubscriptionOn: Bool {
@@ -12,14 +13,52 @@ extension KeptResource {
 }
 
 extension FHIRService {
+    /// By id.
+    private func subscriptionCursors(in partition: Int) async throws(FHIRFailure) -> [String:
+        Record]
+    {
+        let records = try await call(ScanCall(prefixes: [SubscriptionCursor.prefix]), in: partition)
+        return Dictionary(
+            uniqueKeysWithValues: records.map {
+                (
+                    String(
+                        decoding: $0.key.dropFirst(SubscriptionCursor.prefix.count), as: UTF8.self),
+                    $0
+                )
+            })
+    }
+
+    /// Gives this partition a cursor for each that the first has. Its worker deletes it.
+    func adoptSubscriptions() async throws(FHIRFailure) {
+        guard let own = settings.partition, own != PartitionLayout.first else { return }
+        let wanted = try await subscriptionCursors(in: PartitionLayout.first).compactMapValues(
+            SubscriptionCursor.init)
+        guard !wanted.isEmpty else { return }
+        let present = try await subscriptionCursors(in: own)
+        for (id, cursor) in wanted
+        where present[id].flatMap(SubscriptionCursor.init)?.epoch ?? .none < cursor.epoch
+            && cursor.starts.count >= own
+        {
+            let put = SubscriptionCursor.put(
+                id, base: cursor.base, position: .first(of: cursor.starts[own - 1].next),
+                epoch: cursor.epoch)
+            let unchanged = present[id].map { Precondition.version($0.modRevision) } ?? .absent
+            _ = try await alone.execute(
+                TxnRequest(compares: unchanged.compares(put.key), success: [.put(put)]))
+        }
+    }
+
     /// Rejects the Subscriptions that are to be active and cannot be served.
     func checkSubscriptions(_ resources: [KeptResource], _ request: FHIRRequest)
         async throws(FHIRFailure)
     {
         let subscriptions = resources.filter(\.switchesSubscriptionOn)
         guard !subscriptions.isEmpty else { return }
+        let known: Set<String>? =
+            try await settings.partitioned == nil
+            ? nil : Set(subscriptionCursors(in: PartitionLayout.first).keys)
         try await withView(base: request.base) { view in
-            var ids = try SubscriptionCursor.ids(in: view.reader)
+            var ids = try known ?? SubscriptionCursor.ids(in: view.reader)
             let countMax = settings.subscriptions.countMax
             for resource in subscriptions {
                 do {
@@ -42,16 +81,19 @@ extension FHIRService {
 }
 
 extension WriteSet {
+    var switchesSubscriptionOn: Bool { resources.contains(where: \.switchesSubscriptionOn) }
+
     /// Creates and deletes cursors in the transaction that switches their Subscriptions on and off, so that no later
     /// change is missed. An update of a Subscription that is on keeps its cursor.
-    func cursorOperations(base: String) -> [Operation] {
+    func cursorOperations(base: String, starts: [Revision]) -> [Operation] {
         var operations: [Operation] = []
         for key in deletions.compactMap({ ResourceKey($0) }) where key.type == "Subscription" {
             operations.append(.deleteRange(SubscriptionCursor.deletion(key.id)))
         }
         for resource in resources where resource.type == "Subscription" {
             if resource.switchesSubscriptionOn {
-                let start = SubscriptionCursor.put(resource.id, base: base, position: nil)
+                let start = SubscriptionCursor.put(
+                    resource.id, base: base, position: nil, starts: starts)
                 operations.append(
                     .txn(
                         TxnRequest(

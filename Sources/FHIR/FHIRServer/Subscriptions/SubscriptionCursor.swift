@@ -15,6 +15,10 @@ struct SubscriptionCursor: Sendable {
     let base: String
     /// The first change that has not been dealt with.
     let position: VersionPosition
+    /// In a partitioned base: each partition's revision when the Subscription was switched on.
+    let starts: [Revision]
+    /// The `createRevision` of the first partition's cursor.
+    let epoch: Revision
 
     static func key(_ id: String) -> Bytes { prefix + id.utf8 }
 
@@ -22,6 +26,8 @@ struct SubscriptionCursor: Sendable {
         guard let value = try? JSONParser.parse(record.value), let base = value["base"]?.string
         else { return nil }
         self.base = base
+        starts = (value["starts"]?.array ?? []).compactMap { EntityTag.version($0.string ?? "") }
+        epoch = EntityTag.version(value["epoch"]?.string ?? "") ?? record.createRevision
         if value["revision"] == nil {
             position = .first(of: record.modRevision.next)
             return
@@ -32,8 +38,13 @@ struct SubscriptionCursor: Sendable {
         position = VersionPosition(revision: Revision(revision), subRevision: subRevision)
     }
 
-    static func put(_ id: String, base: String, position: VersionPosition?) -> PutRequest {
+    static func put(
+        _ id: String, base: String, position: VersionPosition?, starts: [Revision] = [],
+        epoch: Revision? = nil
+    ) -> PutRequest {
         var value = JSONObject(["base": .string(base)])
+        if !starts.isEmpty { value["starts"] = .array(starts.map { .string("\($0)") }) }
+        if let epoch { value["epoch"] = .string("\(epoch)") }
         if let position {
             value["revision"] = .string(String(position.revision.rawValue))
             value["subRevision"] = .string(String(position.subRevision))

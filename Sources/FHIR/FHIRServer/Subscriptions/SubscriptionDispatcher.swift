@@ -46,7 +46,8 @@ package struct SubscriptionDispatcher: Sendable {
 
     /// - Returns: nil if the store is unavailable, or was restored and has not been released.
     private func list() async -> Set<String>? {
-        let ids = try? await service.withView(linearizable: false) {
+        guard (try? await service.adoptSubscriptions()) != nil else { return nil }
+        let ids = try? await service.alone.withView(linearizable: false) {
             try SubscriptionCursor.ids(in: $0.reader)
         }
         guard ids?.isEmpty == false else { return ids }

@@ -17,7 +17,7 @@ struct SubscriptionScan: Sendable {
 
     init(_ hook: RestHook, from start: VersionPosition, in view: SearchView) throws {
         position = start
-        let reader = view.reader
+        let reader = try view.reader
         guard start.revision >= reader.historyFloor else {
             throw FHIRFailure(
                 422, .incomplete,

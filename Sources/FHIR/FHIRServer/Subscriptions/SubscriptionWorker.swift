@@ -120,7 +120,7 @@ package struct SubscriptionWorker: Sendable {
             var reading = Reading(
                 cursorRecord: record, cursor: SubscriptionCursor(record),
                 subscription: try view.resource(KeptResource.key("Subscription", id)),
-                revision: view.revision, historyFloor: view.reader.historyFloor)
+                revision: view.revision, historyFloor: try view.reader.historyFloor)
             guard let subscription = reading.subscription else { return reading }
             if let backoff, backoff.version == subscription.record.modRevision, now < backoff.until
             {
@@ -238,10 +238,17 @@ package struct SubscriptionWorker: Sendable {
         _ status: String, error: String? = nil, of subscription: Resource
     ) async throws(FHIRFailure) {
         let stored = subscription.treeWithSecrets
+        // Each partition has a worker, and only the one that reported an error may replace it.
+        let prefix = service.settings.partition.map { "Partition \($0): " } ?? ""
+        if status != "off", stored["status"] == "error", let reported = stored["error"]?.string,
+            reported.hasPrefix("Partition "), !reported.hasPrefix(prefix)
+        {
+            return
+        }
         var tree = stored
         tree["status"] = .string(status)
         if let error {
-            tree.set("error", to: .string(error), after: "criteria")
+            tree.set("error", to: .string(prefix + error), after: "criteria")
         } else if status == "active" {
             tree["error"] = nil
         }
@@ -271,7 +278,9 @@ package struct SubscriptionWorker: Sendable {
             progress.epoch == reading.cursorRecord.createRevision,
             progress.position > cursor.position
         {
-            let put = SubscriptionCursor.put(id, base: cursor.base, position: progress.position)
+            let put = SubscriptionCursor.put(
+                id, base: cursor.base, position: progress.position, starts: cursor.starts,
+                epoch: service.settings.partition.map { _ in cursor.epoch })
             guard try await changeCursor(reading, .put(put)) else { return }
         }
         saveAt = nil
@@ -291,7 +300,7 @@ package struct SubscriptionWorker: Sendable {
                 Compare(
                     range: .key(key), relation: .less, target: .modRevision(reading.revision.next)))
         }
-        return try await service.execute(TxnRequest(compares: compares, success: [operation]))
+        return try await service.alone.execute(TxnRequest(compares: compares, success: [operation]))
             .result.succeeded
     }
 }

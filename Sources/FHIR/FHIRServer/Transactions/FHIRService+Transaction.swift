@@ -22,11 +22,17 @@ extension FHIRService {
         for entry in entries where !entry.isRead {
             do { try access.authorize(entry.request) } catch { throw error.at(entry: entry.index) }
         }
-        // Over all attempts, so that a resource keeps the id that others refer to.
-        let ids = entries.map { $0.request.method == .post ? newID() : "" }
         var answers = [JSONValue](repeating: .null, count: entries.count)
-        try await write(entries, ids, request, &answers)
-
+        do {
+            try await naming(sent.compactMap { $0["resource"] }).write(
+                entries, request, &answers, mayRenew: true)
+        } catch {
+            guard let partition = error.neededPartition else { throw error }
+            var renewed = naming(in: partition)
+            // The same resources are validated again.
+            (renewed.validationBudget, renewed.impliedRulesBudget) = (nil, nil)
+            try await renewed.write(entries, request, &answers, mayRenew: false)
+        }
         var bytesRead = 0
         for entry in entries where entry.isRead {
             if bytesRead > limits.batchReadBytesMax {
@@ -46,12 +52,20 @@ extension FHIRService {
     }
 
     private func write(
-        _ entries: [BundleEntry], _ ids: [String], _ request: FHIRRequest,
-        _ answers: inout [JSONValue]
+        _ entries: [BundleEntry], _ request: FHIRRequest, _ answers: inout [JSONValue],
+        mayRenew: Bool
     ) async throws(FHIRFailure) {
+        // Over all attempts, so that a resource keeps the id that others refer to.
+        let ids = entries.map { $0.request.method == .post ? newID() : "" }
         for _ in 0...limits.conflictRetriesMax {
-            let plan = try await plan(entries, ids)
-            let (writes, order) = try plan.writes()
+            let steps = try await steps(entries, ids)
+            var plan = try await plan(entries, steps)
+            var (writes, order) = try plan.writes()
+            if let fewer = try await keepingUnchanged(writes, steps) {
+                plan = try await self.plan(entries, fewer)
+                (writes, order) = try plan.writes()
+            }
+            writes.mayRenew = mayRenew
             let committed = order.isEmpty ? nil : try await commit(writes, request)
             // What the plan was made from has changed: it is made anew.
             if committed?.succeeded == false { continue }
@@ -92,9 +106,9 @@ extension FHIRService {
 
     /// Finds out what every writing entry writes, and what its references stand for.
     private func plan(
-        _ entries: [BundleEntry], _ ids: [String]
+        _ entries: [BundleEntry], _ steps: [TransactionPlan.Step]
     ) async throws(FHIRFailure) -> TransactionPlan {
-        var plan = TransactionPlan(steps: try await steps(entries, ids))
+        var plan = TransactionPlan(steps: steps)
         try plan.checkDistinct()
         let identities = Set(plan.steps.map(\.identity))
         for step in plan.steps {
@@ -245,7 +259,7 @@ extension FHIRService {
             let key = KeptResource.key(type, step.id)
             step.hasNewID = named == nil
             if named != nil,
-                try await visibleRecord(type, step.id, at: matches.stillAll.since, for: .update)
+                try await visibleRecord(type, step.id, asOf: matches.stillAll, for: .update)
                     != nil
             {
                 throw FHIRFailure(

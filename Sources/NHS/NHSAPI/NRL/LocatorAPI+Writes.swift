@@ -16,7 +16,7 @@ extension LocatorAPI {
                 try call.requireOwn(id)
             }
             let receipts = try PointerReceipts(call, body: body)
-            let id = "\(call.organisation)-\(store.newID())"
+            let id = store.newID(prefix: "\(call.organisation)-", for: pointer.subject)
             let resource = pointer.created(id: id, date: Moment.instant(microseconds: store.now))
             for _ in 0..<ServiceError.attemptsMax {
                 let (earlier, prepared) = try await store.read {

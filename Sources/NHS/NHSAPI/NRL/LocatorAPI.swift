@@ -9,10 +9,13 @@ import RecordModel
 /// The National Record Locator's producer or consumer API (docs/reference/nrl.md): routes, access and headers.
 struct LocatorAPI: FHIRFacade {
     let side: ServiceGrant.Locator.Side
+    let base: String
+    let supportsPartitions = true
     let mount: String
     let contentType = "application/fhir+json;version=1"
 
-    init(side: ServiceGrant.Locator.Side) {
+    init(side: ServiceGrant.Locator.Side, base: String) {
+        self.base = base
         self.side = side
         mount = "/record-locator/\(side)/FHIR/R4"
     }

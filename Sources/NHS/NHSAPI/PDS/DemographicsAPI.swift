@@ -9,6 +9,8 @@ struct DemographicsAPI: FHIRFacade {
 
     static let codeSystem = "https://fhir.nhs.uk/R4/CodeSystem/Spine-ErrorOrWarningCode"
 
+    let base: String
+    let supportsPartitions = false
     let mount = "/personal-demographics/FHIR/R4"
     let contentType = "application/fhir+json"
     /// Creates on this node run one at a time, because each changes the record of the block in use.

@@ -26,7 +26,7 @@ struct NumberBlocks: Sendable {
 
     init(in view: SearchView) throws {
         revision = view.revision
-        let skipped = view.reader.skippedRevisions
+        let skipped = try view.reader.skippedRevisions
         restoreMark = skipped.isEmpty ? 0 : skipped.end.rawValue
         var records: [Record] = []
         try view.reader.forEachRecord(in: .prefix(Self.prefix)) {

@@ -5,6 +5,8 @@ import NHSRecords
 
 /// The operators' side of PDS, which `spinectl pds block` calls. Each response lists all blocks.
 struct NumberBlocksAPI: FHIRFacade {
+    let base: String
+    let supportsPartitions = false
     let mount = "/personal-demographics/number-blocks"
     let contentType = "application/json"
 

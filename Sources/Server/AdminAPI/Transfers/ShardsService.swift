@@ -74,6 +74,9 @@ package struct ShardsService: StoreService {
     private func changing(_ map: ShardMap, _ request: Spine_V1_ReshardRequest) async throws
         -> ShardMap
     {
+        guard !map.isPartitionedBase else {
+            throw EtcdError.precondition("the partitions of \(map.keyspace) are fixed")
+        }
         switch request.change {
         case .splitAt(let key): return try map.splitting(at: Bytes(key))
         case .splitShard(let number):
@@ -138,7 +141,9 @@ extension ShardMap {
     /// nil for a keyspace without shards.
     init?(_ request: Spine_V1_CreateKeyspaceRequest, _ keyspace: KeyspaceID) throws(EtcdError) {
         guard request.hasSharding || !request.shardMap.isEmpty else { return nil }
-        guard !keyspace.isFHIR else { throw .malformed("a FHIR base cannot be sharded") }
+        guard !keyspace.isFHIR || !request.shardMap.isEmpty else {
+            throw .malformed("a FHIR base cannot be sharded; create it with --partitions")
+        }
         guard request.shardMap.isEmpty else {
             guard let map = try? ShardMap(decoding: Bytes(request.shardMap)),
                 map.keyspace.name == keyspace.name,

@@ -201,9 +201,12 @@ extension PlacementManager {
     )
         throws(EtcdError) -> Placement
     {
-        guard records.placements.count < Placement.keyspacesMax else {
+        let limit =
+            membership.levels.durable >= .three
+            ? Placement.keyspacesMax : Placement.earlierKeyspacesMax
+        guard records.placements.count < limit else {
             throw .precondition(
-                "a cluster can have at most \(Placement.keyspacesMax) created keyspaces and shards")
+                "a cluster can have at most \(limit) created keyspaces, shards and partitions")
         }
         let nodes = try nodes(forNew: replicas, copying: bytes, records)
         guard nodes.count >= (allowsFewer ? 1 : replicas) else {

@@ -67,8 +67,19 @@ extension ShardedCall {
         scope.write(try map().incarnation)
         keys.encode(into: &scope)
         var cursor = ShardCursor(.init(keys, revision: Revision(request.fromRevision)))
+        if keyspace.isFHIR {
+            // Every partition may have any key, so the pieces' keys only number them.
+            cursor.pieces = try map().shards.indices.map { (index: Int) -> ShardCursor.Piece in
+                let bounds: [Bytes] = [index, index + 1].map { [UInt8($0 >> 8), UInt8($0 & 0xFF)] }
+                return .init(
+                    KeyInterval(lower: bounds[0], upper: bounds[1]),
+                    revision: Revision(request.fromRevision))
+            }
+        }
         if !request.position.isEmpty {
-            guard let given = ShardCursor(token: Bytes(request.position), scope: scope.bytes) else {
+            guard let given = ShardCursor(token: Bytes(request.position), scope: scope.bytes),
+                !keyspace.isFHIR || given.pieces.count == cursor.pieces.count
+            else {
                 throw EtcdError.malformed(
                     "the position is not of a feed of these keys in this keyspace")
             }
@@ -91,12 +102,13 @@ extension ShardedCall {
     /// Returns only by throwing.
     private func follow(_ feed: Feed, _ map: ShardMap) async throws {
         let pieces = feed.state.withLock { state in
-            state.cursor.align(with: map)
+            if !map.isPartitionedBase { state.cursor.align(with: map) }
             state.begun = []
             return state.cursor.pieces
         }
-        for piece in pieces {
-            let shard = map.shard(of: piece.keys.lower)
+        let shards =
+            map.isPartitionedBase ? map.shards : pieces.map { map.shard(of: $0.keys.lower) }
+        for (piece, shard) in zip(pieces, shards) {
             let isOrdered =
                 pieces.count == 1
                 && (piece.revision == .none || piece.revision > shard.ordered(piece.keys))
@@ -112,11 +124,11 @@ extension ShardedCall {
         try await withThrowingTaskGroup(of: Void.self) { group in
             for (index, piece) in pieces.enumerated() {
                 group.addTask {
-                    try await follow(piece, index, in: map.shard(of: piece.keys.lower), feed)
+                    try await follow(piece, index, in: shards[index], feed)
                 }
             }
             group.addTask {
-                try await awaitReplacement(of: pieces.map { map.shard(of: $0.keys.lower) })
+                try await awaitReplacement(of: shards)
             }
             try await group.next()
         }
@@ -138,9 +150,12 @@ extension ShardedCall {
         (request.byPosition, request.position, request.fromRevision) = (
             false, Data(), piece.revision.rawValue
         )
-        (request.key, request.rangeEnd) = (
-            Data(piece.keys.lower.isEmpty ? [0] : piece.keys.lower), Data(piece.keys.upper ?? [0])
-        )
+        if !keyspace.isFHIR {
+            (request.key, request.rangeEnd) = (
+                Data(piece.keys.lower.isEmpty ? [0] : piece.keys.lower),
+                Data(piece.keys.upper ?? [0])
+            )
+        }
         guard let member = members(of: shard, isLasting: true).first else { throw Moved() }
         var unfinished: [Spine_V1_Change] = []
         do {

@@ -16,6 +16,7 @@ extension ShardedCall {
     }
 
     func respond(to path: String, _ message: ByteBuffer) async throws -> ByteBuffer {
+        if keyspace.isFHIR { return try await respondAsPartitionedBase(to: path, message) }
         /// - Parameter past: the ranges that it reads at given revisions.
         func single(
             _ what: String, _ keys: [KeyInterval], past: [(KeyInterval, Int64)] = [],

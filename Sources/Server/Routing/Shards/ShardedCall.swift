@@ -33,6 +33,11 @@ struct ShardedCall: Sendable {
     }
 
     var unsupported: EtcdError {
+        if keyspace.isFHIR {
+            return .precondition(
+                "keyspace \(keyspace) is a partitioned FHIR base, which cannot be mirrored, watched or changed by key; use its FHIR API, or read one partition as keyspace \(keyspace).1"
+            )
+        }
         if call.path.hasPrefix("/spine.v1.Transfer/") {
             return .precondition("a sharded keyspace cannot be mirrored")
         }
@@ -42,7 +47,10 @@ struct ShardedCall: Sendable {
     func unary(_ message: ByteBuffer, _ reply: RPCReply) {
         let task = Task {
             do {
-                reply.succeed(try await admitting { try await respond(to: call.path, message) })
+                reply.succeed(
+                    try await admitting {
+                        try await respond(to: call.path, message)
+                    })
             } catch {
                 reply.fail(Self.status(of: error))
             }
@@ -52,6 +60,10 @@ struct ShardedCall: Sendable {
 
     func bidirectional(_ writer: RPCStreamWriter) -> any RPCStreamHandler {
         switch call.path {
+        case MethodPath.Watch.watch where keyspace.isFHIR,
+            MethodPath.Records.feed
+        where keyspace.isFHIR && call.metadata.value(for: "spine-partition") != nil:
+            RefusedStream(unsupported, writer)
         case MethodPath.Records.feed:
             TaskStream(writer) {
                 try await admit(); try await feed($0, writer)

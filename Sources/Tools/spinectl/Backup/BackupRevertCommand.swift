@@ -97,7 +97,8 @@ struct BackupRevertCommand: AsyncParsableCommand {
                     undoing: from...to, selection: selected, plan: archive, source: source,
                     in: chain, identities: identities, client: records,
                     isRestored: cluster != source.cluster?.rawValue, workspace: trust.workspace)
-                try await withClients(of: selected.keyspaces(of: source)[...]) { clients in
+                try await repository.connection.run(keyspaces: selected.keyspaces(of: source)[...])
+                { clients in
                     try await carryOut(
                         try await RevertPlan(
                             undoing: from...to, of: source, selection: selected, cluster: cluster,
@@ -105,18 +106,6 @@ struct BackupRevertCommand: AsyncParsableCommand {
                             workspace: trust.workspace))
                 }
             }
-        }
-    }
-
-    private func withClients(
-        of keyspaces: ArraySlice<KeyspaceID>, besides clients: [KeyspaceID: SpineClient] = [:],
-        _ body: ([KeyspaceID: SpineClient]) async throws -> Void
-    ) async throws {
-        guard let keyspace = keyspaces.first else { return try await body(clients) }
-        try await repository.connection.run(keyspace: keyspace.name) { client in
-            try await withClients(
-                of: keyspaces.dropFirst(), besides: clients.merging([keyspace: client]) { $1 }, body
-            )
         }
     }
 

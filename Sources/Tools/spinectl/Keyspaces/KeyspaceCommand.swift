@@ -1,5 +1,6 @@
 import ArgumentParser
 import Foundation
+import RecordModel
 import SpineClient
 import WireProtocol
 
@@ -8,7 +9,9 @@ struct KeyspaceCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "keyspace", abstract: "Create, list and delete keyspaces.",
         examples: ["spinectl keyspace list"],
-        subcommands: [Create.self, List.self, Describe.self, Delete.self])
+        subcommands: [
+            Create.self, List.self, Describe.self, Delete.self, KeyspacePartitionCommand.self,
+        ])
 
     struct Create: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
@@ -16,19 +19,38 @@ struct KeyspaceCommand: AsyncParsableCommand {
             examples: [
                 "spinectl keyspace create prescriptions --replicas 3",
                 "spinectl keyspace create people --sharded --partition-segments 2",
+                "spinectl keyspace create fhir-gp --partitions 16",
             ])
 
         @OptionGroup var connection: ConnectionOptions
         @OptionGroup var output: OutputOptions
         @Option(help: "1, 3 or 5. A keyspace with one replica is lost with its member.")
         var replicas: UInt32 = 3
+        @Option(
+            help:
+                "Spread a FHIR base over this many Raft groups, by patient. The number cannot change."
+        )
+        var partitions: Int?
         @OptionGroup var sharding: ShardingOptions
         @Argument var name: String
+
+        func validate() throws {
+            guard partitions == nil || !sharding.sharded else {
+                throw ValidationError("--partitions and --sharded cannot be combined")
+            }
+            _ = try partitionMap()
+        }
+
+        private func partitionMap() throws -> [UInt8] {
+            try partitions.map {
+                try ShardMap(newBase: name, partitions: $0, replicas: replicas).encoded
+            } ?? []
+        }
 
         func run() async throws {
             try await connection.runOnCluster { client in
                 for state in try await client.createKeyspace(
-                    name, replicas: replicas, sharding: sharding.wire)
+                    name, replicas: replicas, sharding: sharding.wire, shardMap: partitionMap())
                 {
                     try Row(state).print(output)
                 }
@@ -51,7 +73,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
                     columns: ["NAME", "STATUS", "REPLICAS", "MEMBERS"],
                     rows: rows.flatMap { [$0] + ($0.shards ?? []) }.map { row in
                         if let shards = row.shards {
-                            return [row.name, row.status, "\(shards.count) shards", ""]
+                            return [row.name, row.status, "\(shards.count) \(row.partName)s", ""]
                         }
                         let serving = row.replicas.filter { $0.state == "serving" }
                         let members = serving.map {
@@ -158,6 +180,8 @@ struct KeyspaceCommand: AsyncParsableCommand {
         /// nil unless it is sharded.
         var shards: [Row]?
 
+        var partName: String { KeyspaceID(name: name)?.isFHIR == true ? "partition" : "shard" }
+
         init(_ state: Spine_V1_KeyspaceState) {
             (name, builtIn, replicasWanted) = (
                 printable(state.name), state.builtIn, state.replicasWanted
@@ -221,7 +245,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
                 }
             }
             try output.print(
-                columns: (shards == nil ? [] : ["SHARD"]) + [
+                columns: (shards == nil ? [] : [partName.uppercased()]) + [
                     "MEMBER", "NAME", "ZONE", "STATE", "REACHABLE",
                 ],
                 rows: rows + [["keyspace \(name) is \(status)"]],

@@ -1,0 +1,52 @@
+import Primitives
+import RecordModel
+
+/// What one run of a view knows of the other partitions, and what it still needs from them.
+///
+/// A view never waits. A lookup without a reply finds nothing and is noted. The caller then discards the result,
+/// fetches the replies and runs the view again, until it needs no more.
+package final class PartitionReads {
+    package struct Request: Hashable, Sendable {
+        package var partition: Int
+        package var lookup: Lookup
+        /// Disregards the revision of an earlier page.
+        package var isNewest: Bool
+    }
+
+    package struct Known: Sendable {
+        package var replies: [Request: Lookup.Reply] = [:]
+        package var definitions: SharedDefinitions?
+        /// The revisions come from an earlier request.
+        package var isPast = false
+
+        package init() {}
+    }
+
+    /// Ends a run early.
+    private struct Incomplete: Error {}
+
+    package let layout: PartitionLayout
+    /// The partition of the view's reader; nil if it has none.
+    package let own: Int?
+    package private(set) var missing: Set<Request> = []
+    package private(set) var lacksDefinitions = false
+    let known: Known
+
+    package init(_ layout: PartitionLayout, own: Int?, _ known: Known) {
+        (self.layout, self.own, self.known) = (layout, own, known)
+    }
+
+    func reply(to request: Request) throws -> Lookup.Reply? {
+        if let reply = known.replies[request] { return reply }
+        missing.insert(request)
+        // A scan whose matches all await replies would never fill its page. The bound doubles with each run.
+        guard missing.count < 256 + known.replies.count else { throw Incomplete() }
+        return nil
+    }
+
+    package func definitions() throws -> SharedDefinitions {
+        if let definitions = known.definitions { return definitions }
+        lacksDefinitions = true
+        throw Incomplete()
+    }
+}

@@ -1,0 +1,136 @@
+import ArgumentParser
+import FHIRSearch
+import OperatorTools
+import RecordModel
+import SpineClient
+import Threading
+import Transfers
+import WireProtocol
+
+/// RPCs: `spine.v1.Keyspaces` and `spine.v1.Transfer`.
+struct KeyspacePartitionCommand: AsyncParsableCommand {
+    static let configuration = CommandConfiguration(
+        commandName: "partition",
+        abstract:
+            "Move a FHIR base into a new partitioned one, with its ids and history. Neither serves meanwhile.",
+        examples: ["spinectl keyspace partition fhir-gp --into fhir-gp2 --partitions 16"])
+
+    @OptionGroup var connection: ConnectionOptions
+    @OptionGroup var output: OutputOptions
+    @Option(help: "The new base. If it exists, an interrupted move resumes.") var into: String
+    @Option(help: "The number of its partitions.") var partitions: Int?
+    @Option(help: "1, 3 or 5. (default: 3)") var replicas: UInt32?
+    @Flag(help: "Let the old base serve again. Delete the new one first.") var undo = false
+    @Argument(help: "The base to move.") var name: String
+
+    private struct Outcome: Encodable {
+        var from: String
+        var into: String
+        var versions: UInt64?
+    }
+
+    func validate() throws {
+        guard KeyspaceID(name: name)?.isFHIR == true, name != into else {
+            throw ValidationError("name a FHIR base, and another with --into")
+        }
+        guard undo ? partitions == nil && replicas == nil : partitions != nil else {
+            throw ValidationError(
+                "give --partitions, or --undo without --partitions and --replicas")
+        }
+        _ = try ShardMap(newBase: into, partitions: partitions ?? 2, replicas: replicas ?? 3)
+    }
+
+    func run() async throws {
+        try await connection.run(keyspace: name) { client in
+            let source = SpineParty(client, isSource: true)
+            let existing = try await client.keyspaces()?.first { $0.name == into && !$0.deleting }
+            do {
+                guard let partitions else {
+                    guard existing == nil else {
+                        throw refusal(
+                            "\(into) may have newer records than \(name); delete it first with spinectl keyspace delete"
+                        )
+                    }
+                    try await offload { try PartitionMove.undo(source, into: into) }
+                    return try report("\(name) serves again", versions: nil)
+                }
+                // Before anything is created.
+                try await offload { _ = try PartitionMove.check(source, into: into) }
+                let map = try ShardMap(
+                    newBase: into, partitions: partitions, replicas: replicas ?? 3)
+                if let existing {
+                    guard existing.shards.count == partitions,
+                        existing.replicasWanted == replicas ?? existing.replicasWanted
+                    else {
+                        throw refusal(
+                            "\(into) exists, with \(existing.shards.count) partitions and \(existing.replicasWanted) replicas"
+                        )
+                    }
+                } else {
+                    _ = try await client.createKeyspace(
+                        into, replicas: replicas ?? 3, shardMap: map.encoded)
+                }
+                try await move(source, to: map.groups)
+            } catch let failure as TransferFailure {
+                throw OperatorError(failure.description)
+            }
+        }
+    }
+
+    private func move(_ source: SpineParty, to groups: [KeyspaceID]) async throws {
+        try await connection.run(keyspaces: groups[...]) { clients in
+            let targets: [SpineParty] = groups.compactMap { clients[$0] }.map {
+                SpineParty($0, isSource: false)
+            }
+            let layout = PartitionLayout(count: groups.count)
+            let versions = try await offload {
+                var (move, reportedAt) = (
+                    PartitionMove(
+                        source, named: name, into: into, targets, place: layout.destinations),
+                    ContinuousClock.now
+                )
+                return try move.run { copied in
+                    guard .now - reportedAt > .seconds(10) else { return }
+                    complain(
+                        "\(copied) versions copied; after an interruption, run this command again")
+                    reportedAt = .now
+                }
+            }
+            if try await offload({ try !source.read(.status).point.skippedRevisions.gaps.isEmpty })
+            {
+                complain(
+                    "if \(name) was ever restored, run spinectl snapshot release: until then \(into) sends no notifications"
+                )
+            }
+            try report(
+                "\(into) serves \(versions) versions, and \(name) is closed. Give \(into) its permissions and audit settings",
+                versions: versions)
+        }
+    }
+
+    private func report(_ text: String, versions: UInt64?) throws {
+        try output.print(
+            columns: [], rows: [["OK", text]],
+            json: Outcome(from: name, into: into, versions: versions), inSnakeCase: true)
+    }
+}
+
+extension ShardMap {
+    init(newBase name: String, partitions: Int, replicas: UInt32) throws {
+        guard let base = KeyspaceID(name: name), base.isFHIR, base.isPlaced else {
+            throw ValidationError(
+                "only a FHIR base named fhir-NAME can have partitions; a name has \(KeyspaceID.nameRule)"
+            )
+        }
+        guard
+            let map = ShardMap(
+                base: base, partitions: partitions, incarnation: .random(in: 1 ... .max),
+                replicas: Int(UInt8(clamping: replicas)))
+        else {
+            throw ValidationError(
+                "--partitions takes \(Self.partitionCounts.lowerBound) to \(Self.partitionCounts.upperBound)"
+            )
+        }
+        self = map
+    }
+}

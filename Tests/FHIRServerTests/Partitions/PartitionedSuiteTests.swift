@@ -1,0 +1,31 @@
+import Testing
+
+/// Other suites' tests on a partitioned base. The rest name version ids, or reach into one store.
+@Suite struct PartitionedSuiteTests {
+    @Test func access() async throws {
+        try await TestPartitions.$count.withValue(4) {
+            try await AccessRouteTests().filtersOfAScopeAreEnforcedOrGrantNothing()
+            try await AuditEventTests().aReadThatCannotBeRecordedIsWithheld()
+            try await ConfinementTests().definitionsApplyToConfinedCallersToo()
+            try await ConfinementTests().exportsAreConfinedAndPrivate(isIndexed: true)
+            try await ConfinementTests().referentialIntegrityNamesNoHiddenResource()
+            try await ConfinementTests().writesCannotCrossTheCompartmentsBorder()
+            try await PatientRecordTests().aPatientCannotWriteTheirWayIntoAnotherRecord()
+            try await PatientRecordTests().aRequestIsAuditedUnderThePatientsThatItAsksAbout()
+            try await PatientWriteTests().newReferencesStayInTheCompartment(checksReferences: true)
+        }
+    }
+
+    @Test func searchesAndOperations() async throws {
+        try await TestPartitions.$count.withValue(4) {
+            try await BundleChainTests().referencesResolveInTheBundle(isIndexed: true)
+            try await ClinicalOperationTests().aDocumentHasTheVersionThatItNames()
+            try await ClinicalOperationTests().lastNKeepsTheNewestOfEachSubjectAndCode()
+            try await ExportTests().levelsAndFiltersSelectResources(isIndexed: true)
+            try await ExportConsistencyTests().aDownloadResumesAtEachCheckpoint(path: "$export?")
+            try await PatientMatchTests().grades(isIndexed: true)
+            try await PatientRecordTests().searchesFollowAnNHSNumber(isIndexed: false)
+            try await UniqueParameterTests().aCombinationInHAPIsForm()
+        }
+    }
+}

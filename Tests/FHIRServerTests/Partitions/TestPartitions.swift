@@ -1,0 +1,93 @@
+import FHIRSearch
+import FHIRServer
+import Primitives
+import RPC
+import RecordModel
+import Synchronization
+
+/// The partitions of a base in memory, with one clock. Those with even numbers are reached through encoded calls.
+///
+/// Fault model: a lost partition takes no call.
+final class TestPartitions: FHIRBaseDirectory {
+    /// Makes `withFHIR` serve a partitioned base.
+    @TaskLocal static var count: Int?
+
+    private final class Clock: Sendable {
+        let second = Atomic<UInt64>(0)
+    }
+
+    let stores: [TestRecordService]
+    let lost = Mutex<Set<Int>>([])
+    private let caches: [FHIRCaches]
+    private let common: FHIRServerSettings
+    private let base = Mutex<PartitionedBase?>(nil)
+
+    init(_ count: Int, _ settings: FHIRServerSettings) throws {
+        let clock = Clock()
+        stores = try (0..<count).map { _ in
+            try TestRecordService { clock.second.add(1, ordering: .relaxed).newValue }
+        }
+        caches = stores.map { _ in FHIRCaches() }
+        common = settings
+        let made = PartitionedBase(
+            partitions: count, incarnation: 7, definitionLease: .milliseconds(20)
+        ) { [weak self] in
+            self?.locate($0, confirming: $1) ?? .unavailable(reason: "the test has ended")
+        }
+        base.withLock { $0 = made }
+    }
+
+    var layout: PartitionLayout { PartitionLayout(count: stores.count) }
+
+    var settings: FHIRServerSettings {
+        var settings = common
+        settings.partitioned = base.withLock { $0 }
+        return settings
+    }
+
+    /// For background work.
+    var replicas: [(TestRecordService, FHIRServerSettings)] {
+        stores.indices.map { index in
+            var own = settings
+            (own.partition, own.caches) = (index + 1, caches[index])
+            return (stores[index], own)
+        }
+    }
+
+    /// An id whose home is the partition.
+    func id(_ prefix: String, in partition: Int) -> String {
+        layout.id(like: prefix + "0000", in: partition)
+    }
+
+    func locate(_ name: String, confirming: Bool) -> FHIRBaseLocation {
+        var whole = FHIRBase(name: name, records: stores[0], gatekeeper: nil, caches: FHIRCaches())
+        whole.partitioned = settings.partitioned
+        return .here(whole)
+    }
+
+    /// The member that serves a call confirms the location.
+    private func locate(_ number: Int, confirming: Bool) -> PartitionedBase.Location {
+        if lost.withLock({ $0.contains(number) }) { return .unavailable(reason: "it is lost") }
+        guard number.isMultiple(of: 2), !confirming else {
+            return .here(stores[number - 1], caches[number - 1])
+        }
+        let connection: PartitionedBase.Connection = { [self] request throws(RPCClientError) in
+            await Task.detached {
+                (try? await servePartitionCall(request, among: self, settings: self.common)) ?? []
+            }.value
+        }
+        return .elsewhere([connection])
+    }
+}
+
+/// `withAccess` on an empty base of four partitions.
+func withPartitions(
+    _ change: (inout FHIRServerSettings) -> Void = { _ in },
+    _ test: @Sendable (FHIRClient, TestPartitions) async throws -> Void
+) async throws {
+    try await TestPartitions.$count.withValue(4) {
+        try await withAccess(storing: [], change) { admin, _ in
+            try await test(admin, admin.partitions!)
+        }
+    }
+}
