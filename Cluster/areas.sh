@@ -97,6 +97,7 @@ fhir-upgrade              -       apart  Tests/FHIR/index_upgrade_test.py
 fhir-reindex              -       apart  Tests/FHIR/reindex_test.py
 fhir-hooks                -       apart  Tests/FHIR/subscriptions_test.py
 fhir-rules                -       apart  Tests/Keyspaces/fhir_rules_test.py
+fhir-partitions           -       apart  Tests/Keyspaces/partitions_test.py
 keyspace-access           -       apart  Tests/Keyspaces/access_test.py
 capacity                  -       apart  Tests/Keyspaces/capacity_test.py
 fhir-bases                -       apart  Tests/Keyspaces/fhir_bases_test.py

@@ -35,6 +35,7 @@ class Node:
     scheme: str = "http"
     pid: int = None
     process: object = field(default=None, repr=False)
+    base: str = "fhir"
 
     @property
     def client(self):
@@ -46,7 +47,7 @@ class Node:
 
     @property
     def fhir(self):
-        return f"{self.scheme}://{HOST}:{self.fhir_port}/fhir"
+        return f"{self.scheme}://{HOST}:{self.fhir_port}/{self.base}"
 
     @property
     def endpoint(self):

@@ -9,6 +9,7 @@ from xml.etree import ElementTree
 import pytest
 from Harness import ROOT
 from Harness.checks import check
+from Harness.cluster import BASES
 from lib import fhir, processes
 from lib.cluster import HOST
 
@@ -101,7 +102,7 @@ def content(resource):
 
 
 def path_of(url):
-    return url.split("/fhir/", 1)[-1]
+    return url.split("/", 4)[-1] if url.startswith("http") else url
 
 
 class Ward:
@@ -130,20 +131,31 @@ class Ward:
         return ids(self.get("_history?_count=1000"))
 
 
-def load(clusters):
-    cluster = clusters.serving()
-    Ward(cluster.nodes).transact("ward.json")
+def load(clusters, base):
+    cluster = clusters.serving().use_base(base)
+    ward = Ward(cluster.nodes)
+    if base == "fhir":
+        ward.transact("ward.json")
+    else:
+        # The ward has several patients.
+        for entry in json.loads(case("ward.json"))["entry"]:
+            ward.created(ward.writer.put(entry["request"]["url"], entry["resource"]))
     return cluster
 
 
-@pytest.fixture(scope="module")
-def read_only_cluster(module_clusters):
-    return load(module_clusters)
+@pytest.fixture(scope="module", params=BASES)
+def base(request):
+    return request.param
 
 
 @pytest.fixture(scope="module")
-def cluster(module_clusters):
-    return load(module_clusters)
+def read_only_cluster(module_clusters, base):
+    return load(module_clusters, base)
+
+
+@pytest.fixture(scope="module")
+def cluster(module_clusters, base):
+    return load(module_clusters, base)
 
 
 @pytest.fixture

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from Harness import ROOT
 from Harness.checks import check
+from Harness.cluster import BASES
 from lib.cluster import HOST
 
 REQUIREMENTS = ("fhirclient==4.4.0", "fhirpy==2.3.1")
@@ -65,15 +66,15 @@ def admission(family):
         *({"resource": weight, "request": {"method": "POST", "url": "Observation"}} for weight in weights)]}
 
 
-@pytest.fixture(scope="module")
-def cluster(module_clusters):
+@pytest.fixture(scope="module", params=BASES)
+def cluster(module_clusters, request):
     """Also makes the libraries importable."""
     if reason := install():
         (pytest.fail if os.environ.get("SPINE_CI") else pytest.skip)(f"cannot install fhirclient and fhirpy: {reason}")
     with pytest.MonkeyPatch.context() as patch:
         patch.syspath_prepend(PACKAGES)
         patch.setenv("no_proxy", HOST)
-        yield module_clusters.serving(flags=["--fhir-handling", "strict"])
+        yield module_clusters.serving(flags=["--fhir-handling", "strict"]).use_base(request.param)
 
 
 def test_fhirclient_works_unchanged(cluster):

@@ -2,7 +2,9 @@
 
 import json
 
+import pytest
 from Harness.checks import check, sized
+from Harness.cluster import BASES
 from lib import fhir
 
 NAME = "x" * 50_000
@@ -13,7 +15,7 @@ def patient(number, family):
 
 
 def below_base(url):
-    return url.split("/fhir/", 1)[1]
+    return url.split("/", 4)[4]
 
 
 def kick_off(server, path):
@@ -42,9 +44,10 @@ def by_id(resources):
     return sorted(resources, key=lambda resource: resource["id"])
 
 
-def test_an_export_outlives_its_node_and_a_restart(clusters):
+@pytest.mark.parametrize("base", BASES)
+def test_an_export_outlives_its_node_and_a_restart(clusters, base):
     # Thirty patients are larger than one chunk of a file.
-    cluster, count = clusters.serving(), sized(4, 30)
+    cluster, count = clusters.serving().use_base(base), sized(4, 30)
     first, second, third = cluster.nodes
     server = fhir.Server(first.fhir)
     stored = by_id(json.loads(server.put(f"Patient/p{n}", patient(n, NAME)).body)

@@ -7,13 +7,15 @@ import subprocess
 from collections import defaultdict
 
 import grpc
-from lib import etcd, records
+from lib import etcd, fhir, records, reindexing
 from lib.cluster import LocalCluster, Node, free_base_port
 from lib.spinectl import Spinectl
 
 from Harness.calls import eventually
 
 MEMBERS_MAX = 9
+PARTITIONED = "fhir-parts"
+BASES = ["fhir", PARTITIONED]
 
 
 def log(node):
@@ -41,7 +43,7 @@ class Cluster(LocalCluster):
         if node.name in self.printed:
             # No other flag says who the member is.
             words = [*self.wrap(node), self.server, "--data-dir", node.data, "--listen-client-urls", node.client,
-                     "--listen-peer-urls", node.peer, "--listen-fhir-urls", node.fhir.removesuffix("/fhir"),
+                     "--listen-peer-urls", node.peer, "--listen-fhir-urls", node.fhir.rpartition("/")[0],
                      *self.printed[node.name], *(self.security(node) if self.secure else []), *self.flags]
         else:
             words = super().command(node)
@@ -54,6 +56,16 @@ class Cluster(LocalCluster):
     def serve(self, only=None):
         self.start(only)
         self.wait_serving(only)
+        return self
+
+    def use_base(self, base):
+        """Makes `node.fhir` name one of `BASES`."""
+        if base == PARTITIONED:
+            eventually("cluster level 3", lambda: self.json("upgrade", "status")["level"] >= 3)
+            self.ok("keyspace", "create", base, "--partitions", 4, "--replicas", 1 if len(self.nodes) < 3 else 3)
+            for node in self.nodes:
+                node.base = base
+                reindexing.wait_complete(fhir.Server(node.fhir), 60)
         return self
 
     def restart(self, node):

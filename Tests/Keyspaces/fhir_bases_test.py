@@ -24,7 +24,7 @@ PROFILE = "https://example.org/StructureDefinition/born"
 
 
 def url(node, base):
-    return f"{node.fhir.removesuffix('/fhir')}/{base}"
+    return f"{node.fhir.rpartition('/')[0]}/{base}"
 
 
 def at(node, base, token=None):

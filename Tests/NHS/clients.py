@@ -68,7 +68,7 @@ class API:
     """Opens a connection for each request, so threads may share it."""
 
     def __init__(self, node, api, path, token, headers):
-        self.api, self.base = api, node.fhir.removesuffix("/fhir") + path
+        self.api, self.base = api, node.fhir.rpartition("/")[0] + path
         self.token, self.headers = token, headers
 
     def send(self, operation, method, path, body=None, headers=None):

@@ -2,6 +2,7 @@
 
 import pytest
 from Harness.checks import check
+from Harness.cluster import BASES
 from lib.fhir import Server
 from NHS import bodies, conformance, descriptions, nrl_writes
 from NHS import people as p
@@ -13,6 +14,11 @@ AREA = "nrl"
 
 # These run in this file, because together they must return every documented error (conformance.py).
 TestWrites = nrl_writes.TestWrites
+
+
+@pytest.fixture(scope="module", params=BASES)
+def node(module_clusters, request):
+    return module_clusters.serving(nodes=1, flags=["--nrl-base", request.param]).use_base(request.param).nodes[0]
 
 
 @pytest.fixture

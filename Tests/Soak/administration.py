@@ -15,7 +15,7 @@ from .restoring import contents
 from .timing import POLL_SECONDS, REQUEST_SECONDS
 from .waiting import Failure, eventually, require
 from .workload import Workload
-from .world import BASE, PLAIN, SHARDED, World
+from .world import CREATED, PLAIN, SHARDED, World
 
 # Further keyspaces that come and go, and whether they are sharded.
 EXTRAS = {"visits": False, "letters": True, "fhir-gp": False}
@@ -34,7 +34,7 @@ def create_or_delete(world: World, chance: Random) -> None:
 
 def recreate(world: World, chance: Random) -> None:
     """Deletes a keyspace and creates it again. Nothing that refers to the old one may affect the new one."""
-    name = chance.choice((PLAIN, SHARDED, BASE))
+    name = chance.choice(CREATED)
     world.log(f"  deleting and creating {name}")
     old, start = world.workloads[name], now()
     old.write_everywhere()
@@ -168,7 +168,7 @@ def restore_beside(world: World, chance: Random) -> None:
                 raise
 
     name = chance.choice(sorted(world.workloads))
-    copy = f"{'fhir-' if is_fhir(name) else ''}past{len(world.copies)}"
+    copy = f"{name if is_fhir(name) else 'copy'}-past{len(world.copies)}"
     world.log(f"  restoring {name} as {copy}")
     workload, moment = world.workloads[name], now()
     world.await_archive(moment)

@@ -14,6 +14,7 @@ from .model import Version, Write, partition_of
 from .timing import REQUEST_SECONDS
 
 IDENTIFIER_SYSTEM = "urn:soak:partition"
+PARTITIONED, BASE_PARTITIONS = "fhir-parts", 3
 TIME_ZONE = ["--fhir-time-zone", "Europe/London"]
 
 
@@ -28,6 +29,10 @@ class API(Protocol):
     def scan(self, node: Node, partition: str) -> dict[str, Version]: ...
 
 
+def is_partitioned(keyspace: str) -> bool:
+    return keyspace.startswith(PARTITIONED)
+
+
 def is_fhir(keyspace: str) -> bool:
     return keyspace.startswith("fhir")
 
@@ -38,11 +43,12 @@ def api_for(connections: Connections, keyspace: str, chance: Random) -> API:
 
 def stored_key(keyspace: str, key: str) -> str:
     """The key or prefix in the store for one in the model."""
-    return f"Patient/{key.replace('/', '-')}" if is_fhir(keyspace) else key
+    kind = "RelatedPerson" if is_partitioned(keyspace) else "Patient"
+    return f"{kind}/{key.replace('/', '-')}" if is_fhir(keyspace) else key
 
 
 def model_key(keyspace: str, key: bytes) -> str:
-    return key.decode().removeprefix("Patient/").replace("-", "/") if is_fhir(keyspace) else key.decode()
+    return key.decode().rpartition("/")[2].replace("-", "/") if is_fhir(keyspace) else key.decode()
 
 
 def model_value(keyspace: str, value: bytes) -> str:
@@ -105,7 +111,10 @@ class KeyValues:
 
 
 class FHIR:
-    """A key is a Patient, its value the family name, and its partition an identifier. Version IDs are revisions."""
+    """A key is a Patient, its value the family name, and its partition an identifier. Version IDs are revisions.
+
+    In a partitioned base, a key is a RelatedPerson, and its partition a patient.
+    """
 
     def __init__(self, connections: Connections, keyspace: str) -> None:
         self.connections, self.keyspace = connections, keyspace
@@ -129,8 +138,12 @@ class FHIR:
         url = stored_key(self.keyspace, key)
         if value is None:
             return {"request": {"method": "DELETE", "url": url}}
-        resource = {"resourceType": "Patient", "id": url.removeprefix("Patient/"), "name": [{"family": value}],
-                    "identifier": [{"system": IDENTIFIER_SYSTEM, "value": partition_of(key)}], "deceasedDateTime": "2024-05-31T23:30:00Z"}
+        resource: dict[str, Any] = {
+            "resourceType": "Patient", "id": url.partition("/")[2], "name": [{"family": value}],
+            "identifier": [{"system": IDENTIFIER_SYSTEM, "value": partition_of(key)}], "deceasedDateTime": "2024-05-31T23:30:00Z"}
+        if is_partitioned(self.keyspace):
+            del resource["deceasedDateTime"]
+            resource |= {"resourceType": "RelatedPerson", "patient": {"reference": f"Patient/{partition_of(key)}"}}
         return {"resource": resource, "request": {"method": "PUT", "url": url} | ({"ifMatch": f'W/"{condition}"'} if condition else {})}
 
     def get(self, node: Node, key: str) -> Version | None:
@@ -141,7 +154,10 @@ class FHIR:
 
     def scan(self, node: Node, partition: str) -> dict[str, Version]:
         token, form = f"{IDENTIFIER_SYSTEM}%7C{partition}", next(self.search_forms)
-        if form == "match":
+        if is_partitioned(self.keyspace):
+            query = {"plain": f"identifier={token}", "sorted": f"identifier={token}&_sort=-name"}.get(form, f"patient={partition}")
+            answer = self._request(node, "GET", f"RelatedPerson?{query}&_count=100", (200,))
+        elif form == "match":
             wanted = {"resourceType": "Patient", "identifier": [{"system": IDENTIFIER_SYSTEM, "value": partition}]}
             answer = self._request(node, "POST", "Patient/$match?count=100", (200,), wanted)
         else:

@@ -9,9 +9,9 @@ from random import Random
 from lib.secured import SecuredCluster
 from lib.spinectl import Spinectl
 
-from .apis import FHIR, TIME_ZONE, KeyValues, is_fhir
+from .apis import FHIR, TIME_ZONE, KeyValues, is_fhir, is_partitioned
 from .check_restore import Contents, Manifest, Restore, check_restore
-from .client import PARTITIONS
+from .client import MARKER, NAMES, PARTITIONS
 from .connections import Connections
 from .model import format_time, parse_time
 from .waiting import Failure, eventually
@@ -71,10 +71,16 @@ def _restore(world: World, moment: int, words: list[str]) -> Restore | str:
 
 
 def contents(cluster: SecuredCluster, connections: Connections, name: str) -> Contents:
-    node = cluster.nodes[0]
-    stored = eventually(f"the restored {name}", lambda: KeyValues(connections, name, Random()).everything(node))
+    def by_key() -> Contents:
+        if not is_partitioned(name):
+            return KeyValues(connections, name, Random()).everything(node)
+        keys = [f"{partition}/{key}" for partition in PARTITIONS for key in (*NAMES, MARKER)]
+        return {key: version for key in keys if (version := base.get(node, key))}
+
+    node, base = cluster.nodes[0], FHIR(connections, name)
+    stored = eventually(f"the restored {name}", by_key)
     if is_fhir(name):
-        base, searched = FHIR(connections, name), {}
+        searched = {}
         for partition in PARTITIONS:
             searched.update(eventually(f"a search of the restored {name}", partial(base.scan, node, partition)))
         if searched != stored:

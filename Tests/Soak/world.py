@@ -12,6 +12,7 @@ from typing import Any
 from lib import s3
 from lib.backups import make_identity
 
+from .apis import BASE_PARTITIONS, PARTITIONED, is_partitioned
 from .connections import Connections, Unavailable
 from .deployment import Deployment
 from .model import History, format_time, now, parse_time
@@ -20,6 +21,7 @@ from .waiting import Failure, concurrently, eventually, in_background, require
 from .workload import Workload
 
 SHARDED, PLAIN, BASE = "people", "scripts", "fhir-eps"
+CREATED = (SHARDED, PLAIN, BASE, PARTITIONED)
 USER, ROLE = "service", "records"
 BUCKET = "backups"
 
@@ -82,7 +84,7 @@ class World:
         deployment.await_serving(deployment.nodes)
         self.connections = Connections(deployment, USER)
         self.root_connections = Connections(deployment, "root")
-        created = [in_background(partial(self._create, name, name == SHARDED)) for name in (SHARDED, PLAIN, BASE)]
+        created = [in_background(partial(self._create, name, name in (SHARDED, PARTITIONED))) for name in CREATED]
         histories = [History("default"), History("fhir"), *(future.result() for future in created)]
         status = self.insist("backup", "enable", "--repository", location, "--recipient", make_identity(self.identity),
                              "--archive-interval", f"{ARCHIVE_SECONDS}s", "--differential-every", f"{15 * ARCHIVE_SECONDS}s")
@@ -99,9 +101,11 @@ class World:
         self._start_workload(self._create(name, is_sharded))
 
     def _create(self, name: str, is_sharded: bool) -> History:
+        spread = ["--partitions", BASE_PARTITIONS] if is_partitioned(name) else ["--sharded", "--partition-segments", 1]
+
         def attempt() -> None:
             try:
-                self.ctl("keyspace", "create", name, *(["--sharded", "--partition-segments", 1] if is_sharded else []))
+                self.ctl("keyspace", "create", name, *(spread if is_sharded else []))
             except Unavailable:
                 # The failed command may have created it.
                 if self.keyspaces().get(name, {}).get("status") in (None, "deleting"):
