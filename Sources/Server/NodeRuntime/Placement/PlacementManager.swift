@@ -25,6 +25,8 @@ final class PlacementManager: NodeComponent {
     let health: PeerHealth
     private let keeper: MembershipKeeper
     private let silentSince = Mutex<[NodeID: ContinuousClock.Instant]>([:])
+    /// A backup asks for all placements once for each group.
+    private let lastRead = Mutex<(index: LogIndex, records: PlacementRecords)?>(nil)
     private let promotions = Mutex<
         [GroupID: (replicas: [ReplicaID], seenAt: ContinuousClock.Instant)]
     >([:])
@@ -95,7 +97,17 @@ final class PlacementManager: NodeComponent {
     /// Reads group 0, and makes what it finds known to the rest of the node.
     func refresh(linearizable: Bool) async -> Result<PlacementRecords, NodeError> {
         let read = await membership.reads.read(
-            .system, linearizable: linearizable, isProbe: true, PlacementRecords.read)
+            .system, linearizable: linearizable, isProbe: true
+        ) { [self] reader throws(RecordReadFailure) -> Result<PlacementRecords, NodeError> in
+            if let last = lastRead.withLock({ $0 }), last.index == reader.appliedIndex {
+                return .success(last.records)
+            }
+            let read = try PlacementRecords.read(reader)
+            if case .success(let records) = read {
+                lastRead.withLock { $0 = (reader.appliedIndex, records) }
+            }
+            return read
+        }
         return read.flatMap(\.self).map { records in
             membership.roster.learn(records)
             host.follow(records)
