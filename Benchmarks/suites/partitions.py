@@ -19,7 +19,7 @@ SHARED = ("quick", "rounds")
 PARTITIONS, CLIENTS = 16, 16
 BASES = {"fhir-one": [], "fhir-many": ["--partitions", str(PARTITIONS)]}
 # In each round.
-PATIENTS, READS_PER_PATIENT, SEARCHES_PER_PATIENT = 100, 60, 15
+PATIENTS, READS_PER_PATIENT, SEARCHES_PER_PATIENT = 2_000, 5, 2
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:

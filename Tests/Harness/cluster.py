@@ -58,6 +58,10 @@ class Cluster(LocalCluster):
         self.wait_serving(only)
         return self
 
+    def serves(self, node):
+        """`metadata` needs no partition, and `$reindex` needs all."""
+        return super().serves(node) and (node.base != PARTITIONED or bool(reindexing.progress(fhir.Server(node.fhir))))
+
     def use_base(self, base):
         """Makes `node.fhir` name one of `BASES`."""
         if base == PARTITIONED:

@@ -86,6 +86,11 @@ def test_a_base_serves_through_every_member(sites, receiver):
         root.fails("del", "Patient/p01", "--keyspace", f"{BASE}.1", saying="partitioned FHIR base")
         root.fails("get", "Patient/p01", "--keyspace", BASE, saying="partitioned FHIR base")
         root.fails("shard", "split", BASE, "--at", "m", saying="are fixed")
+    with check("a move keeps the audit settings"):
+        root.ok("keyspace", "create", "fhir-old")
+        root.ok("audit", "set", "reads", "--keyspace", "fhir-old")
+        root.ok("keyspace", "partition", "fhir-old", "--into", "fhir-new", "--partitions", 2)
+        assert "fhir-new" in root.json("audit", "status")["reads"]
     with check("a lost member fails the requests that need its partitions, and no others"):
         holder = root.json("keyspace", "describe", BASE)["shards"][0]["replicas"][0]["name"]
         lost = next(node for node in site.nodes if node.name == holder)
@@ -138,6 +143,7 @@ def test_a_base_is_moved_and_recovered(clusters, spinectl, folder):
         expected, move = history(old), ["keyspace", "partition", "fhir", "--into", BASE]
         size = ["--partitions", 4, "--replicas", len(site.nodes)]
         site.ok(*move, *size)
+        site.refuses("keyspace", "partition", BASE, "--into", "fhir-more", *size, saying="cannot change")
         expect(503, old.put("Patient/late", patient("late", "Oak")))
         site.refuses(*move, "--undo", saying="delete it first")
         site.ok("keyspace", "delete", BASE, "--confirm", BASE)

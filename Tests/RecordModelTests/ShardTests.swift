@@ -26,7 +26,7 @@ import Testing
                 && shard == KeyspaceID(name: "people")?.shard(12))
         #expect(KeyspaceID(name: "people.12") == nil)
         for name in [
-            "people.", "people.012", "people.+1", "people.1.2", ".1", "default.1", "fhir-a.1",
+            "people.", "people.012", "people.+1", "people.1.2", ".1", "default.1", "fhir.1",
             "people.4294967296",
         ] {
             #expect(KeyspaceID(nameOrShard: name) == nil, "\(name)")

@@ -78,7 +78,7 @@ package struct FHIRFailure: Error, Sendable {
         case .refused(.closed):
             self.init(
                 503, .transient,
-                "Not done: this base is closed here, as the source or the target of a mirror",
+                "Not done: this base is closed here, as the source or the target of a mirror or of a move into partitions",
                 retryAfterSeconds: 1)
         case .refused(.tooManyChanges):
             self.init(

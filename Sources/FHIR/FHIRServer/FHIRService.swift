@@ -71,7 +71,21 @@ struct FHIRService: Sendable {
     }
 
     func record(_ key: Bytes, at revision: Revision? = nil) async throws(FHIRFailure) -> Record? {
-        if settings.partitioned != nil { return try await withView { try $0.record(key) } }
+        if let home = settings.partitioned?.layout.directory(of: key).partition {
+            // Most keys are at their home, which saves two runs of a view.
+            let reply = try await call(
+                LookupCall(lookups: [.record(key)], revision: snapshot.revisions[home]), in: home
+            ).replies[0]
+            guard let holders = reply.elsewhere[""], !holders.isEmpty else {
+                return reply.versions.first?.content
+            }
+            let calls = holders.map {
+                ($0, LookupCall(lookups: [.record(key)], revision: snapshot.revisions[$0]))
+            }
+            return try await call(Dictionary(uniqueKeysWithValues: calls)).values.flatMap {
+                $0.replies[0].versions
+            }.first?.content
+        }
         do { return try await records.record(key, at: revision) } catch { throw FHIRFailure(error) }
     }
 

@@ -1,3 +1,4 @@
+import AccessModel
 import ArgumentParser
 import FHIRSearch
 import OperatorTools
@@ -43,7 +44,11 @@ struct KeyspacePartitionCommand: AsyncParsableCommand {
     func run() async throws {
         try await connection.run(keyspace: name) { client in
             let source = SpineParty(client, isSource: true)
-            let existing = try await client.keyspaces()?.first { $0.name == into && !$0.deleting }
+            let keyspaces = try await client.keyspaces() ?? []
+            let existing = keyspaces.first { $0.name == into && !$0.deleting }
+            guard keyspaces.allSatisfy({ $0.name != name || $0.shards.isEmpty }) else {
+                throw refusal("\(name) has partitions already, and their number cannot change")
+            }
             do {
                 guard let partitions else {
                     guard existing == nil else {
@@ -52,7 +57,7 @@ struct KeyspacePartitionCommand: AsyncParsableCommand {
                         )
                     }
                     try await offload { try PartitionMove.undo(source, into: into) }
-                    return try report("\(name) serves again", versions: nil)
+                    return try report("\(name) serves", versions: nil)
                 }
                 // Before anything is created.
                 try await offload { _ = try PartitionMove.check(source, into: into) }
@@ -70,10 +75,25 @@ struct KeyspacePartitionCommand: AsyncParsableCommand {
                     _ = try await client.createKeyspace(
                         into, replicas: replicas ?? 3, shardMap: map.encoded)
                 }
+                try await copyAuditing(client)
                 try await move(source, to: map.groups)
             } catch let failure as TransferFailure {
                 throw OperatorError(failure.description)
             }
+        }
+    }
+
+    /// Before the new base serves. It never audits less than the old one.
+    private func copyAuditing(_ client: SpineClient) async throws {
+        let (policy, bases) = (
+            try await client.policy(), [name, into].compactMap(KeyspaceID.init(name:))
+        )
+        var request = Spine_V1_SetAuditingRequest()
+        request.keyspace = into
+        request.reads = bases.contains(where: policy.auditedReads.contains)
+        request.writes = bases.contains(where: policy.auditedWrites.contains)
+        if request.reads || request.writes {
+            try await client.changeAccess(MethodPath.Access.setAuditing, request)
         }
     }
 
@@ -103,7 +123,7 @@ struct KeyspacePartitionCommand: AsyncParsableCommand {
                 )
             }
             try report(
-                "\(into) serves \(versions) versions, and \(name) is closed. Give \(into) its permissions and audit settings",
+                "\(into) serves \(versions) versions, and \(name) is closed. Give \(into) its permissions",
                 versions: versions)
         }
     }

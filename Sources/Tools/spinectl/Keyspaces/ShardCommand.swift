@@ -37,7 +37,8 @@ struct ShardCommand: AsyncParsableCommand {
                         )
                     }
                 }
-                try Report(try await client.shards(of: name, withSizes: true)).print(output)
+                try Report(try await client.shards(of: name, withSizes: true)).print(
+                    output, isBase: KeyspaceID(name: name)?.isFHIR == true)
             }
         }
     }
@@ -147,7 +148,14 @@ struct ShardCommand: AsyncParsableCommand {
             }
         }
 
-        func print(_ output: OutputOptions) throws {
+        func print(_ output: OutputOptions, isBase: Bool) throws {
+            if isBase {
+                let rows: [[String]] = shards.map {
+                    ["\($0.number)", $0.bytes.map { "\($0)" } ?? "?"]
+                }
+                return try output.print(
+                    columns: ["PARTITION", "BYTES"], rows: rows, json: self, inSnakeCase: true)
+            }
             var rows = shards.map { shard in
                 [
                     "\(shard.number)",
