@@ -31,6 +31,9 @@ struct KeyspacePartitionCommand: AsyncParsableCommand {
     }
 
     func validate() throws {
+        guard connection.namedKeyspace == nil else {
+            throw ValidationError("--keyspace does not apply: name the base as the argument")
+        }
         guard KeyspaceID(name: name)?.isFHIR == true, name != into else {
             throw ValidationError("name a FHIR base, and another with --into")
         }
