@@ -81,6 +81,8 @@ def fill(client, chance):
             # Removal is done after the first, and perhaps under way after the second.
             client.call("Compact", {"revision": floor, "physical": step < OPERATIONS // 2},
                         timeout=30)
+    # The random changes may have detached every key from the leases.
+    client.put(SMALL + b"leased", b"value", lease=leases[0])
     return floor
 
 
