@@ -85,6 +85,7 @@ def test_a_base_serves_through_every_member(sites, receiver):
     with check("what would bypass the partitioning is refused"):
         root.fails("del", "Patient/p01", "--keyspace", f"{BASE}.1", saying="partitioned FHIR base")
         root.fails("get", "Patient/p01", "--keyspace", BASE, saying="partitioned FHIR base")
+        root.fails("del", "Patient/p01", "--keyspace", "fhir.1", saying="fhir.1")
         root.fails("shard", "split", BASE, "--at", "m", saying="are fixed")
     with check("a move keeps the audit settings"):
         root.ok("keyspace", "create", "fhir-old")

@@ -89,7 +89,7 @@ package struct PartitionMove {
         var extras = TransferExtras()
         let metadata = try TransferExtras(decoding: last.content[...]).metadata
         (extras.metadata.retention, extras.metadata.holds) = (metadata.retention, metadata.holds)
-        // Writes need the first partition's definitions, so none is accepted before all are open.
+        // The first partition has the definitions that writes need, so it opens last.
         for index in targets.indices.reversed() where targets[index].state.phase != .serving {
             try apply(.open(extras), to: index)
         }

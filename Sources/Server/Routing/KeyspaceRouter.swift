@@ -166,7 +166,14 @@ package struct KeyspaceRouter: Sendable {
             case .backup: .default
             }
         let located = keyspace.map { RequestContext(call, keyspace: $0).located }
-        return located.flatMap { store.location(of: $0) == .here ? nil : $0 }
+        return located.flatMap {
+            store.location(of: $0) == .here && Self.partition(of: $0, in: call) == nil ? nil : $0
+        }
+    }
+
+    /// The partition that a client has named.
+    private static func partition(of keyspace: KeyspaceID, in call: RPCCallContext) -> String? {
+        keyspace.isFHIR && !keyspace.isShard ? call.metadata.value(for: "spine-partition") : nil
     }
 
     /// Every message of a restore has the keyspace as field 1.
@@ -221,11 +228,16 @@ package struct KeyspaceRouter: Sendable {
         return route(to: store.location(of: keyspace), keyspace, scope, call.path)
     }
 
-    /// nil unless the keyspace is sharded.
+    /// nil unless the keyspace is sharded, or the call takes it to be.
     private func shardedRoute(_ call: RPCCallContext, _ keyspace: KeyspaceID, _ scope: Scope)
         -> Route?
     {
-        guard let map = store.shards(of: keyspace) else { return nil }
+        guard let map = store.shards(of: keyspace) else {
+            guard let number = Self.partition(of: keyspace, in: call),
+                store.location(of: keyspace) != .unknown
+            else { return nil }
+            return .refused(.unknownKeyspace("\(keyspace).\(number)"))
+        }
         switch scope {
         case .cluster: return .local
         case .keyspace, .named:

@@ -1,6 +1,6 @@
 import Testing
 
-/// Other suites' tests on a partitioned base. The rest name version ids, or reach into one store.
+/// Tests of other suites that assume neither one store nor one sequence of version ids, on a partitioned base.
 @Suite struct PartitionedSuiteTests {
     @Test func access() async throws {
         try await TestPartitions.$count.withValue(4) {

@@ -57,12 +57,14 @@ final class DefinitionLease: Sendable {
                 return copy
             }
             refresh(service)
-            if let copy = known.copy, let since = state.withLock(\.tryingSince),
+            // Only an outage excuses the last copy. Another failure means that the definitions have changed.
+            let isOutage: Bool = known.failure.map { [503, 504].contains($0.cause.status) } ?? true
+            if isOutage, let copy = known.copy, let since = state.withLock(\.tryingSince),
                 .now - since > Self.patience
             {
                 return copy
             }
-            if known.copy == nil, let failure = known.failure, failure.at > start {
+            if known.copy == nil || !isOutage, let failure = known.failure, failure.at > start {
                 throw failure.cause
             }
         } while (try? await Task.sleep(for: .milliseconds(1))) != nil

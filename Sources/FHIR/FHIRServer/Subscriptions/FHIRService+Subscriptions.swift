@@ -19,13 +19,14 @@ extension FHIRService {
     {
         let records = try await call(ScanCall(prefixes: [SubscriptionCursor.prefix]), in: partition)
         return Dictionary(
-            uniqueKeysWithValues: records.map {
+            records.map {
                 (
                     String(
                         decoding: $0.key.dropFirst(SubscriptionCursor.prefix.count), as: UTF8.self),
                     $0
                 )
-            })
+            }
+        ) { first, _ in first }
     }
 
     /// Gives this partition a cursor for each that the first has. Its worker deletes it.

@@ -46,7 +46,13 @@ package struct SubscriptionDispatcher: Sendable {
 
     /// - Returns: nil if the store is unavailable, or was restored and has not been released.
     private func list() async -> Set<String>? {
-        guard (try? await service.adoptSubscriptions()) != nil else { return nil }
+        do { try await service.adoptSubscriptions() } catch {
+            logger.log(
+                level: error.status == 500 ? .warning : .debug,
+                "failed to copy the Subscriptions of partition 1; retrying",
+                metadata: ["cause": "\(error.diagnostics)"])
+            return nil
+        }
         let ids = try? await service.alone.withView(linearizable: false) {
             try SubscriptionCursor.ids(in: $0.reader)
         }

@@ -149,9 +149,12 @@ extension FHIRService {
                 guard try Bool(from: &reply) else { throw try FHIRFailure(from: &reply) }
                 return try Call.Reply(from: &reply)
             } catch {
-                throw error as? FHIRFailure
-                    ?? FHIRFailure(
-                        500, .exception, "A partition's reply cannot be decoded: \(error)")
+                if let failure = error as? FHIRFailure { throw failure }
+                let reason =
+                    "the reply of partition \(settings.mount).\(partition) cannot be decoded: \(error)"
+                throw Call.kind.mayRepeat
+                    ? FHIRFailure(500, .exception, reason)
+                    : FHIRFailure(.outcomeUnknown(reason: reason))
             }
         }
     }
