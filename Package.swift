@@ -165,8 +165,7 @@ let package = Package(
             name: "ObjectStorage",
             dependencies: [
                 "Cryptography", "JSON", "Primitives", "Threading", "TransportSecurity",
-                "XMLReading",
-                httpClient, nioCore, nioHTTP1,
+                "XMLReading", "OutgoingHTTP", nioHTTP1,
             ],
             swiftSettings: strict),
         .target(
@@ -182,11 +181,14 @@ let package = Package(
             name: "BearerTokens",
             dependencies: [
                 "AccessModel", "Cryptography", "JSON", "Primitives", "TransportSecurity",
-                httpClient, log,
-                nioCore,
-                nioHTTP1,
+                "OutgoingHTTP", "YAMLReading", "FHIRCore", "RecordModel", log, nioCore,
             ],
             swiftSettings: strict),
+        .target(
+            name: "OutgoingHTTP",
+            dependencies: [
+                "Primitives", "Threading", "TransportSecurity", httpClient, log, nioCore, nioHTTP1,
+            ], swiftSettings: strict),
         .target(name: "Threading", swiftSettings: strict),
         .target(
             name: "TransportSecurity", dependencies: [asn1, nioCore, nioPosix, nioSSL, log],
@@ -230,7 +232,7 @@ let package = Package(
                 "AccessControl", "AccessModel", "AuditTrail",
                 "BackupRepository", "BoltFile", "Consensus", "Cryptography", "MultiRaft",
                 "ObjectStorage", "Primitives", "RPC", "RecordModel",
-                "RecordStore", "Routing", "Threading", "Transfers",
+                "RecordStore", "Routing", "Threading", "Transfers", "OutgoingHTTP",
                 "TransportSecurity", "WireProtocol", log, nioCore, protobuf,
             ]),
         api(
@@ -295,7 +297,7 @@ let package = Package(
             name: "BackupRepository",
             dependencies: [
                 "Cryptography", "JSON", "ObjectStorage", "Primitives", "RecordModel",
-                "SnapshotArchive", "Threading", "Transfers",
+                "SnapshotArchive", "Threading", "Transfers", "OutgoingHTTP",
             ],
             swiftSettings: strict),
         .target(
@@ -312,7 +314,8 @@ let package = Package(
                 "FHIRCore", "FHIRPath", "FHIRProfiles", "FHIRSchema", "FHIRSearch",
                 "FHIRTerminology", "FHIRValidation", "Gzip", "JSON", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "Threading", "TransportSecurity",
-                "RPC", "WireProtocol", httpClient, hummingbird, lifecycle, nioCore, nioHTTP1,
+                "OutgoingHTTP", "RPC", "WireProtocol", httpClient, hummingbird, lifecycle, nioCore,
+                nioHTTP1,
                 log, protobuf,
             ],
             swiftSettings: strict),
@@ -326,7 +329,8 @@ let package = Package(
                 "MultiRaft",
                 "NodeRuntime",
                 "ObjectStorage", "Primitives", "RecordModel", "RecordStore", "SnapshotArchive",
-                "SpineClient", "StorageEngine", "Threading", "Transfers", "WireProtocol", heap,
+                "SpineClient", "StorageEngine", "OutgoingHTTP", "Threading", "Transfers",
+                "WireProtocol", heap,
                 httpClient, nioCore,
                 nioHTTP1, protobuf,
             ],
@@ -363,6 +367,7 @@ let package = Package(
                 "Routing", "EtcdAPI", "RecordsAPI", "AdminAPI", "FHIRAPI", "AccessControl",
                 "AccessModel", "AuditTrail", "BearerTokens", "WebConsole", nioCore, nioPosix,
                 arguments, log, unixSignals, "Threading", "JSON", "NHSAPI", "WireProtocol",
+                "OutgoingHTTP",
             ],
             swiftSettings: strict),
         .executableTarget(
@@ -372,7 +377,7 @@ let package = Package(
                 "FHIRTools", "Threading", "BackupRepository", "Cryptography", "ObjectStorage",
                 "RecoveryTools", "AccessModel", "AuditTrail", "BearerTokens",
                 arguments, unixSignals, "FHIRCore", "NodeRuntime", "Diagnosis", "OperatorTools",
-                "Transfers", "RecordStore", "FHIRSearch",
+                "Transfers", "RecordStore", "FHIRSearch", "OutgoingHTTP",
             ],
             swiftSettings: strict),
 
@@ -483,7 +488,7 @@ let package = Package(
             [
                 "BackupRepository", "BoltFile", "Cryptography", "ObjectStorage", "Primitives",
                 "RecordModel", "RecordStore", "RecoveryTools", "SnapshotArchive", "StorageEngine",
-                "AccessModel", "Transfers",
+                "AccessModel", "Transfers", "OutgoingHTTP",
             ]),
         test("WireProtocolTests", ["WireProtocol", "RecordModel", "Primitives", protobuf]),
         test(
@@ -527,6 +532,7 @@ let folders: [String: Set<String>] = [
         "BearerTokens", "CExpat", "CJemalloc", "COpenSSL", "CRocksDB", "CZlib", "CZstd",
         "Cryptography", "Gzip", "RPC", "ResourceLimits", "RocksDBEngine", "RocksDBShim",
         "Threading", "TransportSecurity", "WireProtocol", "XMLReading", "YAMLReading",
+        "OutgoingHTTP",
     ],
     "Server": [
         "AccessControl", "AdminAPI", "AuditTrail", "CConsoleAssets", "EtcdAPI", "NodeRuntime",

@@ -1,5 +1,6 @@
 """A MinIO server on loopback, with credentials for the roles of `Cluster/iam`."""
 
+import base64
 import json
 import os
 import secrets
@@ -32,12 +33,13 @@ class Server:
         self.port = free_base_port(1)
         self.endpoint = f"http://{HOST}:{self.port}"
         self.administrator = {"AWS_ACCESS_KEY_ID": "administrator", "AWS_SECRET_ACCESS_KEY": secrets.token_hex(16)}
+        self.kms_key = "backups:" + base64.b64encode(secrets.token_bytes(32)).decode()
         self.start()
 
     def start(self) -> None:
         environment = {
             "PATH": os.environ["PATH"], "HOME": str(self.folder), "MINIO_UPDATE": "off", "MINIO_CALLHOME_ENABLE": "off",
-            "MINIO_BROWSER": "off", "MINIO_SITE_REGION": REGION,
+            "MINIO_BROWSER": "off", "MINIO_SITE_REGION": REGION, "MINIO_KMS_SECRET_KEY": self.kms_key,
             "MINIO_ROOT_USER": self.administrator["AWS_ACCESS_KEY_ID"],
             "MINIO_ROOT_PASSWORD": self.administrator["AWS_SECRET_ACCESS_KEY"]}
         command = [program(), "server", self.folder / "data", "--address", f"{HOST}:{self.port}",

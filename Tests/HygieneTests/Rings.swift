@@ -59,7 +59,7 @@ enum Rings {
     /// What the edge itself stands on.
     static let beneathEdge: Set<String> = [
         "TransportSecurity", "ResourceLimits", "Gzip", "Threading", "XMLReading", "Cryptography",
-        "YAMLReading",
+        "YAMLReading", "OutgoingHTTP",
     ]
     /// The store protocol: above the edge, below the node and the APIs.
     static let store: Set<String> = ["StoreAPI"]
@@ -122,7 +122,7 @@ enum Rings {
         guard all.contains(module), pure[module] == nil else { return nil }
         let below: Set<String> =
             if beneathEdge.contains(target) {
-                []
+                target == "OutgoingHTTP" ? ["Threading", "TransportSecurity"] : []
             } else if edge.contains(target) {
                 beneathEdge
             } else if store.contains(target) {

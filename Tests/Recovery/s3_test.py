@@ -180,6 +180,34 @@ def test_each_source_of_credentials_is_used(site, server, admin, create, request
         assert "SignatureDoesNotMatch" in text and secret not in text, text
 
 
+def test_a_profile_assumes_a_role(site, server, admin, create):
+    url, config = server.url(BUCKET, "assumed"), site.path("config")
+    admin.ok(*create, url)
+    role = "role_arn = arn:aws:iam::000000000000:role/reader\n"
+    keys = "".join(f"{name.lower()} = {value}\n" for name, value in server.administrator.items())
+    profiles = {"own": f"{role}source_profile = own\n{keys}", "other": f"{role}source_profile = own\nexternal_id = a+b\n",
+                "brief": f"{role}source_profile = own\nduration_seconds = 1\n", "loop": f"{role}source_profile = loop\n",
+                "lost": f"{role}source_profile = absent\n", "bare": role}
+    config.write_text("".join(f"[profile {name}]\n{text}" for name, text in profiles.items()))
+
+    def ctl(profile):
+        return Spinectl(site.binaries, {"AWS_CONFIG_FILE": str(config), "AWS_PROFILE": profile, "AWS_ENDPOINT_URL_STS": server.endpoint})
+
+    for name in ("own", "other"):
+        ctl(name).ok("snapshot", "verify", url)
+    for name, cause in {"brief": "STS did not grant", "loop": "leads back", "lost": "absent was not found", "bare": "needs one of"}.items():
+        ctl(name).fails("snapshot", "verify", url, saying=cause)
+
+
+def test_objects_are_encrypted_with_a_kms_key(site, server, admin, create):
+    url = server.url(BUCKET, "kms")
+    admin.fails(*create, f"{url}&kms_key_id=a%0Ab", saying="kms_key_id=KEY")
+    admin.ok(*create, f"{url}&kms_key_id=backups")
+    heads = [server.client().head_object(Bucket=BUCKET, Key=version["Key"]) for version in versions(server, "kms/")]
+    assert [(head["ServerSideEncryption"], head["SSEKMSKeyId"].split(":")[-1]) for head in heads] == [("aws:kms", "backups")] * 2
+    admin.ok("snapshot", "verify", url, *site.identity, "--trusted-before", now())
+
+
 def test_the_archive_outlasts_a_restart_of_s3(site, server):
     role = server.role("cluster", BUCKET, "live")
     source = site.cluster(wrap=lambda _: ["env", *(f"{name}={value}" for name, value in role.items())])

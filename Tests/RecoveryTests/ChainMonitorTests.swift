@@ -2,6 +2,7 @@ import BackupRepository
 import Cryptography
 import Foundation
 import ObjectStorage
+import OutgoingHTTP
 import Primitives
 import Testing
 

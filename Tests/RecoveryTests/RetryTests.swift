@@ -3,6 +3,7 @@ import Primitives
 import Testing
 
 @testable import ObjectStorage
+@testable import OutgoingHTTP
 
 @Suite struct RetryTests {
     private func patience(_ policy: RetryPolicy, _ failure: RetryPolicy.Failure) -> Duration {

@@ -1,5 +1,6 @@
 import Cryptography
 import ObjectStorage
+import OutgoingHTTP
 import Primitives
 import RecordModel
 

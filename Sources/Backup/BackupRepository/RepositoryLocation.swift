@@ -1,5 +1,6 @@
 import Foundation
 import ObjectStorage
+import OutgoingHTTP
 
 /// Where a repository is: a directory, or `s3://bucket/prefix`.
 package enum RepositoryLocation: Hashable, Sendable, CustomStringConvertible {

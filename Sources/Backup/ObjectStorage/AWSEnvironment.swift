@@ -16,8 +16,11 @@ package struct AWSEnvironment: Sendable {
 
     var profileName: String { self["AWS_PROFILE"] ?? "default" }
 
-    /// The selected profile's settings; those of the credentials file take precedence. Reads both files.
-    func profile() -> [String: String] {
+    /// A profile's settings; those of the credentials file take precedence. Reads both files.
+    ///
+    /// - Parameter name: nil for the selected one.
+    func profile(_ name: String? = nil) -> [String: String] {
+        let profileName = name ?? profileName
         func section(_ variable: String, _ file: String, _ names: [String]) -> [String: String] {
             guard let path = self[variable] ?? self["HOME"].map({ "\($0)/.aws/\(file)" }),
                 let data = FileManager.default.contents(atPath: path)

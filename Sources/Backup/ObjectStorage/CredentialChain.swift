@@ -1,6 +1,7 @@
 import Foundation
 import JSON
 import NIOHTTP1
+import OutgoingHTTP
 import Primitives
 import Threading
 import TransportSecurity
@@ -61,16 +62,9 @@ actor CredentialChain {
     func forget() { cached = nil }
 
     private func find() async throws -> AWSCredentials {
-        if let accessKey = environment["AWS_ACCESS_KEY_ID"] {
-            guard let secretKey = environment["AWS_SECRET_ACCESS_KEY"] else {
-                throw ObjectStoreError("AWS_ACCESS_KEY_ID is set, but AWS_SECRET_ACCESS_KEY is not")
-            }
-            return AWSCredentials(
-                accessKey: accessKey, secretKey: secretKey,
-                sessionToken: environment["AWS_SESSION_TOKEN"])
-        }
+        if let found = try variables() { return found }
         if let found = try await webIdentity() { return found }
-        if let found = try await profile() { return found }
+        if let found = try await profile(environment.profileName) { return found }
         if let found = try await container() { return found }
         if let found = await instance() { return found }
         throw ObjectStoreError(
@@ -78,51 +72,82 @@ actor CredentialChain {
                 + "AWS_PROFILE, or attach a role")
     }
 
-    private func profile() async throws -> AWSCredentials? {
-        let settings = try await offload { [environment] in environment.profile() }
-        if settings["role_arn"] == nil, let accessKey = settings["aws_access_key_id"],
+    private func variables() throws -> AWSCredentials? {
+        guard let accessKey = environment["AWS_ACCESS_KEY_ID"] else { return nil }
+        guard let secretKey = environment["AWS_SECRET_ACCESS_KEY"] else {
+            throw ObjectStoreError("AWS_ACCESS_KEY_ID is set, but AWS_SECRET_ACCESS_KEY is not")
+        }
+        return AWSCredentials(
+            accessKey: accessKey, secretKey: secretKey,
+            sessionToken: environment["AWS_SESSION_TOKEN"])
+    }
+
+    /// - Parameter dependants: the profiles that lead to this one through `source_profile`.
+    private func profile(_ name: String, dependants: [String] = []) async throws -> AWSCredentials?
+    {
+        let settings = try await offload { [environment] in environment.profile(name) }
+        // As in botocore, a source's keys come before its role, so that a profile can be its own source.
+        if settings["role_arn"] == nil || !dependants.isEmpty,
+            let accessKey = settings["aws_access_key_id"],
             let secretKey = settings["aws_secret_access_key"]
         {
             return AWSCredentials(
                 accessKey: accessKey, secretKey: secretKey,
                 sessionToken: settings["aws_session_token"])
         }
-        let indirect = ["role_arn", "sso_session", "sso_start_url", "credential_process"]
-        if let setting = indirect.first(where: { settings[$0] != nil }) {
+        let interactive = ["mfa_serial", "sso_session", "sso_start_url", "credential_process"]
+        if let setting = interactive.first(where: { settings[$0] != nil }) {
             throw ObjectStoreError(
-                "AWS profile \(environment.profileName) uses \(setting), which is not supported; run "
+                "AWS profile \(name) uses \(setting), which is not supported; run "
                     + "eval \"$(aws configure export-credentials --format env)\" first")
         }
-        guard environment["AWS_PROFILE"] == nil || !settings.isEmpty else {
-            throw ObjectStoreError("AWS profile \(environment.profileName) was not found")
+        if let role = settings["role_arn"] {
+            return try await RoleRequest(
+                role: role, settings: settings,
+                proof: try await proof(of: name, settings, dependants)
+            ).send(environment, region: region)
+        }
+        guard environment["AWS_PROFILE"] == nil && dependants.isEmpty || !settings.isEmpty else {
+            throw ObjectStoreError("AWS profile \(name) was not found")
         }
         return nil
+    }
+
+    private func proof(of name: String, _ settings: [String: String], _ dependants: [String])
+        async throws -> RoleRequest.Proof
+    {
+        guard !dependants.contains(name) else {
+            throw ObjectStoreError("the source_profile of AWS profile \(name) leads back to it")
+        }
+        if let file = settings["web_identity_token_file"] {
+            return .webIdentity(token: try await token(in: file))
+        }
+        let source: AWSCredentials?
+        switch (settings["source_profile"], settings["credential_source"]?.lowercased()) {
+        case (let other?, nil): source = try await profile(other, dependants: dependants + [name])
+        case (nil, "environment"): source = try variables()
+        case (nil, "ecscontainer"): source = try await container()
+        case (nil, "ec2instancemetadata"): source = await instance()
+        default:
+            throw ObjectStoreError(
+                "AWS profile \(name) has role_arn, so it needs one of source_profile, web_identity_token_file and "
+                    + "credential_source (Environment, EcsContainer or Ec2InstanceMetadata)")
+        }
+        guard let source else {
+            throw ObjectStoreError("the source of AWS profile \(name) has no credentials")
+        }
+        return .credentials(source)
     }
 
     private func webIdentity() async throws -> AWSCredentials? {
         guard let file = environment["AWS_WEB_IDENTITY_TOKEN_FILE"],
             let role = environment["AWS_ROLE_ARN"]
         else { return nil }
-        let form = RequestSigner.canonical(query: [
-            "Action": "AssumeRoleWithWebIdentity", "Version": "2011-06-15", "RoleArn": role,
-            "RoleSessionName": environment["AWS_ROLE_SESSION_NAME"] ?? "spine-backup",
-            "WebIdentityToken": try await token(in: file),
-        ])
-        let response = try await HTTPExchange(
-            method: .POST,
-            url: environment.endpoint(of: "STS") ?? "https://sts.\(region).amazonaws.com/",
-            headers: [("content-type", "application/x-www-form-urlencoded")],
-            body: Bytes(form.utf8), timeoutSeconds: 10, authorities: environment["AWS_CA_BUNDLE"]
-        ).send()
-        guard
-            let fields = response.xml?.child("AssumeRoleWithWebIdentityResult")?.child(
-                "Credentials"),
-            let found = Self.credentials(token: "SessionToken", fields.text(of:))
-        else {
-            let code = response.xml?.child("Error")?.text(of: "Code") ?? "HTTP \(response.status)"
-            throw ObjectStoreError("STS did not grant role \(role): \(code)")
-        }
-        return found
+        return try await RoleRequest(
+            role: role,
+            settings: environment["AWS_ROLE_SESSION_NAME"].map { ["role_session_name": $0] } ?? [:],
+            proof: .webIdentity(token: try await token(in: file))
+        ).send(environment, region: region)
     }
 
     private func container() async throws -> AWSCredentials? {
@@ -136,9 +161,9 @@ actor CredentialChain {
             authorization = try await token(in: file)
         }
         let response = try await HTTPExchange(
-            url: url, headers: authorization.map { [("authorization", $0)] } ?? [],
+            .credentials, url: url, headers: authorization.map { [("authorization", $0)] } ?? [],
             timeoutSeconds: 5
-        ).send()
+        ).send(retrying: .quick)
         guard let found = Self.credentials(json: response) else {
             throw ObjectStoreError(
                 "the container's credential endpoint gave no credentials (HTTP \(response.status))")
@@ -154,7 +179,7 @@ actor CredentialChain {
         {
             let url = "\(base.hasSuffix("/") ? base.dropLast() : base[...])/latest/\(path)"
             let exchange = HTTPExchange(
-                method: method, url: url, headers: [header], timeoutSeconds: 1)
+                .credentials, method: method, url: url, headers: [header], timeoutSeconds: 1)
             return (try? await exchange.send()).flatMap { $0.status == 200 ? $0 : nil }
         }
         let lifetime = ("x-aws-ec2-metadata-token-ttl-seconds", "300")
@@ -181,8 +206,7 @@ actor CredentialChain {
         return credentials(token: "Token") { json[$0]?.string }
     }
 
-    private static func credentials(token: String, _ field: (String) -> String?) -> AWSCredentials?
-    {
+    static func credentials(token: String, _ field: (String) -> String?) -> AWSCredentials? {
         guard let accessKey = field("AccessKeyId"), let secretKey = field("SecretAccessKey") else {
             return nil
         }

@@ -1,3 +1,4 @@
+import OutgoingHTTP
 import Primitives
 
 /// One version of an object, or a delete marker.

@@ -1,10 +1,12 @@
 import Cryptography
+import OutgoingHTTP
 import Primitives
 
-/// AWS Signature Version 4 for S3.
+/// AWS Signature Version 4.
 struct RequestSigner {
     var credentials: AWSCredentials
     var region: String
+    var service = "s3"
 
     /// The query as it is both signed and sent.
     static func canonical(query: [String: String]) -> String {
@@ -31,7 +33,7 @@ struct RequestSigner {
             method, path, Self.canonical(query: query),
             sorted.map { "\($0.key):\($0.value)\n" }.joined(), names, Hex.encode(bodySHA256),
         ].joined(separator: "\n")
-        let scope = [String(date.prefix(8)), region, "s3", "aws4_request"]
+        let scope = [String(date.prefix(8)), region, service, "aws4_request"]
         let message = [
             "AWS4-HMAC-SHA256", date, scope.joined(separator: "/"),
             Hex.encode(try Crypto.sha256(request.utf8)),

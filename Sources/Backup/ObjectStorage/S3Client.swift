@@ -1,5 +1,6 @@
 import Cryptography
 import NIOHTTP1
+import OutgoingHTTP
 import Primitives
 import Synchronization
 import Threading
@@ -61,8 +62,7 @@ struct S3Client: Sendable {
 
     /// - Returns: any response but one that asks for a retry.
     func send(_ request: Request) async throws -> HTTPExchange.Response {
-        let start = ContinuousClock.now
-        var (attempts, expirations) = (0, 0)
+        var (attempts, expirations) = (RetryPolicy.Attempts(retries), 0)
         while true {
             let hasResponded = history.hasResponded.load(ordering: .relaxed)
             var kind: RetryPolicy.Failure = hasResponded ? .outage : .suspectedMistake
@@ -87,21 +87,18 @@ struct S3Client: Sendable {
                     return response
                 }
                 cause = Self.cause(response)
-            } catch let error as ObjectStoreError where !hasResponded {
+            } catch  where error is OutgoingError || error is ObjectStoreError && !hasResponded {
                 throw ObjectStoreError("\(location): \(error)")
             } catch {
                 try Task.checkCancellation()
                 cause = (error as? ObjectStoreError)?.description ?? ErrorText.describe(error)
             }
-            attempts += 1
-            guard let pause = retries.pause(after: kind, attempts: attempts, elapsed: .now - start)
-            else {
+            guard try await attempts.pause(after: kind) else {
                 throw failure(
                     request,
-                    "\(scheme)://\(host) is unreachable after \(attempts) attempts: \(cause)")
+                    "\(scheme)://\(host) is unreachable after \(attempts.count) attempts: \(cause)")
             }
-            if attempts >= RetryPolicy.attemptsMin { report(failure(request, cause)) }
-            try await Task.sleep(for: pause * Double.random(in: 0.5...1))
+            if attempts.count >= RetryPolicy.attemptsMin { report(failure(request, cause)) }
         }
     }
 
@@ -145,6 +142,7 @@ struct S3Client: Sendable {
             at: UTCTime(microseconds: wallClockMicroseconds()))
         let query = RequestSigner.canonical(query: request.query)
         return HTTPExchange(
+            .s3,
             method: request.method,
             url: "\(scheme)://\(host)\(path)\(query.isEmpty ? "" : "?")\(query)",
             headers: headers, body: request.body, responseBytesMax: request.responseBytesMax,

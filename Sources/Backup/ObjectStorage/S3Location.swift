@@ -1,12 +1,14 @@
 import Foundation
 
-/// `s3://BUCKET/PREFIX`, optionally with `?endpoint=URL&region=NAME`.
+/// `s3://BUCKET/PREFIX`, optionally with `?endpoint=URL&region=NAME&kms_key_id=KEY`.
 package struct S3Location: Hashable, Sendable, CustomStringConvertible {
     package var bucket: String
     /// Empty, or ending in a slash.
     package var prefix: String
     package var endpoint: String?
     package var region: String?
+    /// New objects are encrypted with SSE-KMS under this key.
+    package var kmsKey: String?
 
     package init(parsing url: String) throws(ObjectStoreError) {
         let parts = url.dropFirst("s3://".count).split(
@@ -31,11 +33,21 @@ package struct S3Location: Hashable, Sendable, CustomStringConvertible {
             switch (pair.first, pair.count == 2 ? pair[1].removingPercentEncoding : nil) {
             case ("endpoint", let value?): endpoint = value
             case ("region", let value?) where value.allSatisfy(Self.isNameCharacter): region = value
+            case ("kms_key_id", let value?) where Self.isIdentifier(value): kmsKey = value
             default:
-                throw ObjectStoreError("an s3:// URL takes only ?endpoint=URL and &region=NAME")
+                throw ObjectStoreError(
+                    "an s3:// URL takes only ?endpoint=URL, &region=NAME and &kms_key_id=KEY")
             }
         }
         if let endpoint { _ = try Self.origin(of: endpoint) }
+    }
+
+    /// An ARN, a key ID or an alias.
+    private static func isIdentifier(_ text: String) -> Bool {
+        text.utf8.count <= 2_048
+            && text.allSatisfy {
+                $0.isASCII && ($0.isLetter || $0.isNumber || ":/_+=,.@-".contains($0))
+            }
     }
 
     private static func isNameCharacter(_ character: Character) -> Bool {
@@ -56,8 +68,11 @@ package struct S3Location: Hashable, Sendable, CustomStringConvertible {
     }
 
     package var description: String {
-        let settings = [endpoint.map { "endpoint=\($0)" }, region.map { "region=\($0)" }]
-            .compactMap(\.self)
+        let settings: [String] = [
+            endpoint.map { "endpoint=\($0)" }, region.map { "region=\($0)" },
+            kmsKey.map { "kms_key_id=\($0)" },
+        ]
+        .compactMap(\.self)
         return "s3://\(bucket)" + (prefix.isEmpty ? "" : "/\(prefix.dropLast())")
             + (settings.isEmpty ? "" : "?" + settings.joined(separator: "&"))
     }

@@ -1,6 +1,7 @@
 import Cryptography
 import Foundation
 import NIOHTTP1
+import OutgoingHTTP
 import Primitives
 import Threading
 import XMLReading
@@ -35,6 +36,10 @@ package struct S3Store: ObjectStore {
         var request = S3Client.Request(
             method: .PUT, key: location.prefix + key, body: bytes, bodySHA256: digest)
         request.headers["if-none-match"] = "*"
+        if let key = location.kmsKey {
+            request.headers["x-amz-server-side-encryption"] = "aws:kms"
+            request.headers["x-amz-server-side-encryption-aws-kms-key-id"] = key
+        }
         // S3 requires a checksum of every upload that has a retention.
         request.headers["x-amz-checksum-sha256"] = Data(digest).base64EncodedString()
         request.headers["x-amz-object-lock-mode"] = lock?.mode.rawValue.uppercased()

@@ -1,8 +1,7 @@
 import Dispatch
-import AsyncHTTPClient
 import Foundation
 import NIOCore
-import NIOHTTP1
+import OutgoingHTTP
 import TransportSecurity
 
 /// Where the identity provider's public keys are read from.
@@ -14,14 +13,6 @@ package enum KeySetSource: Sendable, CustomStringConvertible {
     static let bytesMax = 1 << 20
     /// For a whole download.
     static let timeout = Duration.seconds(5)
-
-    /// Never shut down: its idle connections close by themselves. A redirect could leave https.
-    private static let client: HTTPClient = {
-        var configuration = HTTPClient.Configuration(
-            redirectConfiguration: .disallow, timeout: .init(connect: TimeAmount(timeout)))
-        configuration.connectionPool.retryConnectionEstablishment = false
-        return HTTPClient(eventLoopGroupProvider: .singleton, configuration: configuration)
-    }()
 
     /// A path, an https URL, or an http URL on loopback.
     package init(_ text: String) throws(BearerError) {
@@ -97,18 +88,16 @@ package enum KeySetSource: Sendable, CustomStringConvertible {
     private static var tooLarge: BearerError { BearerError("it is larger than \(bytesMax) bytes") }
 
     private static func download(_ url: String, authorities: String?) async throws -> [UInt8] {
-        var request = HTTPClientRequest(url: url)
-        request.headers = ["Accept": "application/jwk-set+json, application/json"]
-        if let authorities { request.tlsConfiguration = clientConfiguration(trusting: authorities) }
-        let response = try await client.execute(request, timeout: TimeAmount(timeout))
-        guard response.status == .ok else {
-            throw BearerError("HTTP status \(response.status.code); redirects are not followed")
+        let response = try await HTTPExchange(
+            .keySet, url: url, headers: [("Accept", "application/jwk-set+json, application/json")],
+            responseBytesMax: bytesMax, authorities: authorities
+        ).send(retrying: .quick)
+        guard response.status == 200 else {
+            throw BearerError(
+                "HTTP status \(response.status)"
+                    + (response.status / 100 == 3 ? "; redirects are not followed" : ""))
         }
-        var bytes: [UInt8] = []
-        for try await buffer in response.body {
-            bytes += buffer.readableBytesView
-            guard bytes.count <= bytesMax else { throw tooLarge }
-        }
-        return bytes
+        guard let body = response.body else { throw tooLarge }
+        return body
     }
 }

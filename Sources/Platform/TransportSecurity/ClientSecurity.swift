@@ -62,11 +62,3 @@ package final class ClientSecurity: Sendable {
         }
     }
 }
-
-/// Settings for an HTTP client library that trusts only the authorities in this PEM file.
-package func clientConfiguration(trusting authorities: String) -> TLSConfiguration {
-    var configuration = TLSConfiguration.makeClientConfiguration()
-    configuration.minimumTLSVersion = .tlsv12
-    configuration.trustRoots = .file(authorities)
-    return configuration
-}

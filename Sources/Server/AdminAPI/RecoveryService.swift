@@ -2,6 +2,7 @@ import BackupRepository
 import struct Foundation.Data
 import Logging
 import NIOCore
+import OutgoingHTTP
 import Primitives
 import RPC
 import RecordModel

@@ -88,7 +88,7 @@ struct FHIRListeners {
         throws -> FHIRBases.Work
     {
         let client: HTTPHookClient
-        do { client = try HTTPHookClient(settings: common.subscriptions, logger: logger) } catch {
+        do { client = try HTTPHookClient(settings: common.subscriptions) } catch {
             throw ConfigurationError("--fhir-subscription-trusted-ca-file: \(error)")
         }
         return { base, records in

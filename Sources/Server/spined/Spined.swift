@@ -9,6 +9,7 @@ import Logging
 import NIOCore
 import NIOPosix
 import NodeRuntime
+import OutgoingHTTP
 import RPC
 import RecordModel
 import ResourceLimits
@@ -125,6 +126,7 @@ struct Spined: AsyncParsableCommand {
         umask(0o077)
         raiseFileLimit()
         let logger = log.makeLogger()
+        OutgoingClient.log(to: logger)
         if !Allocator.returnMemoryAtRest() {
             logger.warning("jemalloc has no threads of its own: memory is given back late")
         }
@@ -230,6 +232,7 @@ struct Spined: AsyncParsableCommand {
         let reloading = keyReloads?.deliver(to: node)
         defer { reloading?.cancel() }
         node.addCertificateMetrics(client: clientPort)
+        node.addMetrics { OutgoingClient.metrics() }
         let stop = signals.first { signal in
             // A member that was removed cannot serve, so it stops without the delay.
             if signal != 0 {

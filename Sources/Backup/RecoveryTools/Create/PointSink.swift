@@ -2,6 +2,7 @@ import AccessModel
 import BackupRepository
 import Cryptography
 import ObjectStorage
+import OutgoingHTTP
 import Primitives
 import RecordModel
 import SnapshotArchive

@@ -2,6 +2,7 @@ import BackupRepository
 import Cryptography
 import struct Foundation.Data
 import ObjectStorage
+import OutgoingHTTP
 import Primitives
 import RPC
 import RecordModel
@@ -124,6 +125,12 @@ package struct BackupService: StoreService {
             throw EtcdError.precondition(
                 "backups need cluster level 2: every member must be upgraded and started (or removed), and the "
                     + "level not held (spinectl upgrade status)")
+        }
+        if case .s3(let bucket) = location, bucket.kmsKey != nil,
+            await !store.awaitLevel(.three, context)
+        {
+            throw EtcdError.precondition(
+                "kms_key_id needs cluster level 3 (spinectl upgrade status)")
         }
         var settings = BackupSettings(
             repository: location.description, recipients: wire.recipients,

@@ -1,5 +1,6 @@
 import BackupRepository
 import ObjectStorage
+import OutgoingHTTP
 import Primitives
 import RecordModel
 import RecordStore

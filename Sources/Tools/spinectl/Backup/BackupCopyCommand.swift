@@ -2,6 +2,7 @@ import ArgumentParser
 import BackupRepository
 import Foundation
 import ObjectStorage
+import OutgoingHTTP
 import Primitives
 import RecoveryTools
 

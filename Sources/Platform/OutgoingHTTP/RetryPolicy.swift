@@ -1,0 +1,59 @@
+/// How long an outgoing request is repeated.
+package struct RetryPolicy: Sendable {
+    package enum Failure: Sendable {
+        /// The service is throttling or failing, or has stopped responding.
+        case outage
+        /// Probably a wrong setting, such as an endpoint that has never responded.
+        case suspectedMistake
+    }
+
+    /// For work that a failure would discard, such as a restore or a recovery point.
+    package static let patient = RetryPolicy(outageMax: .seconds(300))
+    /// For a caller that retries by itself, and must raise an alarm meanwhile.
+    package static let brief = RetryPolicy(outageMax: .seconds(10))
+    /// For a request whose client is waiting.
+    package static let immediate = RetryPolicy(outageMax: .zero)
+
+    /// For a small request within another one: three attempts in 0.3 seconds.
+    package static let quick = RetryPolicy(outageMax: .zero, attemptsMin: 3)
+
+    /// By default every failure gets these, with pauses of up to 3.1 seconds in total.
+    package static let attemptsMin = 6
+    private static let pauseMax: Duration = .seconds(5)
+
+    /// Of one request.
+    package var outageMax: Duration
+    var attemptsMin: Int = Self.attemptsMin
+    package var report: (@Sendable (String) -> Void)?
+
+    /// - Parameter report: receives a line from time to time while an outage lasts.
+    package func reporting(to report: @escaping @Sendable (String) -> Void) -> RetryPolicy {
+        RetryPolicy(outageMax: outageMax, attemptsMin: attemptsMin, report: report)
+    }
+
+    /// - Returns: the longest pause before the next attempt; nil to give up.
+    func pause(after failure: Failure, attempts: Int, elapsed: Duration) -> Duration? {
+        guard attempts < attemptsMin || failure == .outage && elapsed < outageMax else {
+            return nil
+        }
+        return min(.milliseconds(50 << min(attempts, 10)), Self.pauseMax)
+    }
+
+    /// The failed attempts of one request.
+    package struct Attempts {
+        private let policy: RetryPolicy
+        private let start = ContinuousClock.now
+        package private(set) var count = 0
+
+        package init(_ policy: RetryPolicy) { self.policy = policy }
+
+        /// - Returns: false, at once, if the request must be given up.
+        package mutating func pause(after failure: Failure) async throws -> Bool {
+            count += 1
+            guard let pause = policy.pause(after: failure, attempts: count, elapsed: .now - start)
+            else { return false }
+            try await Task.sleep(for: pause * Double.random(in: 0.5...1))
+            return true
+        }
+    }
+}
