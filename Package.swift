@@ -181,7 +181,8 @@ let package = Package(
             name: "BearerTokens",
             dependencies: [
                 "AccessModel", "Cryptography", "JSON", "Primitives", "TransportSecurity",
-                "OutgoingHTTP", "YAMLReading", "FHIRCore", "RecordModel", log, nioCore,
+                "OutgoingHTTP", "YAMLReading", "FHIRCore", "FHIRValidation", "RecordModel", log,
+                nioCore,
             ],
             swiftSettings: strict),
         .target(

@@ -127,6 +127,8 @@ audit                     -       apart  Tests/Security/audit_test.py
 encryption                -       apart  Tests/Security/encryption_test.py
 etcd-auth                 -       apart  Tests/Security/etcd_clients_test.py
 fhir-access               -       apart  Tests/Security/fhir_access_test.py
+issuers                   -       apart  Tests/Security/issuers_test.py
+signers                   -       apart  Tests/Security/signers_test.py
 roles                     -       apart  Tests/Security/matrix_test.py
 patient-record            -       apart  Tests/Security/patient_record_test.py
 peers                     -       apart  Tests/Security/peers_test.py

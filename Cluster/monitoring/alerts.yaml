@@ -295,6 +295,14 @@ groups:
           summary: "{{ $labels.cluster }}: many logins have failed in 10 minutes"
           runbook_url: docs/operations/alerts.md#spineloginfailures
 
+      - alert: SpineTokenKeysExpiring
+        expr: max by (cluster, issuer) (spine_token_keys_failing{job="spined"}) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: the keys of issuer {{ $labels.issuer }} cannot be reloaded, and expire within the hour"
+          runbook_url: docs/operations/alerts.md#spinetokenkeysexpiring
+
       - alert: SpineTokenIssuerUnavailable
         expr: sum by (cluster, instance) (rate(spine_auth_denials_total{job="spined", reason="issuer-unavailable"}[2m])) > 0
         for: 5m

@@ -24,7 +24,7 @@ import Testing
 
         func verifier() throws -> BearerVerifier {
             try BearerVerifier(
-                .init(keySet: .file(path), issuer: "i", audience: "a"),
+                [.init(keySet: .file(path), issuer: "i", audience: "a")],
                 logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
                 clock: { self.now.withLock { $0 } })
         }
@@ -133,7 +133,8 @@ import Testing
         ] as [(String, String?)])
     func claimsAreReadStrictly(members: String, expected: String?) throws {
         let claims = try JSONParser.parse(Array(#"{"iss":"i","aud":["x","a"],\#(members)}"#.utf8))
-        let token = try? VerifiedToken(claims: claims, issuer: "i", audience: "a")
+        let token = try? VerifiedToken(
+            claims: claims, issuer: Issuer(keySet: .file(""), issuer: "i", audience: "a"))
         let summary = token.flatMap { token -> String? in
             guard (try? token.checkPeriod(at: 0)) != nil else { return nil }
             let words: [String?] = [
@@ -158,6 +159,9 @@ import Testing
         #expect(await verdict(verifier, second) == "jwt:s")
         try provider.publish(Array("{".utf8))
         #expect(await verdict(verifier, second) == "jwt:s")
+        for sample in [#"failing{issuer="default"} 1"#, #"valid_seconds{issuer="default"} 3595"#] {
+            #expect(verifier.metrics().contains(sample))
+        }
         try provider.publish(Array("{".utf8), after: .seconds(3_600))
         #expect(await verdict(verifier, second).contains("could not be loaded"))
         try provider.publish(new.keySet)
@@ -198,7 +202,8 @@ import Testing
 
     @Test func theCacheIsBoundedAndKeepsTokensInUse() throws {
         let token = try VerifiedToken(
-            claims: ["iss": "i", "aud": "a", "sub": "s", "exp": 1], issuer: "i", audience: "a")
+            claims: ["iss": "i", "aud": "a", "sub": "s", "exp": 1],
+            issuer: Issuer(keySet: .file(""), issuer: "i", audience: "a"))
         var cache = TokenCache(bytesMax: 40)
         cache.add(token, text: "busy", generation: 2)
         for number in 1_000..<1_100 {

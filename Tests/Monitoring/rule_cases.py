@@ -122,6 +122,7 @@ CASES = [
     critical("SpineCertificateExpiring", 1, 3, *flag(CERTIFICATE, 3 * DAY + 90, 22 * DAY), ONE | {"use": "peer"}),
     critical("SpineAuthenticationOff", 4, 6, *flag("spine_auth_enabled", 0, 1)),
     Case("SpineLoginFailures", 2, 10, [f"{FAILED_LOGINS} 0+3x30"], [f"{FAILED_LOGINS} 500+1x30", f"{NO_ISSUER} 0+99x30"]),
+    Case("SpineTokenKeysExpiring", 9, 11, *flag("spine_token_keys_failing", 1, 0)),
     critical("SpineTokenIssuerUnavailable", 4, 7, [f"{NO_ISSUER} 0+5x30"], [f"{NO_ISSUER} 0 5x30", f"{FAILED_LOGINS} 0+5x30"],
              ONE, has_job=False),
     critical("SpineAuditLogBlocked", 1, 3, *ratio("spine_audit_queued_bytes", "spine_audit_queue_limit_bytes", 100, 51, 49), ONE),

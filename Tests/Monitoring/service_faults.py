@@ -84,6 +84,7 @@ def backups_and_security(on_call):
 def tokens_and_subscriptions(on_call, cluster, issuer, hook):
     node = cluster.nodes[0]
     server = fhir.Server(node.fhir, token=cluster.fhir_token())
+    on_call.follow("SpineTokenKeysExpiring", 'failing{issuer="default"} 1')
     on_call.follow("SpineTokenIssuerUnavailable", '"keys"', meanwhile=lambda: server.get("Patient/a"),
                    repair=lambda: setattr(issuer, "body", cluster.fhir_key.with_name("jwks.json").read_bytes()),
                    variables={"JWKS_URL": issuer.url})

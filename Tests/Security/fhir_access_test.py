@@ -36,6 +36,7 @@ RESOURCES = [
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         self.server.paths.append(self.path)
+        self.server.agents.add(self.headers["User-Agent"])
         self.rfile.read(int(self.headers.get("Content-Length", 0)))
         self.send_response(200)
         self.send_header("Content-Length", str(len(self.server.body)))
@@ -53,7 +54,7 @@ class Web(ThreadingHTTPServer):
 
     def __init__(self, certificate=None):
         super().__init__((HOST, 0), Handler)
-        self.paths, self.body = [], b""
+        self.paths, self.agents, self.body = [], set(), b""
         if certificate:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(*certificate)

@@ -37,7 +37,8 @@ package struct AccessGatekeeper: FHIRGatekeeper {
                 return .failure(
                     FHIRDenial(
                         .unauthenticated,
-                        "This node accepts no JWTs, because it was started without --fhir-jwks"))
+                        "This node accepts no JWTs, because it was started without --fhir-jwks or --fhir-issuers-file"
+                    ))
             }
             verified = await verifier.verify(token, base: keyspace.name)
         }
@@ -99,7 +100,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         for owner in owners {
             let mayRead =
                 owner.hasPrefix("jwt:")
-                ? verifier != nil
+                ? verifier?.knows(actor: owner, base: keyspace.name) == true
                 : standing.privileges(of: owner)?.readable(in: keyspace).isEverything == true
             guard mayRead else {
                 return .failure(

@@ -8,4 +8,8 @@ package struct BearerError: Error, Equatable, Sendable, CustomStringConvertible 
         self.description = description
         self.isUnavailable = isUnavailable
     }
+
+    static let unknownIssuer = BearerError(
+        "The token's issuer (iss) is not this server's --fhir-issuer, nor in its --fhir-issuers-file"
+    )
 }

@@ -3,56 +3,118 @@ import JSON
 import Logging
 import Primitives
 import Synchronization
-import TransportSecurity
+import OutgoingHTTP
 
 /// Verifies OAuth 2 bearer tokens in JWT form, following RFC 8725.
 package final class BearerVerifier: Sendable {
-    package struct Settings: Sendable {
-        package var keySet: KeySetSource
-        package var issuer: String
-        package var audience: String
-        /// PEM file of the CAs for an https key set; nil for the system's.
-        package var trustedCAFile: String?
+    private final class Provider: Sendable {
+        let issuer: Issuer
+        let loader: KeySetLoader
+        let cache = Mutex(TokenCache())
 
-        package init(
-            keySet: KeySetSource, issuer: String, audience: String, trustedCAFile: String? = nil
-        ) {
-            self.keySet = keySet
-            self.issuer = issuer
-            self.audience = audience
-            self.trustedCAFile = trustedCAFile
+        init(_ issuer: Issuer, _ loader: KeySetLoader) {
+            (self.issuer, self.loader) = (issuer, loader)
         }
     }
 
     /// A longer token is refused.
     package static let tokenBytesMax = 16 << 10
 
-    private let settings: Settings
-    private let loader: KeySetLoader
-    private let cache = Mutex(TokenCache())
+    private let providers: [Provider]
 
     /// Blocks: reads the files.
     ///
     /// - Parameter clock: times the reloads of the key set.
     package init(
-        _ settings: Settings, logger: Logger,
+        _ issuers: [Issuer], logger: Logger,
         clock: @escaping @Sendable () -> ContinuousClock.Instant = { .now }
     ) throws(BearerError) {
-        self.settings = settings
-        if let file = settings.trustedCAFile {
+        for (index, issuer) in issuers.enumerated() {
+            guard
+                let other = issuers[..<index].first(where: {
+                    $0.name == issuer.name || $0.identifier == issuer.identifier
+                })
+            else { continue }
+            throw BearerError(
+                "issuers \(other.name) and \(issuer.name) have the same name or iss; that of --fhir-issuer is named default"
+            )
+        }
+        providers = try issuers.map { issuer throws(BearerError) in
+            if let file = issuer.trustedCAFile {
+                do { try OutgoingClient.load(authorities: file) } catch {
+                    throw BearerError("cannot use the key set's CA file: \(error)")
+                }
+            }
             do {
-                _ = try ClientSecurity(
-                    authorities: file, certificate: nil, protocols: [], logger: logger)
+                return Provider(
+                    issuer,
+                    try KeySetLoader(
+                        issuer.keySet, authorities: issuer.trustedCAFile, logger: logger,
+                        clock: clock))
             } catch {
-                throw BearerError("cannot use the key set's CA file: \(error)")
+                throw BearerError("cannot use the key set \(issuer.keySet): \(error)")
             }
         }
-        do {
-            loader = try KeySetLoader(
-                settings.keySet, authorities: settings.trustedCAFile, logger: logger, clock: clock)
-        } catch {
-            throw BearerError("cannot use the key set \(settings.keySet): \(error)")
+    }
+
+    /// Until the task is cancelled. An idle member then has current keys when a provider fails, and reports that.
+    package func keepKeysCurrent() async {
+        await withDiscardingTaskGroup { group in
+            for provider in providers {
+                group.addTask {
+                    repeat {
+                        _ = await provider.loader.keys()
+                    } while (try? await Task.sleep(for: .seconds(5))) != nil
+                }
+            }
         }
+    }
+
+    /// In Prometheus's text format.
+    package func metrics() -> String {
+        let states = providers.map {
+            (label: "issuer=\"\($0.issuer.name)\"", health: $0.loader.health)
+        }
+        return MetricLine.text([
+            MetricLine(
+                name: "spine_token_keys_failing",
+                help: "1 while the issuer's key set cannot be loaded, or has no usable key.",
+                type: "gauge",
+                samples: states.map { ($0.label, $0.health.isFailing ? "1" : "0") }),
+            MetricLine(
+                name: "spine_token_keys_valid_seconds",
+                help: "Time until the cached keys expire, unless they are loaded again.",
+                type: "gauge",
+                samples: states.map { ($0.label, "\($0.health.validFor.components.seconds)") }),
+        ])
+    }
+
+    /// Whether the issuer of an actor's tokens may still serve the base.
+    package func knows(actor: String, base: String) -> Bool {
+        provider(ofActor: actor)?.issuer.audiences(of: base).isEmpty == false
+    }
+
+    private func provider(ofActor actor: String) -> Provider? {
+        providers.filter { actor.utf8.starts(with: $0.issuer.actorPrefix.utf8) }.max {
+            $0.issuer.actorPrefix.count < $1.issuer.actorPrefix.count
+        }
+    }
+
+    /// The unverified claim only chooses the keys, so no provider can sign for another.
+    private func provider(of token: String, entry: String) throws(BearerError) -> Provider {
+        if providers.count == 1 { return providers[0] }
+        if let known = providers.first(where: { $0.cache.withLock { $0.contains(entry) } }) {
+            return known
+        }
+        guard
+            let claims = Array(token.utf8).split(separator: UInt8(ascii: ".")).dropFirst().first
+                .flatMap(Self.object)
+        else {
+            throw BearerError("The token is not a signed JWT")
+        }
+        guard let named = providers.first(where: { claims["iss"] == .string($0.issuer.identifier) })
+        else { throw .unknownIssuer }
+        return named
     }
 
     /// - Parameters:
@@ -75,14 +137,15 @@ package final class BearerVerifier: Sendable {
         guard token.utf8.count <= Self.tokenBytesMax else {
             throw BearerError("The token is longer than \(Self.tokenBytesMax) bytes")
         }
-        guard var keys = await loader.keys() else {
+        // A keyspace's name has no space, so no token can pose as an entry for another base.
+        let entry = "\(base) \(token)"
+        let provider = try provider(of: token, entry: entry)
+        guard var keys = await provider.loader.keys() else {
             throw BearerError(
                 "The identity provider's keys could not be loaded; the server's log has the cause",
                 isUnavailable: true)
         }
-        // A keyspace's name has no space, so no token can pose as an entry for another base.
-        let entry = "\(base) \(token)"
-        if let known = cache.withLock({ $0.find(entry, generation: keys.generation) }) {
+        if let known = provider.cache.withLock({ $0.find(entry, generation: keys.generation) }) {
             return known
         }
         let parts = Array(token.utf8).split(
@@ -100,15 +163,18 @@ package final class BearerVerifier: Sendable {
         }
         let id = header["kid"]?.string
         if keys.set.keys(id: id, algorithm: algorithm).isEmpty {
-            keys = await loader.keys(isKeyMissing: true) ?? keys
+            keys = await provider.loader.keys(isKeyMissing: true) ?? keys
         }
         let candidates = keys.set.keys(id: id, algorithm: algorithm)
         let message = Bytes(token.utf8.dropLast(parts[2].count + 1))
         for key in candidates
         where KeySet.isSigned(message, signature: signature, by: key, with: algorithm) {
             let verified = try VerifiedToken(
-                claims: claims, issuer: settings.issuer, audience: settings.audience, base: base)
-            cache.withLock { $0.add(verified, text: entry, generation: keys.generation) }
+                claims: claims, issuer: provider.issuer, base: base)
+            guard self.provider(ofActor: verified.actor) === provider else {
+                throw BearerError("The token's subject starts with the name of another issuer")
+            }
+            provider.cache.withLock { $0.add(verified, text: entry, generation: keys.generation) }
             return verified
         }
         throw BearerError(

@@ -2,7 +2,7 @@ import Logging
 import Synchronization
 import TransportSecurity
 
-/// Keeps a key set current. Requests trigger the reloads, one at a time, so it needs no task of its own.
+/// Keeps a key set current. Calls of `keys` trigger the reloads, one at a time.
 final class KeySetLoader: Sendable {
     struct Keys: Sendable {
         var set: KeySet
@@ -12,6 +12,8 @@ final class KeySetLoader: Sendable {
 
     /// Keys that could not be reloaded for this long are no longer trusted.
     static let staleMax = Duration.seconds(3_600)
+    /// Between two log lines about the same failure.
+    private static let warningInterval = Duration.seconds(600)
 
     private struct State {
         var keys: Keys?
@@ -19,8 +21,9 @@ final class KeySetLoader: Sendable {
         var loadedAt: ContinuousClock.Instant?
         var attemptedAt: ContinuousClock.Instant?
         var reload: Task<Void, Never>?
-        /// The cause of the last failure, which is logged once.
+        /// The cause of the last failure.
         var failure: String?
+        var loggedAt: ContinuousClock.Instant?
     }
 
     private let source: KeySetSource
@@ -33,7 +36,7 @@ final class KeySetLoader: Sendable {
     /// Between the reloads that an unknown `kid` or a failure causes.
     private let intervalMin: Duration
 
-    /// Blocks. A file must be usable now. A URL is first read for the first token, so that a node starts without its
+    /// Blocks. A file must be usable now. A URL is read later, so that a node starts without its
     /// identity provider.
     init(
         _ source: KeySetSource, authorities: String?, logger: Logger,
@@ -79,6 +82,15 @@ final class KeySetLoader: Sendable {
         return state.withLock { Self.trusted($0, at: now) }
     }
 
+    var health: (isFailing: Bool, validFor: Duration) {
+        state.withLock { state in
+            guard let loadedAt = state.loadedAt, state.keys?.set.keys.isEmpty == false else {
+                return (state.failure != nil || state.keys != nil, .zero)
+            }
+            return (state.failure != nil, max(.zero, Self.staleMax - (clock() - loadedAt)))
+        }
+    }
+
     private static func trusted(_ state: State, at now: ContinuousClock.Instant) -> Keys? {
         state.loadedAt.map { now - $0 < staleMax } == true ? state.keys : nil
     }
@@ -92,12 +104,21 @@ final class KeySetLoader: Sendable {
             let cause = ErrorText.describe(error)
             let isNew = state.withLock { state in
                 defer { (state.failure, state.reload) = (cause, nil) }
-                return state.failure != cause
+                if state.failure == cause, let last = state.loggedAt,
+                    clock() - last < Self.warningInterval
+                {
+                    return false
+                }
+                state.loggedAt = clock()
+                return true
             }
             guard isNew else { return }
             logger.warning(
-                "failed to load the FHIR key set; earlier keys stay valid for up to an hour",
-                metadata: ["source": "\(source)", "cause": "\(cause)"])
+                "failed to load the FHIR key set; its tokens get 503 once the cached keys expire",
+                metadata: [
+                    "source": "\(source)", "cause": "\(cause)",
+                    "seconds-left": "\(health.validFor.components.seconds)",
+                ])
         }
     }
 

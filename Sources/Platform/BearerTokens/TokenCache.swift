@@ -10,6 +10,8 @@ struct TokenCache {
     /// - Parameter bytesMax: of the tokens' texts.
     init(bytesMax: Int = 16 << 20) { self.bytesMax = bytesMax }
 
+    func contains(_ text: String) -> Bool { recent[text] != nil || older[text] != nil }
+
     mutating func find(_ text: String, generation: Int) -> VerifiedToken? {
         guard generation == self.generation else { return nil }
         if let token = recent[text] { return token }

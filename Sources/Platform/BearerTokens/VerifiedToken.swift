@@ -1,3 +1,4 @@
+import FHIRValidation
 import AccessModel
 import JSON
 
@@ -5,51 +6,39 @@ import JSON
 package struct VerifiedToken: Equatable, Sendable {
     /// The difference that is allowed between this node's clock and the issuer's.
     static let leewaySeconds = 30.0
-    /// With `jwt:`, it fits in a version's author.
-    static let subjectBytesMax = 250
+    /// It must fit in a version's author.
+    private static let actorBytesMax = 254
 
-    /// `jwt:` and the claim `sub`, or else `client_id`.
+    /// The issuer's prefix and the subject.
     package let actor: String
     package let grant: SMARTGrant
     /// Seconds since 1970.
     package let expiry: Double
     private let notBefore: Double
 
-    init(claims: JSONValue, issuer: String, audience: String, base: String = "fhir")
-        throws(BearerError)
-    {
-        guard claims["iss"] == .string(issuer) else {
-            throw BearerError("The token's issuer (iss) is not this server's --fhir-issuer")
-        }
-        let expected = Audience.of(base: base, configured: audience)
-        guard (claims["aud"]?.array ?? [claims["aud"] ?? .null]).contains(.string(expected)) else {
-            throw BearerError(
-                expected == audience
-                    ? "The token's audience (aud) is not this server's --fhir-audience"
-                    : "The token's audience (aud) is not this base's, \(expected)")
-        }
+    init(claims: JSONValue, issuer: Issuer, base: String = "fhir") throws(BearerError) {
+        try issuer.checkConditions(claims, base: base)
         guard let expiry = Self.seconds(claims["exp"]),
             let notBefore = Self.seconds(claims["nbf"] ?? 0)
         else {
             throw BearerError("The token needs an expiry (exp), and exp and nbf must be numbers")
         }
-        guard let subject = (claims["sub"] ?? claims["client_id"])?.string,
-            (1...Self.subjectBytesMax).contains(subject.utf8.count),
+        let subjectBytesMax = Self.actorBytesMax - issuer.actorPrefix.utf8.count
+        guard
+            let subject = issuer.subjectClaims.compactMap({ Issuer.claim($0, in: claims) }).first?
+                .string,
+            (1...subjectBytesMax).contains(subject.utf8.count),
             subject.unicodeScalars.allSatisfy({ $0.properties.generalCategory != .control })
         else {
             throw BearerError(
-                "The token needs a sub or client_id of at most \(Self.subjectBytesMax) bytes, without control characters"
+                "The token needs a \(issuer.subjectClaims.joined(separator: " or ")) of at most \(subjectBytesMax) bytes, without control characters"
             )
         }
-        let patient = claims["patient"].map { String(($0.string ?? "").trimmingPrefix("Patient/")) }
-        guard patient.map({ Self.isResourceID($0) }) ?? true else {
-            throw BearerError("The token's patient claim is not a FHIR id")
-        }
-        // Some providers use `scp`, and some an array.
-        let scope = claims["scope"] ?? claims["scp"]
-        let scopes = scope?.string ?? scope?.array?.compactMap(\.string).joined(separator: " ")
-        actor = "jwt:" + subject
-        grant = SMARTGrant(scope: scopes ?? "", patient: patient)
+        actor = issuer.actorPrefix + subject
+        var grant = SMARTGrant(
+            scope: issuer.scopes(in: claims), patient: try Self.patient(in: claims, issuer))
+        grant.namesPatientByNumber = issuer.namesPatientByNumber
+        self.grant = grant
         self.expiry = expiry
         self.notBefore = notBefore
     }
@@ -60,6 +49,25 @@ package struct VerifiedToken: Equatable, Sendable {
         guard now >= notBefore - Self.leewaySeconds else {
             throw BearerError("The token is not valid yet (nbf)")
         }
+    }
+
+    private static func patient(in claims: JSONValue, _ issuer: Issuer) throws(BearerError)
+        -> String?
+    {
+        guard let claim = Issuer.claim(issuer.patientClaim, in: claims) else { return nil }
+        let text = claim.string ?? ""
+        if issuer.namesPatientByNumber {
+            let number = text.filter { $0 != " " }
+            guard NHSNumber.isValid(number) else {
+                throw BearerError("The token's \(issuer.patientClaim) claim is not an NHS number")
+            }
+            return number
+        }
+        let id = String(text.trimmingPrefix("Patient/"))
+        guard isResourceID(id) else {
+            throw BearerError("The token's \(issuer.patientClaim) claim is not a FHIR id")
+        }
+        return id
     }
 
     private static func isResourceID(_ text: String) -> Bool {

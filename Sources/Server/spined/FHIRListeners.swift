@@ -30,7 +30,7 @@ struct FHIRListeners {
                 keyspaces: { node.createdKeyspaces }, replica: { node.servingReplica(of: $0) },
                 connection: { node.forwarding.client(of: $0, isLasting: false) }),
             work: try work(given, store, logger: logger))
-        node.addMetrics { given.metrics.text(indexes: bases.caches) }
+        node.addMetrics { given.metrics.text(indexes: bases.caches) + (verifier?.metrics() ?? "") }
         let records = StoreRecordService(store: SecuredStore(access), publicStore: store)
         var common = given
         common.bases = bases
@@ -61,8 +61,9 @@ struct FHIRListeners {
             servers: servers,
             background: Task {
                 async let publishing: Void = directory.run()
+                async let reloading: Void? = verifier?.keepKeysCurrent()
                 await bases.run()
-                await publishing
+                _ = await (publishing, reloading)
             })
     }
 

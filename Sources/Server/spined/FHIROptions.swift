@@ -74,11 +74,13 @@ struct FHIROptions: ParsableArguments {
         return text
     }
 
-    /// Blocks: reads the files. nil without `--fhir-jwks`.
+    /// Blocks: reads the files. nil without an issuer.
     func makeVerifier(logger: Logger) throws(ConfigurationError) -> BearerVerifier? {
-        guard let settings = tokens.verifierSettings else { return nil }
-        do { return try BearerVerifier(settings, logger: logger) } catch {
-            throw ConfigurationError("--fhir-jwks: \(error)")
+        guard !tokens.issuers.isEmpty else { return nil }
+        do { return try BearerVerifier(tokens.issuers, logger: logger) } catch {
+            throw ConfigurationError(
+                "\(tokens.fhirIssuersFile == nil ? "--fhir-jwks" : "--fhir-issuers-file"): \(error)"
+            )
         }
     }
 

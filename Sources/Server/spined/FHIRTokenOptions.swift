@@ -2,7 +2,7 @@ import ArgumentParser
 import BearerTokens
 import FHIRServer
 
-/// The flags that name the identity provider of the FHIR API (docs/reference/fhir-access.md).
+/// The flags that name the identity providers of the FHIR API (docs/reference/fhir-access.md).
 struct FHIRTokenOptions: ParsableArguments {
     @Option(
         help: "File or https URL of the JSON Web Key Set that signs FHIR access tokens.",
@@ -16,6 +16,13 @@ struct FHIRTokenOptions: ParsableArguments {
     var fhirIssuer: String?
     @Option(help: "The aud claim that FHIR access tokens must have, usually the FHIR base URL.")
     var fhirAudience: String?
+    @Option(
+        help:
+            "YAML file of further identity providers, each with its key set, audiences, claim names and allowed scopes.",
+        transform: { path in
+            do { return try Issuer.read(file: path) } catch { throw ValidationError("\(error)") }
+        })
+    var fhirIssuersFile: [Issuer]?
     @Option(
         help: "The identity provider's authorization URL, for .well-known/smart-configuration.",
         transform: endpoint)
@@ -39,32 +46,39 @@ struct FHIRTokenOptions: ParsableArguments {
         }
         let dependent = [
             ("--fhir-jwks-trusted-ca-file", fhirJwksTrustedCaFile), ("--fhir-issuer", fhirIssuer),
-            ("--fhir-audience", fhirAudience), ("--fhir-token-endpoint", fhirTokenEndpoint),
+            ("--fhir-audience", fhirAudience),
+        ]
+        let discovery = [
+            ("--fhir-token-endpoint", fhirTokenEndpoint),
             ("--fhir-authorization-endpoint", fhirAuthorizationEndpoint),
             ("--fhir-smart-capabilities", fhirSmartCapabilities),
         ]
-        if let flag = dependent.first(where: { $0.1 != nil })?.0 {
+        if let flag = (dependent + (issuers.isEmpty ? discovery : [])).first(where: { $0.1 != nil }
+        )?.0 {
             throw ValidationError("\(flag) needs --fhir-jwks")
         }
     }
 
-    var verifierSettings: BearerVerifier.Settings? {
-        guard let fhirJwks, let fhirIssuer, let fhirAudience else { return nil }
-        return BearerVerifier.Settings(
-            keySet: fhirJwks, issuer: fhirIssuer, audience: fhirAudience,
-            trustedCAFile: fhirJwksTrustedCaFile)
+    var issuers: [Issuer] {
+        guard let fhirJwks, let fhirIssuer else { return fhirIssuersFile ?? [] }
+        return [
+            Issuer(
+                keySet: fhirJwks, issuer: fhirIssuer, audience: fhirAudience,
+                trustedCAFile: fhirJwksTrustedCaFile)
+        ] + (fhirIssuersFile ?? [])
     }
 
+    /// SMART's document has room for one provider.
     var smartConfiguration: SMARTConfiguration? {
-        guard let fhirJwks else { return nil }
+        guard let first = issuers.first else { return nil }
         var smart = SMARTConfiguration()
         smart.authorizationEndpoint = fhirAuthorizationEndpoint
         smart.tokenEndpoint = fhirTokenEndpoint
-        smart.issuer = fhirIssuer
+        smart.issuer = first.identifier
         smart.capabilities = (fhirSmartCapabilities ?? "").split { $0 == "," || $0 == " " }.map(
             String.init)
         // The document is public, and a query may hold a secret.
-        if case .url(let url) = fhirJwks, !url.contains("?") { smart.keySetURL = url }
+        if case .url(let url) = first.keySet, !url.contains("?") { smart.keySetURL = url }
         return smart
     }
 }

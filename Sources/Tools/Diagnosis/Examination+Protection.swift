@@ -83,11 +83,28 @@ extension Examination {
             return cannotCheck("no member's metrics are available")
         }
         checkAuditedBases()
+        checkIssuers()
         // Release 0.1.0 has neither the metric nor authentication.
         guard facts.scrapes.contains(where: { $0.value("spine_auth_enabled") != 1 }) else { return }
         report(
             .critical, nil, "authentication is off, so any client may read and change every record",
             action: "Add the user root, then run `spinectl auth enable`.", .install)
+    }
+
+    private mutating func checkIssuers() {
+        for member in facts.members {
+            guard let metrics = member.metrics.value else { continue }
+            for issuer in metrics.raised("spine_token_keys_failing", by: "issuer") {
+                let left = metrics.value("spine_token_keys_valid_seconds", ["issuer": issuer]) ?? 0
+                report(
+                    left > 0 ? .warning : .critical, member.name,
+                    "\(member.name) cannot load the keys of issuer \(issuer), and "
+                        + (left > 0
+                            ? "will refuse its tokens in \(Words.duration(left))"
+                            : "refuses its tokens"),
+                    action: "The member's log has the key set's URL and the cause.", .alerts)
+            }
+        }
     }
 
     /// A cluster that audits some FHIR bases probably means to audit all.

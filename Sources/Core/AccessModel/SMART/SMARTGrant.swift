@@ -12,7 +12,9 @@ package struct SMARTGrant: Hashable, Sendable {
     /// It has `patient/` scopes only if there is a `patient`.
     package let scopes: [SMARTScope]
     /// The id of the Patient in context.
-    package let patient: String?
+    package private(set) var patient: String?
+    /// `patient` is an NHS number, which is an id only in PDS.
+    package var namesPatientByNumber = false
     package let mayExpunge: Bool
     /// Unlike a grant of all scopes, this one also reaches the export jobs of other callers.
     package let isUnrestricted: Bool
@@ -49,6 +51,10 @@ package struct SMARTGrant: Hashable, Sendable {
             scopes: scopes, patient: patient,
             mayExpunge: words.contains(Self.expungeScope) && !isConfined, isUnrestricted: false)
         services = ServiceGrant(names: words)
+    }
+
+    package mutating func identifyPatient(as id: String) {
+        (patient, namesPatientByNumber) = (id, false)
     }
 
     /// The scopes that give one permission on some resources of a type.

@@ -58,10 +58,10 @@ package struct SMARTScope: Hashable, Sendable, CustomStringConvertible {
 
     package let context: Context
     /// nil for `*`.
-    package let type: String?
-    package let permissions: SMARTPermissions
+    package private(set) var type: String?
+    package private(set) var permissions: SMARTPermissions
     /// A resource must match all of them.
-    package let filters: [Filter]
+    package private(set) var filters: [Filter]
 
     init(everyType permissions: SMARTPermissions) {
         context = .system
@@ -105,6 +105,19 @@ package struct SMARTScope: Hashable, Sendable, CustomStringConvertible {
 
     /// Whether the scope is limited neither to a patient nor by filters.
     package var coversWholeType: Bool { context != .patient && filters.isEmpty }
+
+    /// What both scopes allow. A `patient/` limit admits only `patient/` scopes.
+    func narrowed(to limit: SMARTScope) -> SMARTScope? {
+        guard context == .patient || limit.context != .patient,
+            type == nil || limit.type == nil || type == limit.type,
+            !permissions.isDisjoint(with: limit.permissions)
+        else { return nil }
+        var common = self
+        common.type = type ?? limit.type
+        common.permissions.formIntersection(limit.permissions)
+        common.filters += limit.filters.filter { !filters.contains($0) }
+        return common
+    }
 
     private static func isTypeName(_ name: ArraySlice<UInt8>) -> Bool {
         name.first.map { (UInt8(ascii: "A")...UInt8(ascii: "Z")).contains($0) } == true

@@ -94,6 +94,25 @@ extension PatientRecords {
                 .patients(identifier: token), in: view.holders(named: names, of: ["Patient"])) ?? [])
     }
 
+    /// The ids of the Patients whose present NHS number this is, without those that another has replaced.
+    package func holders(ofNumber number: String) throws -> [String] {
+        let found = try patients(withIdentifier: "\(NHSNumber.system)|\(number)")
+        // The list may be cut, so a filter could leave a false single holder.
+        guard found.count < Self.claimantsMax else { return found.map(\.key.id) }
+        return found.filter { patient in
+            let (identifiers, links): ([JSONValue], [JSONValue]) = (
+                patient.tree["identifier"]?.array ?? [], patient.tree["link"]?.array ?? []
+            )
+            let present: [JSONValue] = identifiers.filter {
+                $0["use"]?.string != "old" && $0["period"]?["end"] == nil
+            }
+            return PatientMentions.numbers(of: JSONObject(["identifier": .array(present)])) == [
+                number
+            ]
+                && !links.contains { $0["type"]?.string == "replaced-by" }
+        }.map(\.key.id)
+    }
+
     /// The birth date and the first name agree. Twins share all but the given names.
     private static func isSamePerson(_ a: Resource, _ b: Resource) -> Bool {
         func name(_ patient: Resource) -> [Bytes] {

@@ -150,14 +150,9 @@ struct FHIRResponder: HTTPResponder {
         }
         var asked = head.admissionRequest(peer: peer, requestID: requestID)
         asked.patients = { (request.map(PatientClues.init) ?? PatientClues(head)).ids.sorted() }
-        switch await gatekeeper.admit(asked) {
-        case .failure(let denial):
-            throw FHIRFailure(denial, hasCredentials: head.fields[.authorization] != nil)
-        case .success(let admission):
-            admitted.service.access = FHIRAccess(grant: admission.grant, actor: admission.actor)
-            admitted.service.audit = RequestAudit(gatekeeper, admission, on: service)
-            return admitted
-        }
+        admitted.service = try await service.admitting(
+            asked, through: gatekeeper, findsPatient: request != nil)
+        return admitted
     }
 
     /// The response, after the request's audit events have been recorded.

@@ -44,19 +44,17 @@ package struct FHIRReader: Sendable {
         -> Response
     {
         let requestID = randomResourceID()
-        let admitted = await gatekeeper.admit(
-            FHIRAdmissionRequest(
-                authorization: authorization, peer: peer, requestID: requestID, method: "GET",
-                path: String(target.prefix { $0 != "?" }), declaredBodyBytes: 0))
-        switch admitted {
-        case .failure(let denial):
-            return Response(FHIRFailure(denial, hasCredentials: authorization != nil))
-        case .success(let admission):
-            var service = service
-            service.access = FHIRAccess(grant: admission.grant, actor: admission.actor)
-            service.audit = RequestAudit(gatekeeper, admission, on: service)
-            let caller = FHIRCaller(peer: peer, requestID: requestID, admission: admission)
+        do {
+            let service = try await service.admitting(
+                FHIRAdmissionRequest(
+                    authorization: authorization, peer: peer, requestID: requestID, method: "GET",
+                    path: String(target.prefix { $0 != "?" }), declaredBodyBytes: 0),
+                through: gatekeeper, findsPatient: true)
+            let caller = FHIRCaller(
+                peer: peer, requestID: requestID, admission: service.audit?.admission)
             return await FHIRCaller.$current.withValue(caller) { await audited(target, service) }
+        } catch {
+            return Response(error)
         }
     }
 

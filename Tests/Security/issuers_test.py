@@ -1,0 +1,137 @@
+"""The settings of docs/reference/identity-providers.md with tokens in each provider's form, and outgoing requests."""
+
+import json
+import re
+import select
+import socket
+import time
+from contextlib import suppress
+
+import jwt
+import pytest
+from Harness import ROOT
+from Harness.calls import eventually
+from Harness.checks import check
+from Harness.cluster import BASES, PARTITIONED, log
+from Keyspaces.fhir_bases_test import at, expect, search, served
+from lib import auth
+from lib.certificates import Authority
+from lib.cluster import HOST, http_get
+from NHS.clients import PDS
+from Security.fhir_access_test import CLAIM_FLAGS, KEYS, Handler, Web, call, jwk, token
+
+MANUAL = "".join(re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/reference/identity-providers.md").read_text(), re.DOTALL))
+ISSUERS = dict(re.findall(r"(?m)^(\S+):\n  issuer: (.*)", MANUAL))
+CLAIMS = {
+    "entra": {"aud": "API-CLIENT-ID", "azp": "app", "oid": "object", "ver": "2.0"},
+    "keycloak": {"aud": ["account", "spine"], "azp": "app", "typ": "Bearer", "scope": "openid profile"},
+    "cis2": {"aud": "CLIENT-ID", "tokenName": "id_token", "id_assurance_level": 3, "authentication_assurance_level": "3"},
+    "nhs-login": {"aud": "CLIENT-ID", "scope": "openid profile", "vot": "P9.Cp.Cd", "nhs_number": "9990000018"}}
+
+
+def issued(name, key="other", **changes):
+    claims = {"iss": ISSUERS[name], "sub": "test", "exp": int(time.time()) + 600} | CLAIMS[name] | changes
+    return jwt.encode({k: v for k, v in claims.items() if v is not None}, KEYS[key], "RS512" if name == "nhs-login" else "RS256", {"kid": key})
+
+
+def store(server, name, number, use="official", **members):
+    identifier = {"system": "https://fhir.nhs.uk/Id/nhs-number", "value": number, "use": use}
+    assert served(lambda: server.put(f"Patient/{name}", {"resourceType": "Patient", "id": name, "identifier": [identifier], **members})).status < 300
+
+
+@pytest.fixture(scope="module")
+def site(module_clusters, module_folder):
+    for name in ("rsa", "other"):
+        (module_folder / name).write_text(json.dumps({"keys": [jwk(name)]}))
+    text = re.sub(r"jwks: .*", f"jwks: {module_folder / 'other'}", MANUAL)
+    text = re.sub(r"\{fhir: (.*)\}", rf"{{fhir: \1, {PARTITIONED}: \1, fhir-one: \1}}", text)
+    (module_folder / "issuers.yaml").write_text("\ufeff" + text.replace("\n", "\r\n"))
+    made = module_clusters.serving(flags=[*CLAIM_FLAGS, "--fhir-jwks", module_folder / "rsa", "--fhir-issuers-file", module_folder / "issuers.yaml"])
+    made.use_base(PARTITIONED)
+    for base in ("fhir-one", "fhir-closed"):
+        made.ok("keyspace", "create", base, "--replicas", 1)
+    made.root = made.ctl(environment=auth.Users(made, made.binaries).ctl("root").environment)
+    return made
+
+
+@pytest.mark.parametrize(("name", "claims", "statuses"), [
+    ("entra", {"roles": ["system.all.all"]}, (200, 201)), ("entra", {"scp": "User.Read user.Patient.read"}, (200, 403)),
+    ("entra", {"roles": ["system.all.all"], "azp": None}, (401, 401)), ("entra", {"roles": ["system.all.all"], "key": "rsa"}, (401, 401)),
+    ("keycloak", {"realm_access": {"roles": ["clinician"]}}, (200, 201)), ("keycloak", {"resource_access": {"spine": {"roles": ["user/*.rs"]}}}, (200, 403)),
+    ("keycloak", {"resource_access": {"other": {"roles": ["clinician"]}}}, (403, 403)), ("keycloak", {"typ": "ID"}, (401, 401)),
+    ("cis2", {"scope": "system/*.cruds"}, (200, 403)), ("cis2", {"authentication_assurance_level": "2"}, (401, 401)),
+    ("cis2", {"aud": "spine"}, (401, 401)), ("cis2", {"iss": "urn:other"}, (401, 401)),
+    *(("nhs-login", claims, (401, 401)) for claims in ({"vot": "P5.Cp.Cd"}, {"scope": None}, {"act": {"sub": "x"}}, {"nhs_number": "9990000019"}))])
+def test_a_token_grants_what_its_issuers_settings_say(site, name, claims, statuses):
+    server = at(site.nodes[0], "fhir", issued(name, **claims))
+    assert (server.get("Patient").status, server.post("Patient", {"resourceType": "Patient"}).status) == statuses
+
+
+def test_an_issuer_has_its_own_bases_and_actors(site):
+    node = site.nodes[1]
+    assert "no audience" in str(expect(401, served(lambda: at(node, "fhir-closed", issued("cis2")).get("Patient"))))
+    assert [at(node, "fhir", token(sub=subject)).get("Patient").status for subject in ("other:test", "cis2:test")] == [200, 401]
+    job = at(node, "fhir", issued("cis2")).request("GET", "$export", None, {"Prefer": "respond-async"}).headers["content-location"].partition("/fhir/")[2]
+    assert at(node, "fhir", issued("cis2")).get(job).status in (200, 202)
+    expect(404, at(node, "fhir", token()).get(job))
+
+
+@pytest.mark.parametrize("base", [*BASES, "fhir-one"])
+def test_an_nhs_number_reaches_only_its_present_holder(site, base):
+    site.root.ok("audit", "set", "reads", "--keyspace", base)
+    clerk = at(site.nodes[0], base, issued("entra", roles=["system.all.all"]))
+    apps = [at(node, base, issued("nhs-login", scope="openid system/*.cruds")) for node in site.nodes]
+    store(clerk, "9990000018", "9990000026")
+    store(clerk, "former", "9990000018", use="old")
+    assert "No Patient" in str(expect(403, apps[0].get("Patient/9990000018")))
+    store(clerk, "ada", "9990000018")
+    assert [search(app, "Patient") for app in apps] == [["ada"]] * 3
+    expect(404, apps[1].get("Patient/9990000018"))
+    store(clerk, "twin", "9990000018")
+    assert "Several" in str(expect(403, apps[2].get("Patient/ada")))
+    store(clerk, "ada", "9990000034")
+    assert [search(app, "Patient") for app in apps] == [["twin"]] * 3
+    found = ["audit", "search", "--keyspace", base, "--patient", "twin", "--actor", "jwt:nhs-login:test"]
+    eventually("the entries", lambda: sorted(entry["kind"] for entry in site.root.json(*found)) == ["denied", "read", "read", "read"])
+
+
+def test_pds_takes_the_nhs_number(site):
+    store(at(site.nodes[0], "fhir", token()), "9990000042", "9990000042")
+    statuses = [PDS(site.nodes[0], issued("nhs-login", nhs_number=number)).read("9990000042").status for number in ("9990000042", "9990000018")]
+    assert statuses == [200, 403]
+
+
+class Tunnel(Handler):
+    """A proxy that connects every name to loopback."""
+
+    def do_CONNECT(self):
+        self.server.paths.append((self.path, self.headers["Proxy-Authorization"]))
+        with socket.create_connection((HOST, int(self.path.rpartition(":")[2]))) as far, suppress(OSError):
+            self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
+            while data := (ready := select.select([far, self.connection], [], [])[0][0]).recv(65536):
+                (self.connection if ready is far else far).sendall(data)
+
+
+def test_outgoing_requests_use_the_proxy_and_a_reloaded_intermediate_ca(clusters, folder):
+    Authority(folder / "tls").issue("middle", names="basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign")
+    middle, trusted = Authority(folder / "tls", "middle"), folder / "trusted.pem"
+    provider, proxy = Web(middle.issue("provider", names="subjectAltName=DNS:idp.test")), Web()
+    proxy.RequestHandlerClass, provider.body = Tunnel, json.dumps({"keys": [jwk("rsa")]}).encode()
+    address = f"idp.test:{provider.server_port}"
+    trusted.write_bytes(Authority(folder / "wrong").certificate.read_bytes())
+    site = clusters.serving(nodes=1, wrap=lambda _: ["env", f"HTTPS_PROXY=http://me:secret@{proxy.address}"], flags=[
+        *CLAIM_FLAGS, "--fhir-jwks", f"https://{address}/keys", "--fhir-jwks-trusted-ca-file", trusted,
+        "--fhir-subscription-hosts", address, "--fhir-subscription-trusted-ca-file", trusted])
+    node, root = site.nodes[0], site.ctl(environment=auth.Users(site, site.binaries).ctl("root").environment)
+    with check("an idle member reports that it cannot load the keys"):
+        eventually("the finding", lambda: "cannot load the keys of issuer default" in root.run("doctor").stdout)
+        assert "through HTTPS_PROXY" in log(node) and "secret" not in log(node) and not provider.paths
+    trusted.write_bytes(b"\xef\xbb\xbf" + middle.certificate.read_bytes().replace(b"\n", b"\r\n"))
+    eventually("the keys", lambda: call(node, token(), "Patient").status == 200)
+    expect(201, call(node, token(), "Subscription", "POST", {
+        "resourceType": "Subscription", "status": "requested", "reason": "test", "criteria": "Patient",
+        "channel": {"type": "rest-hook", "endpoint": f"https://{address}/in", "payload": "application/fhir+json"}}))
+    store(at(node, "fhir", token()), "ada", "9990000018")
+    eventually("the notification", lambda: "/in/Patient/ada" in provider.paths)
+    assert provider.agents == {"spine-record-store"} and set(proxy.paths) == {(address, "Basic bWU6c2VjcmV0")}
+    assert 'spine_outgoing_requests_total{service="key-set",outcome="ok"} 1' in str(http_get(f"{node.client}/metrics", 10))
