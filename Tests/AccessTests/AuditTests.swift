@@ -52,6 +52,28 @@ import Testing
         #expect(blocks[3].checkpoint.lastEntry == 12)
     }
 
+    /// Keys 1 and 2 are both successors of key 0, and the cluster's is 1.
+    @Test(arguments: [
+        ([0, 1], 0, true), ([0, 1], 1, true), ([1], 0, true), ([0, 1, 0], 0, false),
+        ([0, 0], 1, false), ([0, 2], 0, false),
+    ])
+    func verificationFollowsTheSuccession(signers: [Int], known: Int, isSound: Bool) throws {
+        let keys = try [key] + (0..<2).map { _ in try key.successor(at: UTCTime(microseconds: 1)) }
+        var (verifier, last) = (
+            AuditVerifier(signers: [keys[known].signer], mayStartAnywhere: false),
+            AuditCheckpoint?.none
+        )
+        verifier.learn(succession: keys[1].succession.encoded)
+        for number in signers {
+            let block = try AuditBlock(
+                entries: [], count: 0, after: last, cluster: 1, member: 2, key: keys[number])
+            last = block.checkpoint
+            _ = try verifier.add(block.encoded)
+        }
+        verifier.finish()
+        #expect(verifier.problems.map(\.kind) == (isSound ? [] : [.untrusted]))
+    }
+
     @Test func everyChangedByteIsFound() throws {
         let blocks = try chain(3).map(\.encoded)
         for offset in blocks[1].indices {

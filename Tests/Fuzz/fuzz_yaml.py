@@ -1,11 +1,12 @@
-"""The libFuzzer target for the YAML reader."""
+"""The libFuzzer target for the YAML reader and the file of issuers."""
 
 from pathlib import Path
 
-INSTRUMENTED = ("YAMLReading",)
+INSTRUMENTED = ("YAMLReading", "AccessModel", "BearerTokens")
 HARNESS = ("Tests/FuzzYAML/LibFuzzerEntry.swift", "Tests/YAMLReadingTests/FuzzYAML.swift")
 
 SEEDS = (
+    "a: {issuer: i, jwks: k, audiences: {fhir: a}, allow: user.all.rs, claims: {scopes: [r]}, roles: {r: 'user/Flag.r?a=b'}}\n",
     "name: n1\nurls:\n  - http://a:1\n  - 'b'\nempty:\ntls: {cert: \"\\u00e9\\n\", on: yes}  # comment\n",
     "a: &a [x, ~]\nb: &b [*a, *a]\n? c\n: {*b : 1}\n",
     "%YAML 1.1\n---\ntext: |-\n  one\n  two\nfolded: >\n  three\ntagged: !!str null\n...\n",

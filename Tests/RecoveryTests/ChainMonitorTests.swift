@@ -24,7 +24,7 @@ import Testing
     private func check() async throws -> (damage: String?, fork: ChainMonitor.Fork?) {
         try await archive.writer.synchronize(from: 4)
         let point = ChainMonitor.Point(
-            sequence: 4, archiveFrom: 4, covered: covered, signer: archive.key.signer)
+            sequence: 4, archiveFrom: 4, covered: covered, signers: archive.key.signers)
         let (damage, fork) = try await monitor.checkManifests(of: archive.writer, from: point)
         if let damage { return (damage, fork) }
         return (try await monitor.checkPacks(in: archive.bucket), fork)

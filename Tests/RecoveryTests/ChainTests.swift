@@ -209,7 +209,7 @@ import Testing
         await #expect(throws: BackupProblem.self) {
             var writer = ChainWriter(store: archive.bucket)
             try await writer.synchronize()
-            try await writer.requireSchedule(signedBy: archive.key.signer)
+            try await writer.requireSchedule(signedBy: archive.key.signers)
         }
         try archive.shard.change([put("foreign", [1])])
         try await archive.segment()

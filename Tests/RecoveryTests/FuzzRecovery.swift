@@ -23,6 +23,9 @@ func fuzzRecovery(_ input: [UInt8]) -> Bool {
             try? AgeIdentity.parse(file: bytes), try? Signer.parse(file: bytes),
             try? SigningKey.parse(file: bytes)
         )
+        if let succession = try? KeySuccession(decoding: KeySuccession.label + bytes) {
+            return succession.encoded == KeySuccession.label + bytes
+        }
         if let recipient = try? AgeRecipient(parsing: text) {
             return (try? AgeRecipient(parsing: "\(recipient)")) == recipient
         }

@@ -32,7 +32,7 @@ GROUPS = [
                    "Maintenance/Hash Maintenance/HashKV Maintenance/MoveLeader Zones/Require Zones/Prefer Zones/Override "
                    "Upgrade/Hold Upgrade/Finalize Members/Change Keyspaces/Reshard Keyspaces/Create")),
     ({"operator", "recovery"}, "Keyspaces/Shards"),
-    (MONITORS, "Backup/Status Recovery/Status Capacity/Get"),
+    (MONITORS, "Backup/Status Recovery/Status Capacity/Get Access/GetSigners"),
     ({"backup", "recovery"}, "Backup/TakePoint"),
     ({"recovery"}, ("Backup/Enable Backup/Disable Backup/Sign Backup/Release Backup/Reinstate Maintenance/Snapshot "
                    "Recovery/CreateSnapshot Recovery/BeginRestore Recovery/ApplyRestoreRows Recovery/FinishRestore "
@@ -41,7 +41,7 @@ GROUPS = [
     (set(), ("KV/Compact Records/SetRetention Auth/AuthEnable Auth/AuthDisable Auth/UserAdd Auth/UserDelete "
             "Auth/UserChangePassword Auth/UserGrantRole Auth/UserRevokeRole Auth/RoleAdd Auth/RoleDelete "
             "Auth/RoleGrantPermission Auth/RoleRevokePermission Access/UnlockUser Access/SetLimits Access/SetAuditing "
-            "Access/SetTwoPersonRule Access/SetApprover Transfer/Copy Transfer/Fence Transfer/Control Keyspaces/Delete")),
+            "Access/SetTwoPersonRule Access/SetApprover Access/RotateSigners Transfer/Copy Transfer/Fence Transfer/Control Keyspaces/Delete")),
 ]
 ALLOWED = {method: callers | {"root"} for callers, methods in GROUPS for method in methods.split()}
 UNIMPLEMENTED = {"Maintenance/Downgrade"}

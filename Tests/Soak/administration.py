@@ -180,5 +180,10 @@ def restore_beside(world: World, chance: Random) -> None:
         world.report(f"{copy} holds {found}, but {name} had {expected} at {format_time(moment)}")
 
 
+def rotate_signers(world: World, chance: Random) -> None:
+    """Restores and reverts go on trusting only the first signer."""
+    world.insist("signer", "rotate", *chance.choice(((), ("backup",), ("audit",))))
+
+
 ADMINISTRATION: list[Callable[[World, Random], None]] = [
-    create_or_delete, recreate, split, merge, drain, revert, compact_and_back_up, restore_beside]
+    create_or_delete, recreate, split, merge, drain, revert, compact_and_back_up, restore_beside, rotate_signers]

@@ -18,7 +18,7 @@ def soak(binaries, *words):
 
 
 def test_a_fixed_seed(binaries):
-    soak(binaries, "--seed", "113390", "--steps", "5", "--restores", "1")
+    soak(binaries, "--seed", "14938", "--steps", "6", "--restores", "1")
 
 
 @pytest.mark.full

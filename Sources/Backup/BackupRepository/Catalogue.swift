@@ -125,7 +125,8 @@ extension Catalogue {
     ///
     /// - Parameter before: pass over those that the repository stored at this time or later.
     package static func newest(
-        in store: any ObjectStore, before: UTCTime? = nil, isTrusted: (Signer) -> Bool
+        in store: any ObjectStore, before: UTCTime? = nil,
+        isTrusted: (Signer, _ head: UInt64) -> Bool
     ) async throws -> Catalogue? {
         var (found, attempts): (Catalogue?, Int) = (nil, 0)
         try await store.list(
@@ -142,14 +143,15 @@ extension Catalogue {
     }
 
     private static func read(
-        _ version: ObjectVersion, from store: any ObjectStore, _ isTrusted: (Signer) -> Bool
+        _ version: ObjectVersion, from store: any ObjectStore,
+        _ isTrusted: (Signer, _ head: UInt64) -> Bool
     ) async throws -> Catalogue? {
         // An invalid catalogue only costs time, and `snapshot verify` reads none.
         guard
             case .bytes(let file) = try await store.read(
                 version.key, version: version.id, limit: ChainManifest.fileBytesMax),
             let document = try? SignedDocument(verifying: file, named: version.key),
-            isTrusted(document.signer),
+            isTrusted(document.signer, sequence(ofKey: version.key) ?? .max),
             let catalogue: Catalogue = try? SignedDocument.decode(
                 document.content, format: formatName, versions: 1...1, named: version.key),
             let head = catalogue.head, head.sequence == sequence(ofKey: version.key),
@@ -169,7 +171,8 @@ extension Catalogue {
         in store: any ObjectStore, through last: UInt64, key: SigningKey, policy: SealingPolicy,
         now: UTCTime, interval: UInt64 = interval
     ) async throws {
-        var catalogue = try await newest(in: store) { $0 == key.signer } ?? Catalogue()
+        var catalogue =
+            try await newest(in: store) { signer, _ in signer == key.signer } ?? Catalogue()
         var next = (catalogue.head?.sequence ?? 0) + 1
         while next + interval <= last + 1 {
             let listed = try await StoredManifest.list(
@@ -178,7 +181,7 @@ extension Catalogue {
             for entry in listed {
                 try Task.checkCancellation()
                 guard let stored = try await entry.first(in: store)?.stored,
-                    stored.manifest.kind == .point || stored.signer == key.signer
+                    stored.manifest.kind == .point || key.signers.contains(stored.signer)
                 else { continue }
                 catalogue.add(stored)
             }

@@ -18,13 +18,14 @@ package struct ChainMonitor: Sendable {
         var sequence: UInt64
         var archiveFrom: UInt64
         var covered: UTCTime
-        var signer: Signer
+        /// The key that signed it, and the successors of that.
+        var signers: [Signer]
 
-        package init(sequence: UInt64, archiveFrom: UInt64, covered: UTCTime, signer: Signer) {
+        package init(sequence: UInt64, archiveFrom: UInt64, covered: UTCTime, signers: [Signer]) {
             self.sequence = sequence
             self.archiveFrom = archiveFrom
             self.covered = covered
-            self.signer = signer
+            self.signers = signers
         }
     }
 
@@ -104,10 +105,10 @@ package struct ChainMonitor: Sendable {
     /// Other writers may add points, but no segments.
     private static func isForeign(_ manifest: Summary, to point: Point) -> Bool {
         guard manifest.link.sequence == point.sequence else {
-            return manifest.kind == .segment && manifest.signer != point.signer
+            return manifest.kind == .segment && !point.signers.contains(manifest.signer)
         }
         return manifest.kind != .point || manifest.covered != point.covered
-            || manifest.signer != point.signer
+            || !point.signers.contains(manifest.signer)
     }
 
     private static func fork(among known: [Summary], in store: any ObjectStore) async throws

@@ -97,12 +97,12 @@ package struct ChainWriter: Sendable {
     }
 
     /// A cluster that is created again with the same flags has the same ID, but another key, or none yet.
-    package func requireSchedule(signedBy signer: Signer?) async throws {
+    package func requireSchedule(signedBy signers: [Signer]) async throws {
         for entry in listed.reversed().prefix(Self.readBackMax) {
             guard let found = try await valid(entry), found.manifest.origin == .scheduled else {
                 continue
             }
-            guard found.signer != signer else { return }
+            guard !signers.contains(found.signer) else { return }
             throw BackupProblem(
                 .refused,
                 "\(store) holds the backups of an earlier cluster with the same ID (signer \(found.signer)); "
@@ -162,6 +162,14 @@ package struct ChainWriter: Sendable {
             }
             guard file.count <= ChainManifest.fileBytesMax else {
                 throw BackupProblem(.refused, object: key, "exceeds the limits of a manifest")
+            }
+            // With every point, so that one is locked for as long as the key's manifests are needed.
+            if !document.succession.steps.isEmpty,
+                manifest.kind == .point || head?.signer != document.signer
+            {
+                _ = try await store.create(
+                    SuccessionObject.key(manifest.sequence, document.signer),
+                    document.succession.encoded, lock: lock)
             }
             let isCreated = try await store.create(key, file, lock: lock)
             let stored = StoredManifest(

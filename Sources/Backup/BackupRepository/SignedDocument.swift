@@ -7,7 +7,10 @@ import SnapshotArchive
 /// `{"content": …, "signer": …, "signature": …}`. The Ed25519 signature covers the content as compact JSON, so a copy
 /// with other white space, line ends or a byte order mark is still valid.
 package struct SignedDocument: Sendable {
-    package typealias Signing = @Sendable (Bytes) async throws -> (signer: Signer, signature: Bytes)
+    package typealias Signing =
+        @Sendable (Bytes) async throws -> (
+            signer: Signer, signature: Bytes, succession: KeySuccession
+        )
 
     /// Bounds the memory that a hostile document can take.
     private static let valuesMax = 4_000_000
@@ -16,12 +19,14 @@ package struct SignedDocument: Sendable {
     package let content: Bytes
     package let signer: Signer
     private let signature: Bytes
+    /// Of the key that has just signed it. It is not part of the file.
+    private(set) var succession = KeySuccession()
 
     package init(signing value: some Encodable, with sign: Signing) async throws {
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys]
         content = try JSONParser.parse(try encoder.encode(value)).serialized()
-        (signer, signature) = try await sign(content)
+        (signer, signature, succession) = try await sign(content)
     }
 
     /// Checks the signature against the signer that the document names. The caller decides whether to trust that one.
@@ -81,5 +86,5 @@ package struct SignedDocument: Sendable {
 }
 
 extension SigningKey {
-    package var signing: SignedDocument.Signing { { (signer, try signature(of: $0)) } }
+    package var signing: SignedDocument.Signing { { (signer, try signature(of: $0), succession) } }
 }

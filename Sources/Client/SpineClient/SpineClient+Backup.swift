@@ -37,12 +37,12 @@ extension SpineClient {
 
     /// nil if the servers have no backup service.
     package func sign(manifest: [UInt8]) async throws(SpineError) -> (
-        signer: String, signature: [UInt8]
+        signer: String, signature: [UInt8], succession: [UInt8]
     )? {
         var request = Spine_V1_SignManifestRequest()
         request.manifest = Data(manifest)
         return try await callWhereImplemented(
             MethodPath.Backup.sign, request, Spine_V1_SignManifestResponse.self
-        ).map { ($0.signer, [UInt8]($0.signature)) }
+        ).map { ($0.signer, [UInt8]($0.signature), [UInt8]($0.succession)) }
     }
 }

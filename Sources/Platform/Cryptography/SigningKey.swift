@@ -8,9 +8,9 @@ package struct Signer: Hashable, Sendable, CustomStringConvertible {
         0x30, 0x2A, 0x30, 0x05, 0x06, 0x03, 0x2B, 0x65, 0x70, 0x03, 0x21, 0x00,
     ]
 
-    fileprivate let bytes: Bytes
+    let bytes: Bytes
 
-    fileprivate init(bytes: Bytes) { self.bytes = bytes }
+    init(bytes: Bytes) { self.bytes = bytes }
 
     package init?(parsing typed: String) {
         var text = KeyText.trimmed(typed).lowercased()[...]
@@ -55,6 +55,7 @@ package struct SigningKey: Sendable, CustomStringConvertible {
 
     package let seed: Bytes
     package let signer: Signer
+    package var succession = KeySuccession()
 
     package init(seed: Bytes) throws(CryptoError) {
         self.seed = seed

@@ -64,6 +64,8 @@ package enum MethodPath {
         package static let getOwnPolicy = "/spine.v1.Access/GetOwnPolicy"
         package static let unlockUser = "/spine.v1.Access/UnlockUser"
         package static let setLimits = "/spine.v1.Access/SetLimits"
+        package static let getSigners = "/spine.v1.Access/GetSigners"
+        package static let rotateSigners = "/spine.v1.Access/RotateSigners"
         package static let setAuditing = "/spine.v1.Access/SetAuditing"
         package static let setTwoPersonRule = "/spine.v1.Access/SetTwoPersonRule"
         package static let setApprover = "/spine.v1.Access/SetApprover"

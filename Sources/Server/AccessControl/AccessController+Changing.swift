@@ -15,7 +15,12 @@ extension AccessController {
                 range: .key(PolicySnapshot.key), relation: .equal,
                 target: .modRevision(snapshot.modRevision))
             let put = PutRequest(key: PolicySnapshot.key, value: policy.encoded)
-            guard try await store.commit(TxnRequest(compares: [unchanged], success: [.put(put)]))
+            let marks: [Operation] =
+                policy.isEnabled && !snapshot.isEnabled
+                ? ClusterKey.allCases.map(\.markingAsExposed) : []
+            guard
+                try await store.commit(
+                    TxnRequest(compares: [unchanged], success: [.put(put)] + marks))
             else { continue }
             _ = await cache.reload()
             return
@@ -42,6 +47,11 @@ extension AccessController {
         guard wasEnabled || isEnabled else { return }
         if !wasEnabled {
             logger.notice("authentication enabled")
+            do { try await rotateExposedKeys() } catch {
+                logger.warning(
+                    "failed to rotate the signing keys; the leader will retry",
+                    metadata: ["cause": "\(error)"])
+            }
             var entry = AuditEntry(.result, actor: nil, operation: operation, context)
             entry.outcome = "ok"
             _ = await audit.appendDurably(entry)

@@ -25,6 +25,10 @@ extension AccessController {
             Self.denialReasons.map { ($0, 0) }, uniquingKeysWith: +)
         return MetricLine.text([
             .gauge("spine_auth_enabled", "1 if authentication is on.", isEnabled),
+            .gauge(
+                "spine_auth_exposed_signing_keys",
+                "Signing keys from before authentication that await their rotation; 0 unless this member leads system.",
+                exposedKeys.load(ordering: .relaxed)),
             MetricLine(
                 name: "spine_auth_denials_total", help: "Denied requests and failed logins.",
                 type: "counter",

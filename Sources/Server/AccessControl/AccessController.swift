@@ -26,6 +26,7 @@ package final class AccessController: Sendable {
     /// By reason.
     let denials = Mutex<[String: UInt64]>([:])
     let logins = Atomic(0)
+    let exposedKeys = Atomic(0)
     private let streams = Mutex<[ObjectIdentifier: Admission]>([:])
     private let tasks = Mutex<[Task<Void, Never>]>([])
 
@@ -56,6 +57,7 @@ package final class AccessController: Sendable {
         _ = await cache.reload()
         let started = [
             Task { await audit.run() }, Task { await followPolicy() }, Task { await confirmOnce() },
+            Task { await watchExposedKeys() },
         ]
         tasks.withLock { $0 = started }
     }

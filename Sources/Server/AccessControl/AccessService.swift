@@ -74,6 +74,12 @@ package struct AccessService: PolicyService {
             MethodPath.Access.restorePolicy: method(Spine_V1_RestorePolicyRequest.self) {
                 try await restore($0, $1)
             },
+            MethodPath.Access.getSigners: method(Spine_V1_AccessRequest.self) {
+                try await signers($1)
+            },
+            MethodPath.Access.rotateSigners: method(Spine_V1_RotateSignersRequest.self) {
+                try await rotate($0, $1)
+            },
             MethodPath.Access.readAudit: method(Spine_V1_ReadAuditRequest.self) {
                 try await readAudit($0, $1)
             },
@@ -116,6 +122,43 @@ package struct AccessService: PolicyService {
         return Spine_V1_AccessResponse()
     }
 
+    private func signers(_ context: RequestContext) async throws -> Spine_V1_Signers {
+        let isEnabled = try await policy(for: context).isEnabled
+        var response = Spine_V1_Signers()
+        for kind in ClusterKey.allCases {
+            guard let stored = try await kind.read(.linearizable, from: store) else { continue }
+            let key = try stored.key()
+            response.keys.append(
+                .with {
+                    ($0.name, $0.signer, $0.succession) = (
+                        kind.rawValue, "\(key.signer)", Data(key.succession.encoded)
+                    )
+                    $0.exposed = stored.isExposed || !isEnabled
+                })
+        }
+        return response
+    }
+
+    private func rotate(_ request: Spine_V1_RotateSignersRequest, _ context: RequestContext)
+        async throws -> Spine_V1_AccessResponse
+    {
+        let kinds = request.names.compactMap(ClusterKey.init)
+        guard !kinds.isEmpty, Set(kinds).count == request.names.count else {
+            throw EtcdError.malformed("name the key backup, audit or both")
+        }
+        guard try await policy(for: context).isEnabled else {
+            throw EtcdError.precondition(
+                "any client could read a new key while authentication is off; spinectl auth enable rotates both"
+            )
+        }
+        guard await store.awaitLevel(.three, context) else {
+            throw EtcdError.precondition(
+                "key rotation needs cluster level 3 (spinectl upgrade status)")
+        }
+        for kind in kinds { try await controller.rotate(kind) }
+        return Spine_V1_AccessResponse()
+    }
+
     private func readAudit(_ request: Spine_V1_ReadAuditRequest, _ context: RequestContext)
         async throws -> Spine_V1_ReadAuditResponse
     {
@@ -123,7 +166,8 @@ package struct AccessService: PolicyService {
         let page = try await AuditRecords.page(
             .linearizable, after: request.afterSequence, blocksMax: request.statusOnly ? 0 : 1_000,
             bytesMax: 2 << 20, from: store)
-        return .with {
+        return try .with {
+            $0.succession = Data(try page.succession().encoded)
             ($0.blocks, $0.lastSequence) = (page.blocks.map { Data($0) }, page.lastSequence)
             $0.head = Data(page.records.head?.encoded ?? [])
             $0.floor = Data(page.records.floor?.encoded ?? [])

@@ -10,7 +10,6 @@ package struct AuditRecords: Sendable {
     static let headKey = Bytes("audit/head".utf8)
     static let floorKey = Bytes("audit/floor".utf8)
     static let copiedKey = Bytes("audit/copied".utf8)
-    static let signingKey = Bytes("audit/signing-key".utf8)
 
     /// The newest block.
     package var head: AuditCheckpoint?
@@ -53,6 +52,12 @@ package struct AuditRecords: Sendable {
         package var records: AuditRecords
         package var blocks: [Bytes] = []
         package var lastSequence: UInt64
+        var key: ClusterKey.Stored?
+
+        /// It includes the signers of all the blocks.
+        package func succession() throws -> KeySuccession {
+            try key?.key().succession ?? KeySuccession()
+        }
     }
 
     /// The stored blocks after a sequence number, up to the first that exceeds a limit.
@@ -64,6 +69,7 @@ package struct AuditRecords: Sendable {
             let records = try AuditRecords(reader)
             var page = Page(
                 records: records, lastSequence: max(sequence, records.floor?.sequence ?? 0))
+            page.key = try ClusterKey.audit.read(reader)
             var bytes = 0
             for _ in 0..<blocksMax {
                 guard page.lastSequence < records.head?.sequence ?? 0, bytes < bytesMax else {
@@ -107,17 +113,4 @@ package struct AuditRecords: Sendable {
                 ]))
     }
 
-    /// Creates the key at its first use.
-    static func signingKey(of store: any Store) async throws -> SigningKey {
-        while true {
-            let record = try await store.systemRead(.linearizable) {
-                reader throws(RecordReadFailure) in
-                try reader.record(signingKey)
-            }
-            if let record { return try SigningKey(seed: record.value) }
-            let absent = Compare(range: .key(signingKey), relation: .equal, target: .version(0))
-            let put = PutRequest(key: signingKey, value: try SigningKey.generate().seed)
-            _ = try await store.commit(TxnRequest(compares: [absent], success: [.put(put)]))
-        }
-    }
 }

@@ -73,7 +73,6 @@ package final class AuditWriter: Sendable {
 
     /// Until the task is cancelled.
     func run() async {
-        var key: SigningKey?
         for await _ in wakeups.stream {
             while !Task.isCancelled, !state.withLock(\.queue.isEmpty) {
                 let due = ContinuousClock.now + Self.batchingDelay
@@ -81,7 +80,7 @@ package final class AuditWriter: Sendable {
                     (try? await Task.sleep(for: Self.step)) != nil
                 {}
                 guard let batch = state.withLock({ $0.queue.take() }) else { break }
-                guard await write(batch, key: &key) else { return }
+                guard await write(batch) else { return }
                 state.withLock { $0.queue.written(batch) }
             }
         }
@@ -95,27 +94,26 @@ package final class AuditWriter: Sendable {
     /// it is repeated unchanged until its sequence number is known to be taken.
     ///
     /// - Returns: false if the task was cancelled.
-    private func write(_ batch: AuditQueue.Batch, key: inout SigningKey?) async -> Bool {
-        var attempt: (block: AuditBlock, headRevision: Revision)?
+    private func write(_ batch: AuditQueue.Batch) async -> Bool {
+        var attempt: (block: AuditBlock, conditions: [Compare])?
         var failures = 0
         while !Task.isCancelled {
             do {
-                if let (block, headRevision) = attempt {
-                    if try await commit(block, headRevision: headRevision) { return true }
+                if let (block, conditions) = attempt {
+                    if try await commit(block, if: conditions) { return true }
                     attempt = nil
                 }
-                let signing: SigningKey
-                if let key {
-                    signing = key
-                } else {
-                    signing = try await AuditRecords.signingKey(of: store)
-                }
-                key = signing
+                let signing = try await ClusterKey.audit.current(
+                    .probe(linearizable: false), in: store)
                 let records = try await AuditRecords.read(.probe(linearizable: false), from: store)
                 let block = try AuditBlock(
                     entries: batch.writer.bytes, count: batch.count, after: records.head,
-                    cluster: store.cluster.rawValue, member: store.member.rawValue, key: signing)
-                attempt = (block, records.headRevision)
+                    cluster: store.cluster.rawValue, member: store.member.rawValue,
+                    key: try signing.key())
+                let unchanged = Compare(
+                    range: .key(AuditRecords.headKey), relation: .equal,
+                    target: .modRevision(records.headRevision))
+                attempt = (block, [unchanged, signing.isCurrent])
             } catch {
                 failures += 1
                 writeFailures.wrappingAdd(1, ordering: .relaxed)
@@ -128,18 +126,17 @@ package final class AuditWriter: Sendable {
         return false
     }
 
-    /// - Returns: false if another member's block has the sequence number.
-    private func commit(_ block: AuditBlock, headRevision: Revision) async throws(NodeError) -> Bool
+    /// - Returns: false if another member's block has the sequence number, or the key has been rotated.
+    private func commit(_ block: AuditBlock, if conditions: [Compare]) async throws(NodeError)
+        -> Bool
     {
         let (key, value) = (AuditRecords.key(ofBlock: block.checkpoint.sequence), block.encoded)
-        let unchanged = Compare(
-            range: .key(AuditRecords.headKey), relation: .equal, target: .modRevision(headRevision))
         let puts = [
             PutRequest(key: key, value: value),
             PutRequest(key: AuditRecords.headKey, value: block.checkpoint.encoded),
         ]
         if try await store.commit(
-            TxnRequest(compares: [unchanged], success: puts.map(Operation.put)))
+            TxnRequest(compares: conditions, success: puts.map(Operation.put)))
         {
             return true
         }

@@ -297,6 +297,11 @@ extension EntryPoint {
             MethodPath.Auth.roleRevokePermission,
             EntryPoint(administer, Etcdserverpb_AuthRoleRevokePermissionRequest.self)
         ),
+        (MethodPath.Access.getSigners, EntryPoint(.duty(.monitor))),
+        (
+            MethodPath.Access.rotateSigners,
+            EntryPoint(administer, Spine_V1_RotateSignersRequest.self, approved: true)
+        ),
         (MethodPath.Access.unlockUser, EntryPoint(administer, Spine_V1_UnlockUserRequest.self)),
         (MethodPath.Access.setLimits, EntryPoint(administer, Spine_V1_SetLimitsRequest.self)),
         (

@@ -11,21 +11,29 @@ package enum AuditObject {
     package static let bytesTarget = 8 << 20
     private static let bytesMax = 64 << 20
 
-    /// Names one cluster's log. A cluster that is founded again has another signing key.
-    package static func logName(of checkpoint: AuditCheckpoint) -> String {
-        String(checkpoint.cluster, radix: 16) + "-" + checkpoint.signer.suffix(8)
+    /// Names one cluster's log. A cluster that is founded again has another first signing key.
+    private static func logName(of checkpoint: AuditCheckpoint, _ succession: KeySuccession)
+        -> String
+    {
+        String(checkpoint.cluster, radix: 16) + "-"
+            + (succession.steps.first?.old.description ?? checkpoint.signer).suffix(8)
     }
 
-    package static func key(first: AuditCheckpoint, last: AuditCheckpoint) -> String {
+    package static func key(
+        first: AuditCheckpoint, last: AuditCheckpoint, succession: KeySuccession
+    ) -> String {
         func padded(_ number: UInt64) -> String {
             String(repeating: "0", count: max(0, 12 - "\(number)".count)) + "\(number)"
         }
         return
-            "\(prefix)\(logName(of: first)).\(padded(first.sequence))-\(padded(last.sequence)).age"
+            "\(prefix)\(logName(of: first, succession)).\(padded(first.sequence))-\(padded(last.sequence)).age"
     }
 
-    package static func seal(_ blocks: [Bytes], to recipients: [AgeRecipient]) throws -> Bytes {
+    package static func seal(
+        _ blocks: [Bytes], succession: KeySuccession, to recipients: [AgeRecipient]
+    ) throws -> Bytes {
         var content = ByteWriter()
+        if !succession.steps.isEmpty { content.writeLengthPrefixed(succession.encoded) }
         for block in blocks { content.writeLengthPrefixed(block) }
         var file = ByteWriter()
         file.write(UInt32(content.count))
@@ -33,7 +41,9 @@ package enum AuditObject {
         return try Age.encrypt(file.bytes, to: recipients)
     }
 
-    package static func open(_ file: Bytes, with identities: [AgeIdentity]) throws -> [Bytes] {
+    package static func open(_ file: Bytes, with identities: [AgeIdentity]) throws -> (
+        blocks: [Bytes], succession: Bytes
+    ) {
         let plain = try Age.decrypt(file, with: identities)
         var header = ByteReader(plain)
         let size = Int(try header.read(UInt32.self, "size"))
@@ -42,7 +52,9 @@ package enum AuditObject {
             try Zstandard.decompress(plain.suffix(header.remaining), size: size).get())
         var blocks: [Bytes] = []
         while reader.remaining > 0 { blocks.append(Bytes(try reader.readLengthPrefixed("block"))) }
-        return blocks
+        let succession: Bytes =
+            blocks.first?.starts(with: KeySuccession.label) == true ? blocks.removeFirst() : []
+        return (blocks, succession)
     }
 
     /// Every stored version of every object, in the order of the blocks, by log. Delete markers are ignored.

@@ -20,8 +20,8 @@ package struct AuditVerifier {
     package private(set) var first: AuditCheckpoint?
     package private(set) var last: AuditCheckpoint?
     package private(set) var entryCount = 0
-    /// Without any, the first block's signer is trusted.
-    private var signers: Set<String>
+    /// Without signers, the first block's signer is trusted.
+    private var trust: SignerTrust
     /// Each is reported once.
     private var untrusted: Set<String> = []
     /// Hashes that the log must contain, by sequence number.
@@ -33,8 +33,8 @@ package struct AuditVerifier {
     private let mayStartAnywhere: Bool
 
     /// - Parameter mayStartAnywhere: the oldest blocks may be absent, as in a repository that was enabled later.
-    package init(signers: [Signer], mayStartAnywhere: Bool) {
-        self.signers = Set(signers.map(\.description))
+    package init(signers: [Signer], distrusted: [Signer: UTCTime] = [:], mayStartAnywhere: Bool) {
+        trust = SignerTrust(signers: signers, distrusted: distrusted)
         self.mayStartAnywhere = mayStartAnywhere
     }
 
@@ -52,6 +52,18 @@ package struct AuditVerifier {
         problems.append(Problem(kind: kind, detail: detail))
     }
 
+    /// - Parameter stored: by the repository's clock; nil for the cluster's log.
+    package mutating func learn(succession bytes: Bytes, stored: UTCTime? = nil) {
+        if let succession = try? KeySuccession(decoding: bytes),
+            trust.learn(succession, stored: stored)
+        {
+            return
+        }
+        if untrusted.insert("succession").inserted {
+            report(.altered, "the succession of the signing key is invalid")
+        }
+    }
+
     /// The log continues after this block, which the cluster has trimmed.
     package mutating func skip(through floor: AuditCheckpoint) throws(CryptoError) {
         guard isTrusted(floor) else { return }
@@ -67,8 +79,9 @@ package struct AuditVerifier {
         last = floor
     }
 
+    /// - Parameter stored: by the repository's clock; nil for the cluster's log.
     /// - Returns: the block's entries, if they are authentic and new.
-    package mutating func add(_ bytes: Bytes) throws(CryptoError) -> (
+    package mutating func add(_ bytes: Bytes, stored: UTCTime? = nil) throws(CryptoError) -> (
         AuditCheckpoint, [AuditEntry]
     )? {
         guard let block = try? AuditBlock(decoding: bytes) else {
@@ -103,17 +116,29 @@ package struct AuditVerifier {
             report(.altered, "the entries of block \(checkpoint.sequence) cannot be decoded")
             return nil
         }
-        entryCount += entries.count
         if let floor = unexplainedFloor,
             entries.contains(where: { $0.trimmedThrough ?? 0 >= floor })
         {
             unexplainedFloor = nil
         }
+        if !trust.distrusted.isEmpty, let signer = Signer(parsing: checkpoint.signer),
+            let time = stored ?? entries.map(\.time).max(), trust.isDistrusted(signer, at: time)
+        {
+            distrust(checkpoint, "\(signer) after the time of its --distrust")
+            return nil
+        }
+        entryCount += entries.count
         return (checkpoint, entries)
     }
 
     /// Call it after the last block.
     package mutating func finish() {
+        if let last, Signer(parsing: last.signer).map(trust.former.contains) == true {
+            distrust(last, "\(last.signer), and no block of the --signer that replaced it follows")
+        }
+        for signer in trust.forked.map(\.description).sorted() {
+            report(.untrusted, "\(signer) has signed several successors")
+        }
         if let floor = unexplainedFloor.take() {
             report(
                 .removed,
@@ -158,18 +183,27 @@ package struct AuditVerifier {
     }
 
     private mutating func isTrusted(_ checkpoint: AuditCheckpoint) -> Bool {
-        guard checkpoint.hasValidSignature else {
+        guard checkpoint.hasValidSignature, let signer = Signer(parsing: checkpoint.signer) else {
             report(
                 .altered, "the block after block \(last?.sequence ?? 0) has an invalid signature")
             return false
         }
-        if signers.isEmpty { signers = [checkpoint.signer] }
-        if signers.contains(checkpoint.signer) { return true }
-        guard untrusted.insert(checkpoint.signer).inserted else { return false }
-        report(
-            .untrusted,
-            "block \(checkpoint.sequence) is signed by another key, \(checkpoint.signer)")
+        if trust.signers.isEmpty { trust.signers = [signer] }
+        guard trust.current.contains(signer) || trust.former.contains(signer) else {
+            distrust(checkpoint, "another key, \(signer)")
+            return false
+        }
+        guard let last, last.sequence < checkpoint.sequence, last.signer != checkpoint.signer,
+            Signer(parsing: last.signer).map(trust.replaced)?.contains(signer) == true
+        else { return true }
+        distrust(checkpoint, "\(signer), which had been replaced")
         return false
+    }
+
+    private mutating func distrust(_ checkpoint: AuditCheckpoint, _ signer: String) {
+        if untrusted.insert(signer).inserted {
+            report(.untrusted, "block \(checkpoint.sequence) is signed by \(signer)")
+        }
     }
 }
 

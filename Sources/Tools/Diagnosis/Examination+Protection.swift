@@ -84,6 +84,12 @@ extension Examination {
         }
         checkAuditedBases()
         checkIssuers()
+        if facts.scrapes.contains(where: { $0.value("spine_auth_exposed_signing_keys") ?? 0 > 0 }) {
+            report(
+                .warning, nil,
+                "a signing key that was readable before authentication is still in use",
+                action: "Finish the upgrade: it is rotated at cluster level 3.", .rotate)
+        }
         // Release 0.1.0 has neither the metric nor authentication.
         guard facts.scrapes.contains(where: { $0.value("spine_auth_enabled") != 1 }) else { return }
         report(

@@ -48,7 +48,7 @@ struct Spinectl: AsyncParsableCommand {
                 name: "Security",
                 subcommands: [
                     AuthCommand.self, UserCommand.self, RoleCommand.self, AuditCommand.self,
-                    ApprovalCommand.self,
+                    ApprovalCommand.self, SignerCommand.self,
                 ]),
             CommandGroup(name: "Setup", subcommands: [ContextCommand.self, CertCommand.self]),
         ])

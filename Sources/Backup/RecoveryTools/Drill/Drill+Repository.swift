@@ -17,7 +17,12 @@ extension Drill {
             findings.isEmpty
                 ? "The chain of \(points.counting("point")) and \((chain.entries.count - points).counting("segment"))\(chain.ranges?.last.map { " from manifest \($0.lowerBound) on" } ?? "") is whole, and every pack has its hash."
                 : findings.prefix(5).joined(separator: "; "))
-        let proved = "Every manifest that was used is signed by a key known offline"
+        let proved: String =
+            "Every manifest that was used is signed by a key known offline"
+            + (Set(chain.signers).isSubset(of: settings.trust.signers)
+                ? "" : " or linked to one by rotations")
+            + settings.trust.keys.distrusted.map { ", with \($0) distrusted from \($1)" }.sorted()
+            .joined()
         record(
             "Origin", settings.trust.signers.isEmpty ? .warn : .pass, principle: 4,
             settings.trust.signers.isEmpty
@@ -91,7 +96,8 @@ extension Drill {
     /// are included, since they may show the attack.
     func readTimeline(_ restored: RestorePlan, _ trusted: Chain) async throws {
         var chain = trusted
-        if trusted.untrusted > 0 || trusted.ranges != nil {
+        if trusted.untrusted > 0 || !settings.trust.keys.distrusted.isEmpty || trusted.ranges != nil
+        {
             let period = Chain.Period(from: restored.time.adding(seconds: -86_400), to: nil)
             let all = try await Chain.read(
                 store, for: period, trust: Trust(signers: settings.trust.signers),

@@ -14,6 +14,7 @@ package struct CatalogueListing: Sendable {
     package init?(
         of store: any ObjectStore, trust: Trust, now: UTCTime, workspace: Workspace
     ) async throws {
+        let trust = try await trust.followingSuccessions(in: store)
         guard var catalogue = try await trust.catalogue(in: store),
             try await Self.extend(&catalogue, in: store, trust)
         else { return nil }
@@ -87,7 +88,7 @@ package struct CatalogueListing: Sendable {
         let listed =
             trust.trustedBefore.map { time in all.compactMap { $0.stored(before: time) } } ?? all
         var manifests = Prefetcher(listed, countMax: 32, bytes: \.bytes) {
-            try await $0.first(in: store) { trust.accepts($0.signer) }?.stored
+            try await trust.first(of: $0, in: store)?.stored
         }
         while let next = try await manifests.next() {
             guard let next, catalogue.add(next) else { return false }

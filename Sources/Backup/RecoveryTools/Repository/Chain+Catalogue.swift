@@ -39,6 +39,7 @@ extension Chain {
     package static func read(
         _ store: any ObjectStore, for period: Period?, trust: Trust, workspace: Workspace
     ) async throws -> Chain {
+        let trust = try await trust.followingSuccessions(in: store)
         if let period, let catalogue = try await trust.catalogue(in: store),
             let chain = try await window(of: period, catalogue, store, trust, workspace)
         {
@@ -93,12 +94,6 @@ extension Chain {
         guard problems.isEmpty, ranges.allSatisfy({ read.contains($0.lowerBound) }) else {
             return nil
         }
-    }
-}
-
-extension Trust {
-    func catalogue(in store: any ObjectStore) async throws -> Catalogue? {
-        try await Catalogue.newest(in: store, before: trustedBefore, isTrusted: accepts)
     }
 }
 

@@ -39,7 +39,8 @@ extension Chain {
                 let entry = entries[index]
                 if entry.followsBreak, entry.sequence > from { break }
                 guard entry.kind == .segment else { continue }
-                guard entry.cluster == point.cluster, entry.signer == signer ?? entry.signer,
+                guard entry.cluster == point.cluster,
+                    trust.isSameCluster(entry.signer, signer ?? entry.signer),
                     reach.advance(over: entry)
                 else { break }
                 span.end = max(span.end, entry.complete)

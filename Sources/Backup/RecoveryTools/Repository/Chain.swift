@@ -4,21 +4,6 @@ import ObjectStorage
 import Primitives
 import RecordModel
 
-/// What the recovery team knows from outside the repository.
-package struct Trust: Sendable {
-    /// Empty: any valid signature is accepted, which proves nothing about the origin.
-    package var signers: [Signer]
-    /// Manifests that the repository stored at this time or later are ignored.
-    package var trustedBefore: UTCTime?
-
-    package init(signers: [Signer] = [], trustedBefore: UTCTime? = nil) {
-        self.signers = signers
-        self.trustedBefore = trustedBefore
-    }
-
-    func accepts(_ signer: Signer) -> Bool { signers.isEmpty || signers.contains(signer) }
-}
-
 /// A repository's trusted manifests, with their links checked. Only a summary of each is kept in memory.
 package struct Chain: Sendable {
     /// What a manifest holds of one keyspace.
@@ -103,6 +88,7 @@ package struct Chain: Sendable {
     ) async throws {
         self.ranges = ranges
         self.store = store
+        let trust = try await trust.followingSuccessions(in: store)
         self.trust = trust
         var strays: [String] = []
         var overlaid = 0
@@ -154,13 +140,20 @@ package struct Chain: Sendable {
     }
 
     private var trustWarnings: [String] {
-        var warnings: [String] = []
+        var warnings: [String] = trust.warnings
         if trust.signers.isEmpty {
             warnings.append(
                 "the origin is unproved: without --signer, anybody who can write to the repository could have made it"
                     + (signers.isEmpty
                         ? ""
                         : " (signed by \(signers.prefix(3).map(\.description).joined(separator: ", ")))")
+            )
+        }
+        if let late = entries.first(where: {
+            $0.listed.stored > trust.retirements?[$0.signer]?.stored ?? $0.listed.stored
+        }) {
+            warnings.append(
+                "\(late.key) was stored after its key had been replaced; unless the repository was copied, use --distrust \(late.signer)@TIME"
             )
         }
         if overlaid > 0 {
@@ -171,7 +164,7 @@ package struct Chain: Sendable {
         if untrusted > 0 {
             warnings.append("\(untrusted) manifests stored after --trusted-before were ignored")
         }
-        if trust.trustedBefore != nil, !store.hasVersions {
+        if trust.trustedBefore != nil || !trust.keys.distrusted.isEmpty, !store.hasVersions {
             warnings.append(
                 "a directory's timestamps are modification times, which a writer can forge")
         }
@@ -183,9 +176,18 @@ package struct Chain: Sendable {
     ) throws(BackupProblem) {
         let manifest = stored.manifest
         let key = ChainManifest.key(listed.sequence)
-        guard trust.accepts(stored.signer) else {
+        if let objection = trust.objection(to: stored.signer, of: listed) {
             throw BackupProblem(
-                .unknownSigner, object: key, "signed by \(stored.signer), which is not a --signer")
+                .unknownSigner, object: key, "signed by \(stored.signer), \(objection)")
+        }
+        // Pruning frees old numbers, under which a stolen key could pose as the latest state.
+        if let end = trust.retirements?[stored.signer]?.created,
+            manifest.keyspaces.map(\.lastWrite).reduce(manifest.covered, max)
+                > end.adding(seconds: 60)
+        {
+            throw BackupProblem(
+                .unknownSigner, object: key,
+                "signed by \(stored.signer), which had been replaced at \(end)")
         }
         // A stopped storage member has none of the built-in keyspaces.
         let builtIn = manifest.keyspaces.filter { $0.created == nil }.map(\.name)

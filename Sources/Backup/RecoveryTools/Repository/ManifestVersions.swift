@@ -20,11 +20,14 @@ struct ManifestVersions: Sendable {
             first = .failure(problem)
         }
         guard trusted == nil else { return }
-        fallback = try await listed.next?.first(in: store) { trust.accepts($0.signer) }
+        fallback = try await trust.first(of: listed.next, in: store)
     }
 
     private var trusted: StoredManifest? {
-        fallback?.stored ?? (try? first.get()).flatMap { trust.accepts($0.signer) ? $0 : nil }
+        fallback?.stored
+            ?? (try? first.get()).flatMap {
+                trust.objection(to: $0.signer, of: listed) == nil ? $0 : nil
+            }
     }
 
     /// - Parameter successor: of the next object that is listed.

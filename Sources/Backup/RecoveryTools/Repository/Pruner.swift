@@ -83,14 +83,14 @@ package struct Pruner: Sendable {
             locked += held.joined().count
         }
         for versions in doomed where try await delete(versions) { packs += 1 }
-        try await deleteCatalogues(
+        try await deleteCompanions(
             keeping: Set(
                 entries.indices.filter { !removed.contains($0) }.map { entries[$0].sequence }),
             protection)
     }
 
-    /// A catalogue is of no use without its last manifest.
-    private mutating func deleteCatalogues(
+    /// A catalogue is of no use without its last manifest, and later successions repeat an earlier one.
+    private mutating func deleteCompanions(
         keeping manifests: Set<UInt64>, _ protection: ObjectProtection
     )
         async throws
@@ -103,6 +103,10 @@ package struct Pruner: Sendable {
             else { return }
             stale.append(versions)
         }
+        let successions = try await SuccessionObject.list(in: chain.store)
+        let newest: UInt64 = successions.last { manifests.contains($0.sequence) }?.sequence ?? 0
+        stale += successions.filter { $0.sequence < newest && !manifests.contains($0.sequence) }
+            .map(\.versions)
         for (versions, held) in zip(
             stale, try await protection.protected(among: stale.map { [$0] }))
         where held.isEmpty {

@@ -35,6 +35,7 @@ package struct RepositoryCopy: Sendable {
         (self.source, target, self.lockMode, self.now) = (source, writer.store, lockMode, now)
         self.workspace = workspace
         sourceHasLocks = try await source.supportsLocks()
+        let trust = try await trust.followingSuccessions(in: source)
         var writer = writer
         try await writer.synchronize(
             from: try await trust.catalogue(in: target)?.head?.sequence ?? 1)
@@ -46,6 +47,8 @@ package struct RepositoryCopy: Sendable {
         last = repairs ? 0 : copied
         for (sequence, problem) in chain.problems where sequence > last { report(problem) }
         let wanted = try await Self.manifests(of: chain, after: last)
+        let successions = Dictionary(
+            grouping: try await SuccessionObject.list(in: source), by: \.sequence)
         var prepared = Prefetcher(wanted, countMax: 8, bytes: \.bytes) { [self] in
             try await copyPacks(of: $0.listed, sha256: $0.sha256)
         }
@@ -69,6 +72,9 @@ package struct RepositoryCopy: Sendable {
                         "manifests \(skipped.lowerBound) to \(end) were pruned from \(source) first; copy more often"
                     ))
             }
+            for object in successions[listed.sequence] ?? [] {
+                try await copy(object, with: file, lock: lock)
+            }
             let key = ChainManifest.key(listed.sequence)
             if try await !target.create(key, file, lock: lock),
                 try await StoredManifest.find(listed.sequence, sha256: sha256, in: target) == nil
@@ -79,6 +85,22 @@ package struct RepositoryCopy: Sendable {
             (manifests, last) = (manifests + 1, listed.sequence)
         }
         try await copyOthers(trust)
+    }
+
+    /// Only that of the manifest's own key: the copy's timestamps could not tell a forged one apart.
+    private mutating func copy(_ object: SuccessionObject, with manifest: Bytes, lock: ObjectLock?)
+        async throws
+    {
+        guard
+            try SignedDocument(verifying: manifest, named: ChainManifest.key(object.sequence))
+                .signer == object.signer,
+            let version = object.versions.originalFirst.first
+        else { return }
+        guard let succession = try await object.read(version, from: source) else {
+            return report(
+                BackupProblem(.malformed, object: version.key, "is not a valid key succession"))
+        }
+        _ = try await target.create(version.key, succession.encoded, lock: lock)
     }
 
     private mutating func report(_ problem: BackupProblem) {
@@ -130,7 +152,7 @@ package struct RepositoryCopy: Sendable {
         let isContinued =
             same?.sequence == head.manifest.sequence
             ? same?.sha256 == head.sha256
-            : same?.signer == head.signer
+            : same.map { trust.isSameCluster($0.signer, head.signer) } == true
                 && same?.cluster == UInt64(head.manifest.clusterId, radix: 16)
         guard isContinued else {
             throw BackupProblem(

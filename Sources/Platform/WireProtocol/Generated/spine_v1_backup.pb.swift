@@ -167,6 +167,9 @@ package nonisolated struct Spine_V1_SignManifestResponse: Sendable {
 
   package var signature: Data = Data()
 
+  /// Of the signing key (docs/formats/access.md); empty if it has never been rotated.
+  package var succession: Data = Data()
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -461,7 +464,7 @@ nonisolated extension Spine_V1_SignManifestRequest: SwiftProtobuf.Message, Swift
 
 nonisolated extension Spine_V1_SignManifestResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".SignManifestResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}signer\0\u{1}signature\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}signer\0\u{1}signature\0\u{1}succession\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -471,6 +474,7 @@ nonisolated extension Spine_V1_SignManifestResponse: SwiftProtobuf.Message, Swif
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularStringField(value: &self.signer) }()
       case 2: try { try decoder.decodeSingularBytesField(value: &self.signature) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.succession) }()
       default: break
       }
     }
@@ -483,12 +487,16 @@ nonisolated extension Spine_V1_SignManifestResponse: SwiftProtobuf.Message, Swif
     if !self.signature.isEmpty {
       try visitor.visitSingularBytesField(value: self.signature, fieldNumber: 2)
     }
+    if !self.succession.isEmpty {
+      try visitor.visitSingularBytesField(value: self.succession, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_SignManifestResponse, rhs: Spine_V1_SignManifestResponse) -> Bool {
     if lhs.signer != rhs.signer {return false}
     if lhs.signature != rhs.signature {return false}
+    if lhs.succession != rhs.succession {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -21,7 +21,9 @@ extension Archiver {
 
     private var needsPoint: Bool {
         guard segments != nil, !progress.isBroken, let point = progress.point else { return true }
+        // After a rotation, the newest backups must not depend on the old key.
         return point.requested != settings.requested
+            || point.rotations ?? 0 != key.succession.steps.count
             || point.covered.adding(seconds: settings.fullEverySeconds) <= store.now
     }
 
@@ -129,7 +131,8 @@ extension Archiver {
             revisions: stored.keyspaces.filter { $0.created == nil }.map(\.revision),
             created: created.isEmpty ? nil : Dictionary(created, uniquingKeysWith: max),
             requested: settings.requested,
-            followsBreak: progress.isBroken || progress.point == nil ? true : nil)
+            followsBreak: progress.isBroken || progress.point == nil ? true : nil,
+            rotations: key.succession.steps.isEmpty ? nil : key.succession.steps.count)
         (progress.isBroken, progress.damage) = (false, nil)
         progress.archivedThrough = max(progress.archivedThrough ?? stored.covered, stored.covered)
         logger.notice("recovery point stored", metadata: ["manifest": "\(stored.sequence)"])

@@ -1,3 +1,4 @@
+import AccessControl
 import BackupRepository
 import Cryptography
 import Logging
@@ -25,6 +26,8 @@ struct Archiver {
 
     typealias Segments = SegmentPlanner<ManifestPart>
     typealias Points = PointPlanner<ManifestPart>
+
+    private struct KeyRotated: Error {}
 
     private final class Flag: Sendable {
         let isSet = Atomic(false)
@@ -86,7 +89,7 @@ struct Archiver {
         source = ArchiveSource(
             store: store, archive: archive, uploader: uploader, context: context,
             repository: repository, settings: settings, policy: try settings.policy())
-        key = try await BackupRecords.key(store, context)
+        key = try await ClusterKey.backup.current(in: store).key()
         self.records = records
         self.settings = settings
         self.logger = logger
@@ -99,14 +102,14 @@ struct Archiver {
 
     var interval: Duration { .seconds(settings.archiveIntervalSeconds) }
 
-    /// Until the task is cancelled. The enclosing `TaskScope` ends the uploads.
+    /// Until the task is cancelled, or the signing key is rotated. The enclosing `TaskScope` ends the uploads.
     mutating func run() async {
         while !Task.isCancelled {
             do {
                 try await step()
                 try await Task.sleep(for: Self.pollInterval)
             } catch {
-                if Task.isCancelled { break }
+                if Task.isCancelled || error is KeyRotated { break }
                 await failed(error)
                 try? await Task.sleep(for: min(interval, .seconds(1)))
             }
@@ -178,7 +181,7 @@ struct Archiver {
             of: chain,
             from: ChainMonitor.Point(
                 sequence: point.sequence, archiveFrom: point.archiveFrom, covered: point.covered,
-                signer: key.signer))
+                signers: Array(key.signers.dropFirst(point.rotations ?? 0))))
         progress.fork = progress.fork ?? fork
         guard damage == nil, nextPackCheck <= .now else { return damage }
         if let damage = try await monitor.checkPacks(in: chain.store) { return damage }
@@ -237,7 +240,12 @@ struct Archiver {
         try await chain.append(
             draft, continuing: known, begunAt: head,
             lock: source.policy.lock(keepingUntil: draft.keepUntil),
-            signing: key.signing
+            signing: { [key, store] content in
+                // Checked after the end of the chain was read, so that no key follows its successor.
+                guard try await ClusterKey.backup.current(in: store).key().signer == key.signer
+                else { throw KeyRotated() }
+                return try await key.signing(content)
+            }
         ).manifest
     }
 

@@ -105,11 +105,12 @@ package final class AuditArchiver: Sendable {
         if let first = page.blocks.first, let last = page.blocks.last {
             let policy = try settings.policy()
             let file = try await offload(isBackground: true) {
-                try AuditObject.seal(page.blocks, to: policy.recipients)
+                try AuditObject.seal(
+                    page.blocks, succession: try page.succession(), to: policy.recipients)
             }
             let key = AuditObject.key(
                 first: try AuditCheckpoint(prefixOf: first),
-                last: try AuditCheckpoint(prefixOf: last))
+                last: try AuditCheckpoint(prefixOf: last), succession: try page.succession())
             // An object of that name is a previous leader's copy of the same blocks.
             _ = try await RepositoryLocation(parsing: settings.repository).openExisting()
                 .create(

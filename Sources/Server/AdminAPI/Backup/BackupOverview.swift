@@ -39,7 +39,8 @@ extension BackupScheduler {
     /// The points come from the history of the progress record, so the repository is never listed.
     package func overview(_ context: RequestContext) async throws -> BackupOverview {
         let (records, status) = try await status(.linearizable, context)
-        guard let repository = records.settings?.repository, let signer = records.key?.signer else {
+        guard let repository = records.settings?.repository, let signers = records.key?.signers
+        else {
             return BackupOverview(status: status, points: [])
         }
         let versions = try await store.reading(.serializable, context.with(.system)) {
@@ -55,7 +56,7 @@ extension BackupScheduler {
             points.append(BackupOverview.Point(sequence: point.sequence, covered: point.covered))
         }
         return BackupOverview(
-            status: status, points: pointSizes.filled(points, in: repository, signer: signer))
+            status: status, points: pointSizes.filled(points, in: repository, signers: signers))
     }
 }
 
@@ -77,7 +78,7 @@ final class PointSizes: Sendable {
 
     private let state = Mutex(State())
 
-    func filled(_ points: [BackupOverview.Point], in repository: String, signer: Signer)
+    func filled(_ points: [BackupOverview.Point], in repository: String, signers: [Signer])
         -> [BackupOverview.Point]
     {
         let keys = points.map {
@@ -92,7 +93,7 @@ final class PointSizes: Sendable {
             }
             if !wanted.isEmpty, !state.isReading {
                 state.isReading = true
-                Task { await self.read(wanted, signer: signer) }
+                Task { await self.read(wanted, signers: signers) }
             }
             return zip(points, keys).map { point, key in
                 BackupOverview.Point(
@@ -101,22 +102,23 @@ final class PointSizes: Sendable {
         }
     }
 
-    private func read(_ keys: [Key], signer: Signer) async {
+    private func read(_ keys: [Key], signers: [Signer]) async {
         for key in keys {
-            let size = await Self.size(of: key, signer: signer)
+            let size = await Self.size(of: key, signers: signers)
             state.withLock { $0.sizes[key] = (size, .now) }
         }
         state.withLock { $0.isReading = false }
     }
 
-    private static func size(of key: Key, signer: Signer) async -> PointSize {
+    private static func size(of key: Key, signers: [Signer]) async -> PointSize {
         do {
             let repository = try RepositoryLocation(parsing: key.repository).openExisting()
             guard let stored = try await StoredManifest.find(key.sequence, in: repository) else {
                 return .unknown("\(ChainManifest.key(key.sequence)) is missing or damaged")
             }
             let manifest = stored.manifest
-            guard stored.signer == signer, manifest.kind == .point, manifest.covered == key.covered
+            guard signers.contains(stored.signer), manifest.kind == .point,
+                manifest.covered == key.covered
             else {
                 return .unknown("manifest \(key.sequence) is not the one that this cluster wrote")
             }

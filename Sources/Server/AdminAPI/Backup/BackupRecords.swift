@@ -1,3 +1,4 @@
+import AccessControl
 import BackupRepository
 import Cryptography
 import Foundation
@@ -55,6 +56,8 @@ struct BackupProgress: Codable, Hashable, Sendable {
         var requested: UTCTime
         /// True if the segments before `archiveFrom` do not lead to it.
         var followsBreak: Bool?
+        /// How often the key that signed it had been rotated; nil for never.
+        var rotations: Int?
     }
 
     var repository: String
@@ -77,10 +80,6 @@ struct BackupProgress: Codable, Hashable, Sendable {
 
 /// The backup records of the `system` keyspace.
 struct BackupRecords: Sendable {
-    /// Shared by all members, since any of them may archive. Trust in a backup does not rest on its secrecy
-    /// (decision 0034).
-    static let signingKey = Bytes("backup/signing-key".utf8)
-
     var settings: BackupSettings?
     /// `Revision.none` without settings.
     var settingsRevision = Revision.none
@@ -104,7 +103,7 @@ struct BackupRecords: Sendable {
             {
                 records.progress = nil
             }
-            records.key = try reader.record(signingKey).map { try SigningKey(seed: $0.value) }
+            records.key = try ClusterKey.backup.read(reader)?.key()
             return records
         }
     }
@@ -126,15 +125,6 @@ struct BackupRecords: Sendable {
             TxnRequest(compares: [unchanged], success: operations), context)
     }
 
-    /// The cluster's signing key, which is made at its first use.
-    static func key(_ store: any Store, _ context: RequestContext) async throws -> SigningKey {
-        while true {
-            if let key = try await read(.linearizable, store, context).key { return key }
-            let absent = Compare(range: .key(signingKey), relation: .equal, target: .version(0))
-            let put = PutRequest(key: signingKey, value: try SigningKey.generate().seed)
-            _ = try await store.write(TxnRequest(compares: [absent], success: [.put(put)]), context)
-        }
-    }
 }
 
 extension Store {

@@ -45,7 +45,7 @@ package final class BackupScheduler: Sendable {
     package func run() async {
         let context = RequestContext(
             HTTPRequestOrigin(peer: nil, requestID: nil), keyspace: .system)
-        var running: (settings: Revision, task: Task<Void, Never>)?
+        var running: (settings: Revision, signer: String, task: Task<Void, Never>)?
         var disabledAt: Revision?
         func stopArchiver() async {
             guard let task = running?.task else { return }
@@ -64,14 +64,17 @@ package final class BackupScheduler: Sendable {
             }
             state.withLock { $0.status = status }
             let isWanted = records.settings != nil && !status.paused && isLeader
-            if let running, !isWanted || running.settings != records.settingsRevision {
+            if let running,
+                !isWanted || running.settings != records.settingsRevision
+                    || running.signer != status.signer
+            {
                 await stopArchiver()
                 if records.settings == nil || status.paused {
                     await ArchiveHold.release(store, archive, context, logger)
                 }
             }
             if isWanted, running == nil {
-                running = (records.settingsRevision, Task { await runArchiver() })
+                running = (records.settingsRevision, status.signer, Task { await runArchiver() })
             }
             disabledAt = records.settings == nil ? revision : nil
         }

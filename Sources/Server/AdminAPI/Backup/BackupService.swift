@@ -1,3 +1,4 @@
+import AccessControl
 import BackupRepository
 import Cryptography
 import struct Foundation.Data
@@ -153,11 +154,11 @@ package struct BackupService: StoreService {
         try await chain.synchronize(
             from: known?.repository == settings.repository ? known?.point?.sequence ?? 1 : 1)
         try chain.requireCluster(store.cluster)
-        try await chain.requireSchedule(signedBy: records.key?.signer)
+        try await chain.requireSchedule(signedBy: records.key?.signers ?? [])
         try await chain.checkWritable(
             lock: try settings.policy().lock(
                 keepingUntil: store.now.adding(seconds: settings.keepSeconds)))
-        _ = try await BackupRecords.key(store, context)
+        _ = try await ClusterKey.backup.current(in: scheduler.store)
         try await change(context) { _ in
             var operations = [try BackupRecords.put(settings, under: BackupSettings.key)]
             if known?.point?.revisions.max() ?? .max < settings.restoreMark {
@@ -250,9 +251,10 @@ package struct BackupService: StoreService {
         guard manifest.clusterId == "\(store.cluster)", manifest.origin == .manual else {
             throw EtcdError.malformed("only a manual recovery point of this cluster can be signed")
         }
-        let key = try await BackupRecords.key(store, context)
+        let key = try await ClusterKey.backup.current(in: scheduler.store).key()
         var response = Spine_V1_SignManifestResponse()
         response.signer = "\(key.signer)"
+        response.succession = Data(key.succession.encoded)
         response.signature = Data(try key.signature(of: content))
         return response
     }

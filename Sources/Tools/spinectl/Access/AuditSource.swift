@@ -26,6 +26,7 @@ struct AuditSource: ParsableArguments {
     @Option(help: "With --repository: which cluster's log, if it holds several.")
     var log: String?
     @OptionGroup var signer: SignerOptions
+    @OptionGroup var distrust: DistrustOptions
     @Option(
         help: ArgumentHelp(
             "A checkpoint that the log must contain, from `audit status` or an earlier verify. Repeatable.",
@@ -42,7 +43,8 @@ struct AuditSource: ParsableArguments {
     /// Verifies the whole log, and passes on each authentic block.
     func read(_ visit: Visitor) async throws -> AuditVerifier {
         var verifier = AuditVerifier(
-            signers: try signer.signers(), mayStartAnywhere: repository != nil)
+            signers: try signer.signers(), distrusted: try distrust.times(),
+            mayStartAnywhere: repository != nil)
         for reference in checkpoint where !verifier.expect(reference: reference) {
             throw ValidationError(
                 "--checkpoint is a sequence number, a colon and 64 hexadecimal digits")
@@ -68,6 +70,7 @@ struct AuditSource: ParsableArguments {
         var end: UInt64?
         repeat {
             let page = try await client.readAudit(.with { $0.afterSequence = position })
+            verifier.learn(succession: Bytes(page.succession))
             if let floor = try page.floor.checkpoint(), floor.sequence > position {
                 try verifier.skip(through: floor)
             }
@@ -102,19 +105,27 @@ struct AuditSource: ParsableArguments {
                     : "choose a log with --log; \(store) holds "
                         + logs.keys.sorted().map(escaped).joined(separator: ", "))
         }
+        // A --signer may be newer than the first blocks. The loop reports an object that cannot be opened.
+        for object in objects.suffix(3) {
+            let file = try await AuditObject.read(object, from: store) ?? []
+            if let opened = try? AuditObject.open(file, with: identities) {
+                verifier.learn(succession: opened.succession, stored: object.storedBy)
+            }
+        }
         var wrongKeys = 0
         for object in objects {
-            let blocks: [Bytes]
+            let (blocks, succession): ([Bytes], Bytes)
             do {
-                blocks = try AuditObject.open(
+                (blocks, succession) = try AuditObject.open(
                     try await AuditObject.read(object, from: store) ?? [], with: identities)
             } catch let error where !(error is ObjectStoreError || error is CancellationError) {
                 if error as? AgeError == .wrongIdentity { wrongKeys += 1 }
                 verifier.report(.altered, "\(escaped(object.key)) cannot be opened: \(error)")
                 continue
             }
+            verifier.learn(succession: succession, stored: object.storedBy)
             for block in blocks {
-                if let (checkpoint, entries) = try verifier.add(block) {
+                if let (checkpoint, entries) = try verifier.add(block, stored: object.storedBy) {
                     try visit(checkpoint, entries)
                 }
             }
@@ -138,5 +149,12 @@ extension Data {
     /// nil for an empty field.
     func checkpoint() throws -> AuditCheckpoint? {
         isEmpty ? nil : try AuditCheckpoint(prefixOf: Bytes(self))
+    }
+}
+
+extension ObjectVersion {
+    /// S3 dates a multipart upload by its start.
+    fileprivate var storedBy: UTCTime {
+        isMultipart ? UTCTime(microseconds: UTCTime.microsecondsMax) : stored
     }
 }

@@ -80,6 +80,28 @@ struct SignerOptions: ParsableArguments {
     }
 }
 
+struct DistrustOptions: ParsableArguments {
+    @Option(
+        help: ArgumentHelp(
+            "Reject what a stolen key has signed from this time on, its successor included. Repeatable.",
+            valueName: "key@time"))
+    var distrust: [String] = []
+
+    func validate() throws { _ = try times() }
+
+    func times() throws -> [Signer: UTCTime] {
+        let pairs: [(Signer, UTCTime)] = try distrust.map { text in
+            let parts: [String] = text.split(separator: "@").map(String.init)
+            guard parts.count == 2, let key = Signer(parsing: parts[0]) else {
+                throw ValidationError(
+                    "--distrust is a key, @ and a time, such as ed25519:…@2026-03-01T09:30:00Z")
+            }
+            return (key, try UTCTime.argument(parts[1]))
+        }
+        return Dictionary(pairs, uniquingKeysWith: min)
+    }
+}
+
 /// What a reader of a repository brings from outside it.
 struct TrustOptions: ParsableArguments {
     @Option(
@@ -88,6 +110,7 @@ struct TrustOptions: ParsableArguments {
     var identity: [String] = []
 
     @OptionGroup var signer: SignerOptions
+    @OptionGroup var distrust: DistrustOptions
 
     @Option(
         help: ArgumentHelp(
@@ -101,7 +124,10 @@ struct TrustOptions: ParsableArguments {
     var scratchDir: String?
 
     var workspace: Workspace { Workspace(scratch: scratchDir, say: complain) }
-    var isGiven: Bool { !identity.isEmpty || !signer.signer.isEmpty || trustedBefore != nil }
+    var isGiven: Bool {
+        !identity.isEmpty || !signer.signer.isEmpty || trustedBefore != nil
+            || !distrust.distrust.isEmpty
+    }
 
     /// Call it once: a file may be a pipe.
     func identities(required: Bool = true) throws -> [AgeIdentity] {
@@ -117,7 +143,9 @@ struct TrustOptions: ParsableArguments {
     }
 
     func trust() throws -> Trust {
-        Trust(signers: try signer.signers(), trustedBefore: trustedBefore)
+        Trust(
+            signers: try signer.signers(), distrusted: try distrust.times(),
+            trustedBefore: trustedBefore)
     }
 
     /// Reads the chain and prints its warnings.

@@ -40,10 +40,13 @@ struct RecoveryPointOptions: ParsableArguments {
         {
             return .repository(location)
         }
-        guard trust.signer.signer.isEmpty, trust.trustedBefore == nil else {
+        guard trust.signer.signer.isEmpty, trust.trustedBefore == nil,
+            trust.distrust.distrust.isEmpty
+        else {
             throw BackupProblem(
                 .unknownSigner,
-                "\(path) is not signed, so --signer and --trusted-before cannot prove its origin")
+                "\(path) is not signed, so --signer, --distrust and --trusted-before cannot prove its origin"
+            )
         }
         if !trust.identity.isEmpty {
             complain("warning: \(path) is not sealed or signed; --identity is not needed")

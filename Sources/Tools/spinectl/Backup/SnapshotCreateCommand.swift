@@ -148,7 +148,7 @@ struct SnapshotCreateCommand: AsyncParsableCommand {
             if let signed = try await cluster?.sign(manifest: content),
                 let signer = Signer(parsing: signed.signer)
             {
-                return (signer, signed.signature)
+                return (signer, signed.signature, try KeySuccession(decoding: signed.succession))
             }
             complain("warning: signing with a one-time key; note the signer, or give --signing-key")
             return try await oneTime.signing(content)

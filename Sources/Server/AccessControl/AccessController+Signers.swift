@@ -1,0 +1,61 @@
+import AccessModel
+import Consensus
+import Cryptography
+import Logging
+import Primitives
+import RecordModel
+import StoreAPI
+import Synchronization
+import Threading
+import WireProtocol
+
+/// The rotation of the cluster's signing keys.
+extension AccessController {
+    /// A key that has never been used does not exist, and stays so.
+    func rotate(_ kind: ClusterKey, onlyIfExposed: Bool = false) async throws {
+        while let old = try await kind.read(.linearizable, from: store),
+            old.isExposed || !onlyIfExposed
+        {
+            let new = try old.key().successor(at: now)
+            guard try await store.commit(kind.replacing(old, with: new)) else { continue }
+            logger.notice(
+                "rotated a signing key", metadata: ["key": "\(kind)", "signer": "\(new.signer)"])
+            guard isEnabled else { return }
+            var entry = AuditEntry(
+                .result, actor: "", operation: "Cluster/RotateSigner", keyspace: .system)
+            (entry.outcome, entry.detail) = ("ok", "\(kind): \(new.signer)")
+            // It stays queued if the log is slow.
+            _ = await audit.appendDurably(entry)
+            return
+        }
+    }
+
+    /// Below level 3, an older member would go on signing with the key that it has cached.
+    func rotateExposedKeys() async throws {
+        guard isEnabled, store.clusterLevel >= .three else { return }
+        for kind in ClusterKey.allCases { try await rotate(kind, onlyIfExposed: true) }
+    }
+
+    /// Until the task is cancelled. The leader completes what enabling authentication could not.
+    func watchExposedKeys() async {
+        let loop = LeaderLoop(every: .seconds(1)) { [store] in store.status(of: .system)?.ledTerm }
+        await loop.run(remembering: Revision?.none) { settledAt in
+            let revision = store.revision(of: .system)
+            guard isEnabled, revision != settledAt else { return }
+            var count = 0
+            for kind in ClusterKey.allCases
+            where try await kind.read(.probe(linearizable: false), from: store)?.isExposed == true {
+                count += 1
+            }
+            exposedKeys.store(count, ordering: .relaxed)
+            if count == 0 { settledAt = revision } else { try await rotateExposedKeys() }
+        } whileFollowing: {
+            exposedKeys.store(0, ordering: .relaxed)
+        } logFailure: {
+            logger.warning(
+                "failed to check or rotate the signing keys; retrying", metadata: ["cause": "\($0)"]
+            )
+            return true
+        }
+    }
+}

@@ -1,0 +1,87 @@
+"""The rotation of the keys that sign backups and the audit log (docs/operations/rotate.md)."""
+
+import json
+import time
+
+from Harness.calls import eventually
+from Harness.checks import check
+from lib import auth, backups
+
+
+def test_verification_follows_rotations(clusters, spinectl, folder):
+    site, repository, identity = clusters.serving(), folder / "repository", ["--identity", folder / "identity.txt"]
+    recipient = ["--recipient", backups.make_identity(identity[1])]
+    enable = ["backup", "enable", "--repository", repository, *recipient, "--archive-interval", "1s"]
+    eventually("cluster level 3", lambda: site.json("upgrade", "status")["level"] >= 3)
+    site.ok(*enable)
+    first = backups.wait_archived(spinectl, site)["signer"]
+    site.refuses("signer", "rotate", saying="authentication is off")
+    users = auth.Users(site, site.binaries)
+    root = site.ctl(environment=users.ctl("root").environment)
+
+    def signers(key):
+        return [row["signer"] for row in root.json("signer", "list") if row["key"] == key]
+
+    def listing(*words):
+        return spinectl.json("backup", "list", "--repository", repository, *words)
+
+    def archive(value, points):
+        root.ok("put", "key", value)
+        eventually("the point", lambda: len(listing()["points"]) >= points)
+        backups.wait_archived(users.ctl("root"), site)
+
+    def restored(name, *words):
+        root.ok("snapshot", "restore", repository, *identity, *words, "--keyspace", "default", "--as", name)
+        return root.ok("get", "key", "--keyspace", name).stdout.split()[-1]
+
+    with check("enabling authentication rotates the keys that exist"):
+        assert [(row["key"], row["state"]) for row in root.json("signer", "list")] == [("backup", "replaced"), ("backup", "current"), ("audit", "current")]
+        root.ok("auth", "disable")
+        site.ok("auth", "enable")
+        assert (len(signers("backup")), len(signers("audit"))) == (3, 2)
+    root.ok("put", "key", "clean")
+    clean = backups.now()
+    archive("clean", 2)
+    stolen, points = backups.now(), len(listing()["points"])
+    time.sleep(0.1)
+    root.ok("role", "add", "suspect")
+    archive("suspect", points)
+    with check("the archive and the log continue through a rotation and a failover"):
+        assert len(root.json("signer", "rotate")) == 2
+        site.kill()
+        site.serve()
+        archive("repaired", points + 1)
+        assert len(listing("--signer", first)["restorable"]) == 1
+        for signer in signers("backup"):
+            spinectl.ok("snapshot", "verify", repository, *identity, "--signer", signer)
+        for signer in signers("audit"):
+            root.ok("audit", "verify", "--signer", signer)
+            eventually("the copy", lambda signer=signer: spinectl.run("audit", "verify", "--repository", repository, *identity, "--signer", signer).returncode == 0)
+    with check("a distrusted key signs nothing from then on, not even its successor"):
+        *_, old, new = signers("backup")
+        distrust = ["--distrust", f"{old}@{stolen}"]
+        spinectl.fails("snapshot", "restore", repository, *identity, "--latest", "--signer", first, *distrust, "--data-dir", folder / "data", saying="--distrust")
+        assert restored("before", "--to-time", clean, "--signer", first, *distrust) == "clean"
+        assert restored("after", "--latest", "--signer", new, *distrust) == "repaired"
+        oldest, old, new = signers("audit")
+        for ctl, source in ((root, []), (spinectl, ["--repository", repository, *identity])):
+            found = ctl.run("audit", "search", *source, "--signer", oldest, "--signer", new, "--distrust", f"{old}@{stolen}", "-o", "json")
+            assert found.returncode == 1 and "suspect" not in found.stdout and any(new in entry["detail"] for entry in json.loads(found.stdout)), found
+    with check("a manual point elsewhere and a change of the settings follow too"):
+        root.ok("snapshot", "create", folder / "manual", *recipient)
+        spinectl.ok("snapshot", "verify", folder / "manual", "--signer", first)
+        root.ok("backup", "disable")
+        root.ok("signer", "rotate", "backup")
+        root.ok(*enable)
+
+
+def test_the_rotation_waits_for_level_three(clusters, folder):
+    site = clusters.serving(nodes=1, flags=["--max-cluster-level", "2"])
+    site.ok("backup", "enable", "--repository", folder / "repository", "--recipient", backups.make_identity(folder / "identity.txt"))
+    root = site.ctl(environment=auth.Users(site, site.binaries).ctl("root").environment)
+    root.fails("signer", "rotate", saying="level 3")
+    assert [row["state"] for row in root.json("signer", "list")] == ["exposed", "current"]
+    eventually("the finding", lambda: "readable before authentication" in root.run("doctor").stdout)
+    site.flags = []
+    site.restart(site.nodes[0])
+    eventually("the rotation", lambda: [row["state"] for row in root.json("signer", "list")] == ["replaced", "current", "current"])
