@@ -11,6 +11,7 @@ from contextlib import closing
 
 import pytest
 from Harness.checks import check
+from Harness.cluster import LONG_BASES
 from lib import fhir
 from lib.cluster import HOST
 from lib.spinectl import Spinectl
@@ -125,6 +126,11 @@ def archive(files, form=tarfile.PAX_FORMAT):
 
 def derived_id(value):
     return hashlib.sha256(json.dumps(value, sort_keys=True, separators=(",", ":")).encode()).hexdigest()[:32]
+
+
+@pytest.fixture(scope="module", params=LONG_BASES)
+def single(module_clusters, request):
+    return module_clusters.serving(nodes=1).use_base(request.param)
 
 
 @pytest.fixture

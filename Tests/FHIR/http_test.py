@@ -11,6 +11,7 @@ from email.utils import parsedate_to_datetime
 from xml.etree import ElementTree
 
 import pytest
+from Harness.cluster import LONG_BASES
 from lib.cluster import HOST
 
 SECONDS = 45
@@ -45,12 +46,13 @@ class Reply:
         return ElementTree.fromstring(self.body).find("/".join(FHIR + name for name in path.split("/"))).get("value")
 
     def path(self):
-        return self.headers["Location"].split("/fhir/")[1].split("/_history")[0]
+        return self.headers["Location"].split("/", 4)[4].split("/_history")[0]
 
 
 class Server:
     def __init__(self, node):
         self.port = int(node.fhir.split(":")[-1].split("/")[0])
+        self.base = node.base
 
     def send(self, status, method, path, body=None, **headers):
         """Checks the status. A keyword such as content_type is a header; a dict body is sent as JSON."""
@@ -60,7 +62,7 @@ class Server:
             headers.setdefault("content_type", JSON)
         connection = http.client.HTTPConnection(HOST, self.port, timeout=SECONDS)
         try:
-            connection.request(method, f"/fhir/{path}", body,
+            connection.request(method, f"/{self.base}/{path}", body,
                                {name.replace("_", "-"): value for name, value in headers.items() if value})
             reply = Reply(connection.getresponse())
         finally:
@@ -76,20 +78,20 @@ class Server:
         return self.send(201, "PUT", path, {"resourceType": kind, "id": name, **members})
 
 
-def start(clusters, *flags):
-    server = Server(clusters.serving(nodes=1, flags=flags).nodes[0])
+def start(clusters, base, *flags):
+    server = Server(clusters.serving(nodes=1, flags=flags).use_base(base).nodes[0])
     server.store("Patient/p", name=[{"family": "Okafor", "text": "Ada Okafor " * 50 + "."}])
     return server
 
 
-@pytest.fixture(scope="module")
-def server(module_clusters):
-    return start(module_clusters)
+@pytest.fixture(scope="module", params=LONG_BASES)
+def server(module_clusters, request):
+    return start(module_clusters, request.param)
 
 
-@pytest.fixture(scope="module")
-def configured(module_clusters):
-    return start(module_clusters, "--fhir-validation", "off", "--request-memory-bytes", str(64 << 20),
+@pytest.fixture(scope="module", params=LONG_BASES)
+def configured(module_clusters, request):
+    return start(module_clusters, request.param, "--fhir-validation", "off", "--request-memory-bytes", str(64 << 20),
                  "--fhir-base-url", "https://spine.example/r4/", "--fhir-cors-origins", f"http://localhost:3000,{APP}:443")
 
 
@@ -144,7 +146,7 @@ def test_next_links_keep_the_format(server):
     for path in ("Patient", "Patient/_history"):
         first = server.get(f"{path}?_count=1&_format=xml")
         url = ElementTree.fromstring(first.body).findall(f"{FHIR}link")[1].find(f"{FHIR}url").get("value")
-        assert "_page=" in url and server.get(url.split("/fhir/")[1]).type == XML, url
+        assert "_page=" in url and server.get(url.split("/", 4)[4]).type == XML, url
 
 
 def test_binary_content_is_stored_unchanged(server):
@@ -167,7 +169,7 @@ def test_binary_content_is_stored_unchanged(server):
     server.send(200, "PUT", path, b"caf\xe9", content_type="text/plain; charset=latin1")
     raw = server.get(path, accept="text/plain")
     assert (raw.body, raw.headers["Content-Type"]) == (b"caf\xe9", "text/plain; charset=latin1"), raw
-    assert server.get(created.headers["Location"].split("/fhir/")[1], accept="application/pdf").body == content
+    assert server.get(created.headers["Location"].split("/", 4)[4], accept="application/pdf").body == content
     server.send(201, "PUT", "Binary/empty", b"", content_type="text/plain")
     assert server.get("Binary/empty", accept="text/plain").body == b""
 
@@ -250,8 +252,8 @@ def test_links_follow_the_forwarding_headers(server):
             ("https://[::1]:8443", {"forwarded": 'for=a;Proto=https;host="[::1]:8443", host=b',
                                     "x_forwarded_host": "c"})):
         bundle = server.get("Patient?_id=p", **headers).json()
-        assert bundle["entry"][0]["fullUrl"] == f"{base}/fhir/Patient/p", bundle["entry"][0]["fullUrl"]
-        assert bundle["link"][0]["url"].startswith(f"{base}/fhir/Patient?")
+        assert bundle["entry"][0]["fullUrl"] == f"{base}/{server.base}/Patient/p", bundle["entry"][0]["fullUrl"]
+        assert bundle["link"][0]["url"].startswith(f"{base}/{server.base}/Patient?")
     for headers in ({"host": "a/b"}, {"x_forwarded_host": "user@a"}, {"x_forwarded_proto": "ftp"},
                     {"x_forwarded_port": "65536"}, {"x_forwarded_prefix": "//a"}, {"x_forwarded_prefix": "/.."},
                     {"x_forwarded_prefix": "a"}, {"forwarded": 'host="a?b"'}):
@@ -283,7 +285,8 @@ def test_only_listed_origins_get_cors_headers(configured):
 def test_base_url_overrides_the_forwarding_headers(configured):
     """--fhir-base-url overrides the forwarding headers"""
     reply = configured.send(201, "POST", "Patient", PATIENT, x_forwarded_host="other.example")
-    assert reply.headers["Location"].startswith("https://spine.example/r4/Patient/"), reply
+    mount = "r4" if configured.base == "fhir" else configured.base
+    assert reply.headers["Location"].startswith(f"https://spine.example/{mount}/Patient/"), reply
 
 
 def test_a_write_succeeds_without_an_xml_form(configured):

@@ -6,6 +6,7 @@ import time
 
 import pytest
 from Harness.checks import check
+from Harness.cluster import PARTITIONED
 from lib import fhir, processes, reindexing
 
 # A search evaluates up to 10,000 unindexed resources directly.
@@ -20,12 +21,12 @@ def patient(name, family, active):
     return {"resourceType": "Patient", "id": name, "active": active, "name": [{"family": family}]}
 
 
-def load(server, count=PATIENTS):
+def load(server, count=PATIENTS, kind="transaction"):
     """Returns the version of each patient. Every tenth is active."""
     versions = {}
     for first in range(0, count, BATCH):
         patients = [patient(f"p{i}", f"F{i}x", i % 10 == 0) for i in range(first, first + BATCH)]
-        response = server.post("", {"resourceType": "Bundle", "type": "transaction", "entry": [
+        response = server.post("", {"resourceType": "Bundle", "type": kind, "entry": [
             {"resource": each, "request": {"method": "PUT", "url": f"Patient/{each['id']}"}} for each in patients]})
         assert response.status == 200, response
         for each, entry in zip(patients, json.loads(response.body)["entry"], strict=True):
@@ -43,7 +44,7 @@ def search(server, query):
         for entry in page.get("entry", []):
             assert entry["resource"]["id"] not in versions, entry
             versions[entry["resource"]["id"]] = entry["resource"]["meta"]["versionId"]
-        path = next((link["url"].split("/fhir/", 1)[1] for link in page["link"] if link["relation"] == "next"), None)
+        path = next((link["url"].split("/", 4)[4] for link in page["link"] if link["relation"] == "next"), None)
     return versions
 
 
@@ -141,3 +142,20 @@ def test_reindexing_survives_writes_and_the_loss_of_the_leader(clusters):
         cluster.start([leader])
         cluster.wait_serving()
         assert search(fhir.Server(leader.fhir, SECONDS), NEW_SEARCH) == active | writer.versions
+
+
+@pytest.mark.full
+def test_partitions_index_a_new_parameter_through_writes_and_the_loss_of_a_member(clusters):
+    cluster = clusters.serving().use_base(PARTITIONED)
+    server, writer = fhir.Server(cluster.nodes[0].fhir, SECONDS), Writer(cluster.nodes[1])
+    active = {name: version for name, version in load(server, 2 * BATCH, "batch").items() if int(name[1:]) % 10 == 0}
+    writer.start()
+    assert server.post("SearchParameter", {
+        "resourceType": "SearchParameter", "url": "urn:example:on", "name": "On", "status": "active", "description": "Active", "code": "on",
+        "base": ["Patient"], "type": "token", "expression": "Patient.active"}).status == 201
+    cluster.kill(cluster.nodes[2:])
+    reindexing.wait_complete(server, SECONDS)
+    writer.stopping.set()
+    assert not processes.join_all([writer], SECONDS)
+    for node in cluster.serve().nodes:
+        assert search(fhir.Server(node.fhir, SECONDS), "Patient?on=true") == active | writer.versions

@@ -7,6 +7,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 from Harness.checks import check
+from Harness.cluster import PARTITIONED
 from lib import fhir, processes, records
 from lib.certificates import Authority
 from lib.cluster import HOST
@@ -182,3 +183,23 @@ def test_delivery_continues_after_the_leader_is_killed(cluster, receivers):
         wait_for_delivery(receiver, names[-1])
         assert list(dict.fromkeys(receiver.accepted())) == names, receiver.accepted()
         server.close()
+
+
+@pytest.mark.full
+def test_partitions_deliver_each_patients_changes_in_order_through_a_failover(cluster, receivers):
+    receiver, server = receivers["good"], fhir.Server(cluster.use_base(PARTITIONED).nodes[0].fhir)
+    assert subscribe(server, "failover", receiver, "bello").status == 201
+    names, families = [f"b{i}" for i in range(8)], [f"Bello{i}" for i in range(5)]
+    for turn, family in enumerate(families):
+        receiver.status = 503 if turn in (1, 2) else 200
+        if turn in (2, 3):
+            cluster.serve().kill([cluster.nodes[turn - 1]])
+        for name in names:
+            processes.wait_until(f"write of {name}", lambda n=name, f=family: write(server, n, f), SECONDS)
+
+    def received(name):
+        bodies = [json.loads(body) for *_, body, status in list(receiver.requests) if status == 200]
+        return list(dict.fromkeys(body["name"][0]["family"] for body in bodies if body["id"] == name))
+
+    processes.wait_until("the last changes", lambda: all(families[-1] in received(name) for name in names), SECONDS)
+    assert [received(name) for name in names] == [families] * len(names)

@@ -7,6 +7,7 @@ import subprocess
 from collections import defaultdict
 
 import grpc
+import pytest
 from lib import etcd, fhir, records, reindexing
 from lib.cluster import LocalCluster, Node, free_base_port
 from lib.spinectl import Spinectl
@@ -16,6 +17,8 @@ from Harness.calls import eventually
 MEMBERS_MAX = 9
 PARTITIONED = "fhir-parts"
 BASES = ["fhir", PARTITIONED]
+# For suites that run on partitions only with --full.
+LONG_BASES = ["fhir", pytest.param(PARTITIONED, marks=pytest.mark.full)]
 
 
 def log(node):
