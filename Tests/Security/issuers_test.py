@@ -46,7 +46,8 @@ def site(module_clusters, module_folder):
     text = re.sub(r"jwks: .*", f"jwks: {module_folder / 'other'}", MANUAL)
     text = re.sub(r"\{fhir: (.*)\}", rf"{{fhir: \1, {PARTITIONED}: \1, fhir-one: \1}}", text)
     (module_folder / "issuers.yaml").write_text("\ufeff" + text.replace("\n", "\r\n"))
-    made = module_clusters.serving(flags=[*CLAIM_FLAGS, "--fhir-jwks", module_folder / "rsa", "--fhir-issuers-file", module_folder / "issuers.yaml"])
+    made = module_clusters.serving(flags=[*CLAIM_FLAGS, "--fhir-jwks", module_folder / "rsa", "--fhir-trusted-proxies", HOST,
+                                          "--fhir-issuers-file", module_folder / "issuers.yaml"])
     made.use_base(PARTITIONED)
     for base in ("fhir-one", "fhir-closed"):
         made.ok("keyspace", "create", base, "--replicas", 1)
@@ -93,6 +94,15 @@ def test_an_nhs_number_reaches_only_its_present_holder(site, base):
     assert [search(app, "Patient") for app in apps] == [["twin"]] * 3
     found = ["audit", "search", "--keyspace", base, "--patient", "twin", "--actor", "jwt:nhs-login:test"]
     eventually("the entries", lambda: sorted(entry["kind"] for entry in site.root.json(*found)) == ["denied", "read", "read", "read"])
+
+
+def test_an_entry_names_the_client_the_user_and_the_address(site):
+    site.root.ok("audit", "set", "reads", "--keyspace", "fhir-one")
+    bearer = issued("entra", oid="traced", scp="user.all.read", azp="app fhirUser=x", fhirUser="Practitioner/7")
+    for node in site.nodes:
+        expect(200, at(node, "fhir-one", bearer).request("GET", "Flag", None, {"X-Forwarded-For": "192.0.2.9, 192.0.2.1"}))
+    found = eventually("the entries", lambda: len(rows := site.root.json("audit", "search", "--actor", "jwt:entra:traced")) == 3 and rows)
+    assert {(entry["address"], entry["detail"]) for entry in found} == {("192.0.2.1:0", "client=app%20fhirUser=x fhirUser=Practitioner/7")}
 
 
 def test_pds_takes_the_nhs_number(site):

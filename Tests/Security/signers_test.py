@@ -32,7 +32,7 @@ def test_verification_follows_rotations(clusters, spinectl, folder):
 
     def restored(name, *words):
         root.ok("snapshot", "restore", repository, *identity, *words, "--keyspace", "default", "--as", name)
-        return root.ok("get", "key", "--keyspace", name).stdout.split()[-1]
+        return users.client("root", keyspace=name).get(b"key")["kvs"][0]["value"].decode()
 
     with check("enabling authentication rotates the keys that exist"):
         assert [(row["key"], row["state"]) for row in root.json("signer", "list")] == [("backup", "replaced"), ("backup", "current"), ("audit", "current")]
@@ -85,3 +85,4 @@ def test_the_rotation_waits_for_level_three(clusters, folder):
     site.flags = []
     site.restart(site.nodes[0])
     eventually("the rotation", lambda: [row["state"] for row in root.json("signer", "list")] == ["replaced", "current", "current"])
+    eventually("the entries", lambda: {entry["operation"] for entry in root.json("audit", "search")} >= {"Cluster/SetLevel", "Cluster/RotateSigner"})

@@ -75,6 +75,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         return .success(
             FHIRAdmission(
                 actor: principal.name, grant: grant, auditsReads: reads, auditsWrites: writes,
+                auditDetail: (try? verified?.get().parties) ?? "",
                 ticket: admitted))
     }
 
@@ -124,7 +125,10 @@ package struct AccessGatekeeper: FHIRGatekeeper {
             event.resources.map { .key(Bytes($0.utf8)) }, event.patients
         )
         if let destination = event.destination { entry.address = destination }
-        if let cause = event.omission { entry.detail = "patients may be missing: \(cause)" }
+        entry.detail = admission.auditDetail
+        if let cause = event.omission {
+            entry.detail += (entry.detail.isEmpty ? "" : " ") + "patients may be missing: \(cause)"
+        }
         let isAudited = event.isWrite ? admission.auditsWrites : admission.auditsReads
         if event.isDenied, isAudited, !entry.patients.isEmpty, !access.isAuditFull {
             // Other denials are cut short and counted together, which would lose these patients.

@@ -22,6 +22,7 @@ package struct FHIRServerSettings: Sendable {
     /// This base's URL at each member.
     var memberBases: [String] { memberOrigins.all.map { "\($0)/\(mount)" } }
     package var cors = CORSPolicy()
+    package var proxies = TrustedProxies()
     package var origins = OriginPolicy()
     /// TLS; nil serves clear text.
     package var security: ServerSecurity?

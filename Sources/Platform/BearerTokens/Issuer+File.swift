@@ -62,11 +62,15 @@ extension Issuer {
     }
 
     private mutating func readClaimNames(_ entry: YAMLValue.Entry) throws(BearerError) {
-        let names = try entry.settings(["subject", "scopes", "patient", "nhs-number"])
+        let names = try entry.settings([
+            "subject", "client", "user", "scopes", "patient", "nhs-number",
+        ])
         guard names["patient"] == nil || names["nhs-number"] == nil else {
             throw entry.fault("give patient or nhs-number, not both")
         }
         subjectClaims = try names["subject"]?.texts() ?? subjectClaims
+        clientClaims = try names["client"]?.texts() ?? clientClaims
+        userClaims = try names["user"]?.texts() ?? userClaims
         scopeClaims = try names["scopes"]?.texts()
         patientClaim = try (names["patient"] ?? names["nhs-number"])?.text() ?? patientClaim
         namesPatientByNumber = names["nhs-number"] != nil

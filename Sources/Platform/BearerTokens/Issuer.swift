@@ -18,6 +18,8 @@ package struct Issuer: Sendable {
     var audiences: [String: [String]] = [:]
     /// The first that a token has counts.
     var subjectClaims: [String] = ["sub", "client_id"]
+    var clientClaims: [String] = ["client_id", "azp", "appid"]
+    var userClaims: [String] = ["fhirUser"]
     /// They add up. nil for `scope`, or else `scp`.
     var scopeClaims: [String]?
     var patientClaim = "patient"

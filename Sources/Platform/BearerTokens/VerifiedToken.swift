@@ -1,3 +1,4 @@
+import Primitives
 import FHIRValidation
 import AccessModel
 import JSON
@@ -12,6 +13,8 @@ package struct VerifiedToken: Equatable, Sendable {
     /// The issuer's prefix and the subject.
     package let actor: String
     package let grant: SMARTGrant
+    /// The client and the user, for the audit log: `client=ID fhirUser=URL`, as far as the token names them.
+    package let parties: String
     /// Seconds since 1970.
     package let expiry: Double
     private let notBefore: Double
@@ -35,6 +38,12 @@ package struct VerifiedToken: Equatable, Sendable {
             )
         }
         actor = issuer.actorPrefix + subject
+        parties = [("client", issuer.clientClaims), ("fhirUser", issuer.userClaims)].compactMap {
+            label, names in
+            names.compactMap { Issuer.claim($0, in: claims)?.string }.first.map {
+                "\(label)=\(Self.word($0))"
+            }
+        }.joined(separator: " ")
         var grant = SMARTGrant(
             scope: issuer.scopes(in: claims), patient: try Self.patient(in: claims, issuer))
         grant.namesPatientByNumber = issuer.namesPatientByNumber
@@ -68,6 +77,14 @@ package struct VerifiedToken: Equatable, Sendable {
             throw BearerError("The token's \(issuer.patientClaim) claim is not a FHIR id")
         }
         return id
+    }
+
+    /// Cut and percent-encoded, so that one claim cannot pose as another.
+    private static func word(_ text: String) -> String {
+        text.utf8.prefix(256).map { byte -> String in
+            (0x21...0x7E).contains(byte) && byte != UInt8(ascii: "%")
+                ? String(Unicode.Scalar(byte)) : "%" + Hex.encode([byte])
+        }.joined()
     }
 
     private static func isResourceID(_ text: String) -> Bool {

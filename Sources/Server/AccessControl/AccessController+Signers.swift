@@ -20,12 +20,9 @@ extension AccessController {
             guard try await store.commit(kind.replacing(old, with: new)) else { continue }
             logger.notice(
                 "rotated a signing key", metadata: ["key": "\(kind)", "signer": "\(new.signer)"])
-            guard isEnabled else { return }
-            var entry = AuditEntry(
-                .result, actor: "", operation: "Cluster/RotateSigner", keyspace: .system)
-            (entry.outcome, entry.detail) = ("ok", "\(kind): \(new.signer)")
-            // It stays queued if the log is slow.
-            _ = await audit.appendDurably(entry)
+            record(decision: "RotateSigner", in: .system, "\(kind): \(new.signer)")
+            // The entry stays queued if the log is slow.
+            _ = await audit.flush(within: .seconds(2))
             return
         }
     }

@@ -146,6 +146,15 @@ package final class AccessController: Sendable {
         }
     }
 
+    /// Audits what the cluster has done by itself.
+    package func record(decision operation: String, in keyspace: KeyspaceID, _ detail: String) {
+        guard isEnabled else { return }
+        var entry = AuditEntry(
+            .result, actor: "", operation: "Cluster/\(operation)", keyspace: keyspace)
+        (entry.outcome, entry.detail) = ("ok", detail)
+        audit.append(entry)
+    }
+
     // MARK: Denials
 
     package func record(_ denial: AccessDenial, _ entry: AuditEntry) {

@@ -278,6 +278,8 @@ package final class Node: Sendable {
         exporter.additions.withLock { $0.append(text) }
     }
 
+    package var decisions: DecisionLog { context.decisions }
+
     /// Includes the client listeners' queues in the metrics.
     package func clientsAreServed(by servers: [RPCServer]) {
         exporter.clientServers.withLock { $0 = servers }

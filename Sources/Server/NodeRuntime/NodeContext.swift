@@ -1,3 +1,4 @@
+import StoreAPI
 import Logging
 import Primitives
 import Synchronization
@@ -13,6 +14,7 @@ final class NodeContext: Sendable {
     let metrics = NodeMetrics()
     let board = StatusBoard()
     let mailboxes = Mailboxes()
+    let decisions = DecisionLog()
     let stores: KeyspaceRegistry
     /// How long a request may take.
     let requestTimeout: Duration

@@ -19,6 +19,7 @@ struct AccessOptions: ParsableArguments {
         let access = try AccessController(
             store: store, tokenIdleSeconds: authTokenTtl, logger: logger)
         await access.start()
+        node.decisions.deliver { [weak access] in access?.record(decision: $0, in: $1, $2) }
         node.addMetrics { access.metrics() }
         return access
     }

@@ -48,7 +48,7 @@ struct ClientListeners {
         }
         let resharder = Resharder(
             store: direct, connections: { node.forwarding.client(of: $0, isLasting: false) },
-            balancing: balancing, backups: scheduler, logger: logger)
+            balancing: balancing, backups: scheduler, decisions: node.decisions, logger: logger)
         let local = LocalClient(limits: node.configuration.storeLimits)
         let services = [
             AuthService(access).methods, AccessService(access).methods,

@@ -32,6 +32,15 @@ struct FHIROptions: ParsableArguments {
     var fhirCorsOrigins: CORSPolicy?
     @Option(
         help:
+            "Comma-separated addresses or CIDR blocks of proxies whose X-Forwarded-For names the client in the audit log.",
+        transform: { text in
+            if let proxies = TrustedProxies(list: text) { return proxies }
+            throw ValidationError(
+                "expected IP addresses or CIDR blocks such as 10.0.0.0/24, and no /0")
+        })
+    var fhirTrustedProxies: TrustedProxies?
+    @Option(
+        help:
             "Comma-separated hosts (every port) or host:port pairs that FHIR Subscriptions may notify. (default: none)",
         transform: EndpointHost.list)
     var fhirSubscriptionHosts: [EndpointHost]?
@@ -89,6 +98,7 @@ struct FHIROptions: ParsableArguments {
         settings.baseURL = fhirBaseUrl
         settings.facades = NHSFacades.all(pdsBase: pdsBase, nrlBase: nrlBase)
         settings.cors = fhirCorsOrigins ?? CORSPolicy()
+        settings.proxies = fhirTrustedProxies ?? TrustedProxies()
         settings.validation = fhirValidation
         settings.zone = fhirTimeZone ?? .utc
         settings.subscriptions.hosts = fhirSubscriptionHosts ?? []

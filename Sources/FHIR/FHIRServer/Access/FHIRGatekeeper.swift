@@ -55,18 +55,22 @@ package struct FHIRAdmission: Sendable {
     package var grant: SMARTGrant
     package var auditsReads: Bool
     package var auditsWrites: Bool
+    /// For each audit entry of the request.
+    package var auditDetail: String
     /// The gatekeeper's own state. Each store call of the request finds it in `FHIRCaller.current`. It is released once
     /// the response has been produced, or its stream has ended.
     package var ticket: (any AnyObject & Sendable)?
 
     package init(
         actor: String?, grant: SMARTGrant, auditsReads: Bool = false, auditsWrites: Bool = false,
+        auditDetail: String = "",
         ticket: (any AnyObject & Sendable)? = nil
     ) {
         self.actor = actor
         self.grant = grant
         self.auditsReads = auditsReads
         self.auditsWrites = auditsWrites
+        self.auditDetail = auditDetail
         self.ticket = ticket
     }
 }

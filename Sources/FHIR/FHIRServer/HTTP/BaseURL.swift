@@ -91,6 +91,7 @@ package enum BaseURL {
 
 extension HTTPField.Name {
     fileprivate static let forwarded = Self("Forwarded")!
+    static let forwardedFor = Self("X-Forwarded-For")!
     fileprivate static let forwardedProto = Self("X-Forwarded-Proto")!
     fileprivate static let forwardedHost = Self("X-Forwarded-Host")!
     fileprivate static let forwardedPort = Self("X-Forwarded-Port")!

@@ -35,8 +35,7 @@ extension FHIRConnection {
 struct SocketConnection: FHIRConnection {
     let channel: any Channel
     var isSecure = false
-
-    var peer: SocketAddress? { channel.remoteAddress }
+    var peer: SocketAddress?
 
     func requestBody(bytesMax: Int, isAwaited: Bool) {
         if isAwaited { channel.triggerUserOutboundEvent(ContinueEvent(), promise: nil) }

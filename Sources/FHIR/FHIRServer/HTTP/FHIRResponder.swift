@@ -48,7 +48,10 @@ struct FHIRResponder: HTTPResponder {
 
     private func dispatch(_ request: Request, context: Context) async -> Response {
         let client = SocketConnection(
-            channel: context.channel, isSecure: service.settings.security != nil)
+            channel: context.channel, isSecure: service.settings.security != nil,
+            peer: service.settings.proxies.client(
+                behind: context.channel.remoteAddress, forwardedFor: request.headers[.forwardedFor])
+        )
         if let rejection = rejectionByOrigin(of: request, from: client) { return rejection }
         guard let bases = service.settings.bases else {
             return await respond(to: request, from: client, logger: context.logger)

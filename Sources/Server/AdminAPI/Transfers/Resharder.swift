@@ -23,6 +23,7 @@ package final class Resharder: Sendable {
     private let connections: @Sendable (NodeID) -> RPCClient?
     private let balancing: BalancingService
     private let backups: BackupScheduler
+    private let decisions: DecisionLog
     private let logger: Logger
     private let isStopping = Atomic(false)
     /// The keyspaces that have a task.
@@ -31,12 +32,14 @@ package final class Resharder: Sendable {
     /// - Parameter store: without access control.
     package init(
         store: any Store, connections: @escaping @Sendable (NodeID) -> RPCClient?,
-        balancing: BalancingService, backups: BackupScheduler, logger: Logger
+        balancing: BalancingService, backups: BackupScheduler, decisions: DecisionLog,
+        logger: Logger
     ) {
         self.balancing = balancing
         self.backups = backups
         self.store = store
         self.connections = connections
+        self.decisions = decisions
         self.logger = logger
     }
 
@@ -120,6 +123,9 @@ package final class Resharder: Sendable {
             }
             guard let pause = try await offload({ [client] in try Self.attempt(map, client) })
             else { return false }
+            decisions.record(
+                "ReplaceShards", in: map.keyspace,
+                "\(map.sources.map(\.number)) by \(map.targets.map(\.number))")
             logger.notice(
                 "shards replaced",
                 metadata: fields.merging(["pause_ms": "\(Int(pause / .milliseconds(1)))"]) { $1 })

@@ -65,6 +65,8 @@ final class SelfHealing: NodeComponent {
         switch await membership.change(.maintenance(.rebuild(node))) {
         case .success:
             rebuilds.add()
+            context.decisions.record(
+                "RebuildMember", "\(node) as \(Membership.rebuiltID(of: node))")
             logger.warning(
                 "replacing a quarantined member; it rejoins under a new ID",
                 metadata: ["member": "\(node)", "successor": "\(Membership.rebuiltID(of: node))"])
@@ -91,6 +93,7 @@ final class SelfHealing: NodeComponent {
                 continue
             }
             replacements.add()
+            context.decisions.record("ReplaceMember", "\(dead) by \(standby)")
             logger.warning(
                 "autopilot is replacing an unreachable voter with a standby",
                 metadata: ["member": "\(dead)", "standby": "\(standby)"])

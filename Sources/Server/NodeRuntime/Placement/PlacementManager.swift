@@ -304,6 +304,8 @@ final class PlacementManager: NodeComponent {
             else { continue }
             let replicas = placement.replicas.map { "\($0.node) \($0.state)" }.joined(
                 separator: ", ")
+            context.decisions.record(
+                "PlaceReplicas", in: placement.keyspace.whole, "\(placement.name): \(replicas)")
             logger.notice(
                 "placement changed",
                 metadata: ["keyspace": "\(placement.name)", "replicas": "\(replicas)"])

@@ -138,6 +138,7 @@ struct LevelManager: NodeComponent {
                 return .failure(.storage("group 0 refused the record of the cluster level"))
             }
             if result.succeeded {
+                context.decisions.record("SetLevel", "\(level)" + (isHeld ? ", held" : ""))
                 logger.notice(
                     "cluster level set", metadata: ["level": "\(level)", "held": "\(isHeld)"])
                 adopt(level)
