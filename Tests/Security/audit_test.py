@@ -1,10 +1,13 @@
 """The audit log and the two-person rule, on three members with backups."""
 
+import csv
 import json
 import shutil
 import subprocess
 import threading
 import time
+from datetime import datetime, timedelta
+from zoneinfo import ZoneInfo
 
 import pytest
 from Harness.calls import failure, http
@@ -92,6 +95,26 @@ def test_requests_are_recorded_and_found(site):
         found = site.search(1, "--patient", "p", "--kind", "read")
         assert [(e["actor"], e["keys"]) for e in found] == [("service", ["Observation/o"])], found
         assert CONTENT not in json.dumps(site.search(1))
+    with check("the search shows patients, takes local dates, and reports an unknown actor"):
+        words = ["audit", "search", *site.at, "--patient", "p", "--kind", "read"]
+        assert [line.split()[7] for line in site.auditor.ok(*words).stdout.splitlines()] == ["PATIENT", "p"]
+        # At any time, the date in one of these zones is not UTC's.
+        for zone in ("Pacific/Kiritimati", "Pacific/Pago_Pago"):
+            local = Spinectl(site.cluster.binaries, site.auditor.environment | {"TZ": zone})
+            day = datetime.fromisoformat(found[0]["time"]).astimezone(ZoneInfo(zone)).date()
+            assert [len(local.json(*words, "--since", day + timedelta(n), "--until", day + timedelta(n))) for n in (-1, 0, 1)] == [0, 1, 0]
+        site.auditor.fails(*words, "--since", "2026-02-30", saying="--since")
+        assert ["no entry has the actor" in site.auditor.ok(*words, "--actor", name).stderr for name in ("Service", "root")] == [True, False]
+    with check("no cell of the CSV is a formula"):
+        key = '=1+1,"é";@x'
+        failure(service.put, key.encode(), b"")
+        site.search(1, "--record", key)
+        text = site.auditor.ok("audit", "search", *site.at, "--record", key, "--csv").stdout
+        assert [row["keys"] for row in csv.DictReader(text.removeprefix("\ufeff").splitlines())] == ["'=1+1,\"é\";'@x"]
+    with check("a split is recorded as the cluster's action"):
+        site.root.ok("keyspace", "create", "letters", "--sharded", *site.at)
+        site.root.ok("shard", "split", "letters", "--at", "m", "--timeout", 60, *site.at)
+        processes.wait_until("the entry", lambda: "Cluster/ReplaceShards" in str(site.search(1, "--keyspace", "letters")), 60)
     with check("every write is recorded once while all members append and one of them restarts"):
         def write(node):
             client = site.users.client("service", node)

@@ -1,0 +1,219 @@
+import AccessModel
+import ArgumentParser
+import AuditTrail
+import Foundation
+import Primitives
+import RecordModel
+import SpineClient
+
+extension AuditCommand {
+    struct Search: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            abstract: "Verify the log and list entries matching all options.",
+            examples: [
+                "spinectl audit search --patient ada --kind read",
+                "spinectl audit search --actor dispensing --since 2026-03-01T09:00:00Z",
+            ])
+        @OptionGroup var source: AuditSource
+
+        @Option(help: "A user, or jwt: and a token's subject.") var actor: String?
+        @Option(help: "request, result, login, denied, read or write. Repeatable.") var kind:
+            [AuditEntry.Kind] = []
+        @Option(help: "A key that the request named, or that its range included.") var record:
+            String?
+        @Option(help: "The ID of a FHIR Patient: any request about that patient.") var patient:
+            String?
+        @Option(
+            help: ArgumentHelp(
+                "From this time on, or from the start of this date in the local time zone.",
+                valueName: "time"), transform: { try UTCTime(timeOrDate: $0, addingDays: 0) }
+        ) var since: UTCTime?
+        @Option(
+            help: ArgumentHelp(
+                "Before this time, or through the end of this date.", valueName: "time"),
+            transform: { try UTCTime(timeOrDate: $0, addingDays: 1) })
+        var until: UTCTime?
+        @Option(help: "Print only this many of the newest entries.") var limit = 10_000
+        @Flag(
+            help:
+                "With -o json: print an object with the entries and the unaudited keyspaces, instead of an array."
+        )
+        var withCoverage = false
+        @Flag(help: "Print CSV for a spreadsheet.") var csv = false
+
+        func validate() throws {
+            guard limit > 0 else { throw ValidationError("--limit must be at least 1") }
+            guard !csv || source.access.output.output == .table else {
+                throw ValidationError("give --csv or --output json, not both")
+            }
+            guard !withCoverage || source.repository == nil else {
+                throw ValidationError(
+                    "--with-coverage needs the cluster: a repository's copy has no audit settings")
+            }
+            if let name = source.access.connection.namedKeyspace, KeyspaceID(name: name) == nil {
+                throw ValidationError("no keyspace is named \(name)")
+            }
+        }
+
+        private struct Report: Encodable {
+            var entries: [Row]
+            var unauditedReads, unauditedWrites: [String]
+        }
+
+        private struct Row: Encodable {
+            var time: UTCTime
+            var kind, actor, address, requestId, operation, keyspace, outcome, detail,
+                member: String
+            var keys, patients: [String]
+            var count, block: UInt64
+
+            init(_ entry: AuditEntry, in checkpoint: AuditCheckpoint) {
+                (time, kind, actor, address) = (
+                    entry.time, entry.kind.name, entry.actor, entry.address
+                )
+                (requestId, operation, keyspace) = (
+                    entry.requestID, entry.operation, entry.keyspace.name
+                )
+                (outcome, detail, member) = (
+                    entry.outcome, entry.detail, hexadecimal(checkpoint.member)
+                )
+                (keys, patients, count, block) = (
+                    entry.keys.map(\.displayed), entry.patients, entry.count, checkpoint.sequence
+                )
+            }
+
+            static let fieldNames: [String] = [
+                "time", "kind", "actor", "address", "operation", "keyspace", "outcome", "patients",
+                "keys", "detail", "count", "request_id",
+            ]
+
+            var fields: [String] {
+                [
+                    "\(time)", kind, actor, address, operation, keyspace, outcome,
+                    patients.joined(separator: " "), keys.joined(separator: " "), detail,
+                    "\(count)", requestId,
+                ]
+            }
+
+            var cells: [String] {
+                let listed = keys.prefix(3) + (keys.count > 3 ? ["and \(keys.count - 3) more"] : [])
+                let what = (listed + [detail, count > 1 ? "(\(count) times)" : ""]).filter {
+                    !$0.isEmpty
+                }.joined(separator: " ")
+                let about: String =
+                    patients.prefix(3).joined(separator: ",")
+                    + (patients.count > 3 ? ",+\(patients.count - 3)" : "")
+                return ["\(time)", kind, actor, address, operation, keyspace, outcome, about, what]
+                    .map {
+                        $0.isEmpty ? "-" : escaped($0)
+                    }
+            }
+        }
+
+        func run() async throws {
+            var filter = AuditFilter()
+            (filter.actor, filter.kinds, filter.since, filter.until) = (
+                actor, Set(kind), since, until
+            )
+            filter.keyspace = source.access.connection.namedKeyspace.flatMap(KeyspaceID.init(name:))
+            filter.key = record.map { Bytes($0.utf8) }
+            filter.patient = patient.map {
+                $0.hasPrefix("Patient/") ? String($0.dropFirst("Patient/".count)) : $0
+            }
+            try await reportingFailures {
+                var (rows, total, isActorKnown) = ([Row](), 0, actor == nil)
+                let log = try await source.read { checkpoint, entries in
+                    let found = entries.filter(filter.matches)
+                    total += found.count
+                    isActorKnown = isActorKnown || entries.contains { $0.actor == actor }
+                    rows += found.map { Row($0, in: checkpoint) }
+                    if rows.count / 2 > limit { rows.removeFirst(rows.count - limit) }
+                }
+                rows = rows.sorted { $0.time < $1.time }.suffix(limit)
+                if rows.isEmpty, let keyspace = filter.keyspace, keyspace.isPlaced {
+                    complain("no entry matches; check that a keyspace is or was named \(keyspace)")
+                }
+                try show(rows, try await coverage(for: filter))
+                if let actor, !isActorKnown {
+                    complain(
+                        "no entry has the actor \(escaped(actor)). Case matters, and a token's actor is jwt:SUBJECT or jwt:ISSUER:SUBJECT"
+                    )
+                }
+                if total == 0, patient != nil {
+                    complain(
+                        "nothing matches. --patient takes a Patient's resource id, not an NHS number"
+                    )
+                }
+                if total > limit {
+                    complain("\(total - limit) older entries also match; raise --limit")
+                }
+                if let first = log.first, first.sequence > 1 {
+                    complain(
+                        "this copy of the log starts at block \(first.sequence); older entries were not searched"
+                    )
+                }
+                for problem in log.problems {
+                    complain("the audit log is damaged: \(escaped(problem.description))")
+                }
+                if !log.problems.isEmpty { throw ExitCode(1) }
+            }
+        }
+
+        /// nil for a repository's copy.
+        private func coverage(for filter: AuditFilter) async throws -> AuditCoverage? {
+            guard source.repository == nil else { return nil }
+            return try await source.access.connection.run(keyspace: "default") { client in
+                try await AuditCoverage(of: client, try await client.policy(), for: filter)
+            }
+        }
+
+        private func show(_ rows: [Row], _ coverage: AuditCoverage?) throws {
+            func show(json: some Encodable) throws {
+                try source.access.output.print(
+                    columns: [
+                        "TIME", "KIND", "ACTOR", "ADDRESS", "OPERATION", "KEYSPACE", "OUTCOME",
+                        "PATIENT", "WHAT",
+                    ], rows: rows.map(\.cells), json: json, inSnakeCase: true)
+            }
+            if csv {
+                print(CSV.text([Row.fieldNames] + rows.map(\.fields)), terminator: "")
+            } else if withCoverage, let coverage {
+                try show(
+                    json: Report(
+                        entries: rows, unauditedReads: coverage.unauditedReads,
+                        unauditedWrites: coverage.unauditedWrites))
+            } else {
+                try show(json: rows)
+            }
+            let unknown = "a repository's copy does not show which keyspaces were not audited"
+            for warning in coverage?.warnings ?? [unknown] { complain(warning) }
+        }
+    }
+}
+
+extension AuditEntry.Kind: ExpressibleByArgument {
+    package init?(argument: String) {
+        guard let kind = Self.allCases.first(where: { $0.name == argument }) else { return nil }
+        self = kind
+    }
+
+    package static var allValueStrings: [String] { allCases.map(\.name) }
+}
+
+extension UTCTime {
+    /// A date stands for its local midnight, so many days later.
+    fileprivate init(timeOrDate text: String, addingDays days: Int) throws {
+        let parts: [Int?] = text.split(separator: "-").map { Int($0) }
+        guard text.utf8.count == 10, parts.count == 3 else {
+            self = try Self.argument(text)
+            return
+        }
+        // `Calendar` would take 30 February for a day in March.
+        _ = try Self.argument(text + "T00:00:00Z")
+        let day = DateComponents(year: parts[0], month: parts[1], day: parts[2].map { $0 + days })
+        guard let start = Calendar(identifier: .gregorian).date(from: day) else {
+            throw ValidationError("it is not a date")
+        }
+        self = UTCTime(microseconds: 0).adding(seconds: Int64(start.timeIntervalSince1970))
+    }
+}
