@@ -216,15 +216,16 @@ extension ArchiveGroup {
 }
 
 extension [ArchiveGroup] {
-    /// In order. There are at most `Placement.keyspacesMax` tasks.
+    /// In order. At most 128 run at a time, so that clients' writes do not queue behind thousands.
     func concurrentMap<Value: Sendable>(_ transform: @escaping @Sendable (Element) async -> Value)
         async -> [Value]
     {
         await withTaskGroup(of: (Int, Value).self) { group in
+            var values: [(Int, Value)] = []
             for (index, keyspace) in enumerated() {
+                if index >= 128, let done = await group.next() { values.append(done) }
                 group.addTask { (index, await transform(keyspace)) }
             }
-            var values: [(Int, Value)] = []
             for await value in group { values.append(value) }
             return values.sorted { $0.0 < $1.0 }.map(\.1)
         }

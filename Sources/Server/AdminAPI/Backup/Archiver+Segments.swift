@@ -8,6 +8,8 @@ import Transfers
 extension Archiver {
     /// After a change, or a request for the status, segments are stored for so many intervals even if they are empty.
     private static let activeIntervals = 12
+    /// Of a hold that need not move. Each renewal is a write, which wakes an idle group.
+    private static let holdRenewal: Duration = .seconds(120)
 
     mutating func startSegment() async throws {
         nextSegment = .now + interval
@@ -103,8 +105,12 @@ extension Archiver {
         archived(covered)
         let positions = Dictionary(moved.map { ($0.identity, $0) }) { $1 }
         let released = !stalls.isEmpty && isShortOfSpace ? Set(stalls.map(\.id)) : []
+        holds = holds.filter {
+            positions[$0.key]?.revision == $0.value.revision
+                && .now - $0.value.at < Self.holdRenewal
+        }
         // Not awaited, because a group may have stalled since. A late move only keeps more history.
-        for group in groups {
+        for group in groups where holds[group.identity] == nil {
             let position = positions[group.identity]
             if position == nil, group.isRestored, !released.contains(group.id),
                 segments?.positions.contains(where: {
@@ -117,6 +123,7 @@ extension Archiver {
                 }
             }
             guard position != nil || released.contains(group.id) else { continue }
+            if let position, group.id.isPlaced { holds[group.identity] = (position.revision, .now) }
             // The other members tell the age of the whole archive from the hold of `fhir`.
             let age = store.now.seconds(
                 since: group.id == .fhir ? covered : position?.covered ?? covered)

@@ -63,6 +63,8 @@ struct Archiver {
     /// What the last segment said of each group, by identity, and when one last said something new.
     var lastParts: [String: ManifestPart] = [:]
     var changedAt = ContinuousClock.now
+    /// Where and when each created group's hold was last set, by identity.
+    var holds: [String: (revision: Revision, at: ContinuousClock.Instant)] = [:]
     /// The last manifest for which an update of the catalogue was started, and whether that is still running.
     private var catalogued: UInt64 = 0
     private let cataloguing = Flag()
@@ -290,6 +292,7 @@ struct Archiver {
         failures = (count, stateBytes)
         (nextChainCheck, nextSegment) = (.now, .now)
         segments?.abandon()
+        holds = [:]
         segmentUploads.cancel()
         // An election in another keyspace is no failure of the backup, unless it lasts.
         let isOfCluster = error is NodeError || error is ArchiveClient.Failure
