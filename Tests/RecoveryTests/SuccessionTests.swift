@@ -1,3 +1,4 @@
+import Synchronization
 import BackupRepository
 import Cryptography
 import ObjectStorage
@@ -64,6 +65,7 @@ import Testing
 
     @Test func aReplacedKeyCannotPoseAsTheLatestUnderAFreeNumber() async throws {
         var forged = try await StoredManifest.read(1, version: nil, from: archive.bucket).manifest
+        archive.bucket.clock.withLock { $0 = epoch.adding(seconds: 9_000) }
         for (seconds, isRejected) in [(1, false), (9_000, true)] {
             forged.covered = epoch.adding(seconds: Int64(seconds))
             for sequence: UInt64 in 1...3 { archive.bucket.destroy(ChainManifest.key(sequence)) }
@@ -88,6 +90,16 @@ import Testing
         #expect(
             try await chain(0, distrusted: [keys[0].signer: archive.shard.now]).problems.map(
                 \.sequence) == [12])
+    }
+
+    @Test func aThiefCannotRetireAKeyEarly() async throws {
+        let (thief, draft) = (try keys[1].successor(at: epoch), try await archive.cutPoint())
+        archive.bucket.destroy(ChainManifest.key(1))
+        var writer = ChainWriter(store: archive.bucket)
+        #expect(
+            try await writer.append(draft, lock: nil, signing: thief.signing).manifest.sequence == 1
+        )
+        #expect(try await chain(2).entries.map(\.sequence) == Array(2...11))
     }
 
     @Test func aDistrustedKeyVouchesForNothingLater() async throws {

@@ -86,8 +86,11 @@ def test_an_nhs_number_reaches_only_its_present_holder(site, base):
     store(clerk, "former", "9990000018", use="old")
     assert "No Patient" in str(expect(403, apps[0].get("Patient/9990000018")))
     store(clerk, "ada", "9990000018")
+    expect(403, apps[0].get("Patient/ada"))
+    expect(204, clerk.request("DELETE", "Patient/9990000018"))
+    expect(403, apps[0].get("Subscription"))
     assert [search(app, "Patient") for app in apps] == [["ada"]] * 3
-    expect(404, apps[1].get("Patient/9990000018"))
+    expect(404, apps[1].get("Patient/former"))
     store(clerk, "twin", "9990000018")
     assert "Several" in str(expect(403, apps[2].get("Patient/ada")))
     store(clerk, "ada", "9990000034")

@@ -43,6 +43,12 @@ package struct SignerTrust: Sendable {
         Self.reach(from: [signer], predecessors).subtracting([signer])
     }
 
+    /// When a key was replaced on the way to a later one, by the cluster's clock.
+    package func end(of old: Signer, before later: Signer) -> UTCTime? {
+        let line = replaced(by: later).union([later])
+        return steps.keys.filter { $0.old == old && line.contains($0.new) }.map(\.time).min()
+    }
+
     private mutating func follow() {
         var (forward, backward): ([Signer: Set<Signer>], [Signer: Set<Signer>]) = ([:], [:])
         for (step, stored) in steps {

@@ -181,7 +181,8 @@ package struct Chain: Sendable {
                 .unknownSigner, object: key, "signed by \(stored.signer), \(objection)")
         }
         // Pruning frees old numbers, under which a stolen key could pose as the latest state.
-        if let end = trust.retirements?[stored.signer]?.created,
+        if let end = trust.retirements?[stored.signer]?.time,
+            listed.isMultipart || listed.stored > end.adding(seconds: 60),
             manifest.keyspaces.map(\.lastWrite).reduce(manifest.covered, max)
                 > end.adding(seconds: 60)
         {

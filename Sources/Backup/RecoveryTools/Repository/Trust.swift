@@ -7,7 +7,9 @@ import Primitives
 package struct Trust: Sendable {
     struct Handover: Sendable {
         var sequence: UInt64
-        var created, stored: UTCTime
+        var stored: UTCTime
+        /// When the key was rotated.
+        var time: UTCTime?
     }
 
     /// Manifests that the repository stored at this time or later are ignored.
@@ -52,16 +54,30 @@ package struct Trust: Sendable {
                 !isDistrusted(stored.signer, listed)
             else { continue }
             firsts[object.signer] = Handover(
-                sequence: object.sequence, created: stored.manifest.created, stored: listed.stored)
+                sequence: object.sequence, stored: listed.stored)
         }
-        let ends: [(Signer, Handover)] = firsts.flatMap { signer, first in
-            trust.keys.replaced(by: signer).map { ($0, first) }
-        }
-        trust.retirements = Dictionary(ends) { $0.sequence < $1.sequence ? $0 : $1 }
+        trust.retire(before: firsts)
         trust.warnings += trust.keys.forked.map {
             "\($0) has signed several successors, so it was stolen; give the cluster's current key as --signer"
         }.sorted()
         return trust
+    }
+
+    /// A thief's successor counts only if no trusted one is known.
+    private mutating func retire(before firsts: [Signer: Handover]) {
+        let trusted = keys.current.union(keys.former)
+        func rank(_ first: (key: Signer, value: Handover)) -> (Int, UInt64) {
+            (trusted.contains(first.key) ? 0 : 1, first.value.sequence)
+        }
+        var ends: [Signer: Handover] = [:]
+        for (signer, first) in firsts.sorted(by: { rank($0) < rank($1) }) {
+            for old in keys.replaced(by: signer) where ends[old] == nil {
+                ends[old] = Handover(
+                    sequence: first.sequence, stored: first.stored,
+                    time: keys.end(of: old, before: signer))
+            }
+        }
+        retirements = ends
     }
 
     private func isInTime(_ stored: UTCTime, isMultipart: Bool) -> Bool {

@@ -13,7 +13,7 @@ package struct SMARTGrant: Hashable, Sendable {
     package let scopes: [SMARTScope]
     /// The id of the Patient in context.
     package private(set) var patient: String?
-    /// `patient` is an NHS number, which is an id only in PDS.
+    /// Until `identifyPatient`, `patient` is an NHS number, which is an id only in PDS.
     package var namesPatientByNumber = false
     package let mayExpunge: Bool
     /// Unlike a grant of all scopes, this one also reaches the export jobs of other callers.
@@ -54,7 +54,7 @@ package struct SMARTGrant: Hashable, Sendable {
     }
 
     package mutating func identifyPatient(as id: String) {
-        (patient, namesPatientByNumber) = (id, false)
+        patient = id
     }
 
     /// The scopes that give one permission on some resources of a type.

@@ -99,6 +99,10 @@ extension PatientRecords {
         let found = try patients(withIdentifier: "\(NHSNumber.system)|\(number)")
         // The list may be cut, so a filter could leave a false single holder.
         guard found.count < Self.claimantsMax else { return found.map(\.key.id) }
+        // The Patient whose id is the number may be another person.
+        let plausible = try current(Bytes("Patient/\(number)".utf8)).map { _ in
+            try holders(of: number)
+        }
         return found.filter { patient in
             let (identifiers, links): ([JSONValue], [JSONValue]) = (
                 patient.tree["identifier"]?.array ?? [], patient.tree["link"]?.array ?? []
@@ -110,6 +114,7 @@ extension PatientRecords {
                 number
             ]
                 && !links.contains { $0["type"]?.string == "replaced-by" }
+                && plausible?.contains(patient.key.id) != false
         }.map(\.key.id)
     }
 

@@ -64,6 +64,9 @@ struct FHIRAccess: Sendable {
 
     /// A patient's app is never advised to ask for a wider context, which would disclose other patients' records.
     private func advice(_ permissions: SMARTPermissions, of type: String) -> String {
+        if type == "Subscription", grant.namesPatientByNumber {
+            return "A token that names its patient by NHS number cannot use Subscriptions"
+        }
         let isInRecord =
             type == "Subscription" || permissions.each.allSatisfy { Self.extent($0, type) != nil }
         guard grant.patient == nil else {
@@ -127,6 +130,8 @@ struct FHIRAccess: Sendable {
             guard filters.count == scope.filters.count else { return nil }
             guard scope.context == .patient else { return Confinement.Rule(.any, filters: filters) }
             if type == "Subscription" {
+                // It would outlast the correction of a wrong number.
+                if grant.namesPatientByNumber { return nil }
                 return Confinement.Rule(
                     .term(SubscriptionGrants.term(creator: self)), filters: filters)
             }

@@ -49,7 +49,9 @@ struct SignerCommand: AsyncParsableCommand {
                 for name in names where !current.contains(where: { $0.key == name }) {
                     complain("there is no \(name) key yet; it is made at its first use")
                 }
-                if !current.isEmpty { complain("keep each new signer outside the cluster") }
+                if !current.isEmpty {
+                    complain("add each new signer to your offline copy, and keep the old ones")
+                }
             }
         }
     }
