@@ -96,7 +96,9 @@ enum Rules {
     /// - Parameter places: beginnings of paths that exist on somebody's machine only.
     static func absolutePaths(of path: String, _ text: String, places: [String]) -> [Finding] {
         lines(text).flatMap { number, line in
-            places.filter { line.contains($0) }.map {
+            places.filter {
+                line.contains($0) && line.replacing(#/https://[^\s)"]+/#, with: "").contains($0)
+            }.map {
                 Finding(
                     path: path, line: number,
                     what: "\($0): use a path relative to the repository, or an argument")
