@@ -99,8 +99,8 @@ def test_requests_are_recorded_and_found(site):
         words = ["audit", "search", *site.at, "--patient", "p", "--kind", "read"]
         assert [line.split()[7] for line in site.auditor.ok(*words).stdout.splitlines()] == ["PATIENT", "p"]
         # At any time, the date in one of these zones is not UTC's.
-        for zone in ("Pacific/Kiritimati", "Pacific/Pago_Pago"):
-            local = Spinectl(site.cluster.binaries, site.auditor.environment | {"TZ": zone})
+        for zone, variable in (("Pacific/Kiritimati", "Pacific/Kiritimati"), ("Pacific/Pago_Pago", "SST11")):
+            local = Spinectl(site.cluster.binaries, site.auditor.environment | {"TZ": variable})
             day = datetime.fromisoformat(found[0]["time"]).astimezone(ZoneInfo(zone)).date()
             assert [len(local.json(*words, "--since", day + timedelta(n), "--until", day + timedelta(n))) for n in (-1, 0, 1)] == [0, 1, 0]
         site.auditor.fails(*words, "--since", "2026-02-30", saying="--since")

@@ -64,6 +64,9 @@ def test_verification_follows_rotations(clusters, spinectl, folder):
         assert restored("before", "--to-time", clean, "--signer", first, *distrust) == "clean"
         assert restored("after", "--latest", "--signer", new, *distrust) == "repaired"
         oldest, old, new = signers("audit")
+        assert "has no effect" in root.ok("audit", "verify", *distrust).stderr
+        assert "has no effect" in spinectl.ok("snapshot", "verify", repository, "--distrust", f"{old}@{stolen}").stderr
+        assert "truncated" not in root.run("audit", "verify", "--signer", first).stdout
         for ctl, source in ((root, []), (spinectl, ["--repository", repository, *identity])):
             found = ctl.run("audit", "search", *source, "--signer", oldest, "--signer", new, "--distrust", f"{old}@{stolen}", "-o", "json")
             assert found.returncode == 1 and "suspect" not in found.stdout and any(new in entry["detail"] for entry in json.loads(found.stdout)), found

@@ -75,7 +75,9 @@ package struct Issuer: Sendable {
             }
             guard isMet else {
                 throw BearerError(
-                    "A token of issuer \(name) needs the claim \(claim) with the value \(patterns.joined(separator: " or "))"
+                    "A token of issuer \(name) needs the claim \(claim)"
+                        + (patterns == ["*"]
+                            ? "" : " with the value \(patterns.joined(separator: " or "))")
                 )
             }
         }

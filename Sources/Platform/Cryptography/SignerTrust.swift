@@ -38,6 +38,14 @@ package struct SignerTrust: Sendable {
         return true
     }
 
+    /// Warnings of the distrusted keys that neither have signed something, nor are in a succession.
+    package func unknownDistrusted(besides seen: some Sequence<Signer>) -> [String] {
+        Set(distrusted.keys).subtracting(seen).subtracting(steps.keys.flatMap { [$0.old, $0.new] })
+            .map {
+                "--distrust \($0) has no effect, because that key has signed nothing here; compare it with spinectl signer list"
+            }.sorted()
+    }
+
     /// The keys that this one has replaced, directly or not.
     package func replaced(by signer: Signer) -> Set<Signer> {
         Self.reach(from: [signer], predecessors).subtracting([signer])

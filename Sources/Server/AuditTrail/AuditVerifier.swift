@@ -131,6 +131,11 @@ package struct AuditVerifier {
         return (checkpoint, entries)
     }
 
+    package var warnings: [String] {
+        trust.unknownDistrusted(
+            besides: [first, last].compactMap { Signer(parsing: $0?.signer ?? "") })
+    }
+
     /// Call it after the last block.
     package mutating func finish() {
         if let last, Signer(parsing: last.signer).map(trust.former.contains) == true {
@@ -145,7 +150,8 @@ package struct AuditVerifier {
                 "blocks 1 to \(floor) are missing, and the log does not record that they were trimmed"
             )
         }
-        for sequence in expected.keys.sorted() {
+        // With the wrong signer, nothing is known about the end.
+        for sequence in expected.keys.sorted() where last != nil || untrusted.isEmpty {
             let end = last?.sequence ?? 0
             if sequence > end {
                 report(

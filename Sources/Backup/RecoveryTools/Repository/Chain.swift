@@ -64,6 +64,7 @@ package struct Chain: Sendable {
     package private(set) var entries: [Entry] = []
     private var builtInKeyspaces: [String] = []
     package private(set) var signers: [Signer] = []
+    private var rejectedSigners: Set<Signer> = []
     /// Each with the sequence number that it concerns.
     package private(set) var problems: [(sequence: UInt64, problem: BackupProblem)] = []
     package private(set) var warnings: [String] = []
@@ -140,7 +141,8 @@ package struct Chain: Sendable {
     }
 
     private var trustWarnings: [String] {
-        var warnings: [String] = trust.warnings
+        var warnings: [String] =
+            trust.warnings + trust.keys.unknownDistrusted(besides: signers + rejectedSigners)
         if trust.signers.isEmpty {
             warnings.append(
                 "the origin is unproved: without --signer, anybody who can write to the repository could have made it"
@@ -177,6 +179,7 @@ package struct Chain: Sendable {
         let manifest = stored.manifest
         let key = ChainManifest.key(listed.sequence)
         if let objection = trust.objection(to: stored.signer, of: listed) {
+            rejectedSigners.insert(stored.signer)
             throw BackupProblem(
                 .unknownSigner, object: key, "signed by \(stored.signer), \(objection)")
         }

@@ -134,6 +134,11 @@ extension AuditCommand {
                     complain("no entry matches; check that a keyspace is or was named \(keyspace)")
                 }
                 try show(rows, try await coverage(for: filter))
+                if total == 0, since ?? until != nil {
+                    complain(
+                        "nothing matches from \(since?.description ?? "the start") until \(until?.description ?? "now")"
+                    )
+                }
                 if let actor, !isActorKnown {
                     complain(
                         "no entry has the actor \(escaped(actor)). Case matters, and a token's actor is jwt:SUBJECT or jwt:ISSUER:SUBJECT"
@@ -202,18 +207,18 @@ extension AuditEntry.Kind: ExpressibleByArgument {
 
 extension UTCTime {
     /// A date stands for its local midnight, so many days later.
-    fileprivate init(timeOrDate text: String, addingDays days: Int) throws {
-        let parts: [Int?] = text.split(separator: "-").map { Int($0) }
+    fileprivate init(timeOrDate text: String, addingDays days: Int32) throws {
+        let parts: [Int32] = text.split(separator: "-").compactMap { Int32($0) }
         guard text.utf8.count == 10, parts.count == 3 else {
             self = try Self.argument(text)
             return
         }
-        // `Calendar` would take 30 February for a day in March.
+        // `mktime` would take 30 February for a day in March.
         _ = try Self.argument(text + "T00:00:00Z")
-        let day = DateComponents(year: parts[0], month: parts[1], day: parts[2].map { $0 + days })
-        guard let start = Calendar(identifier: .gregorian).date(from: day) else {
-            throw ValidationError("it is not a date")
-        }
-        self = UTCTime(microseconds: 0).adding(seconds: Int64(start.timeIntervalSince1970))
+        var day = tm()
+        (day.tm_year, day.tm_mon, day.tm_mday, day.tm_isdst) = (
+            parts[0] - 1900, parts[1] - 1, parts[2] + days, -1
+        )
+        self = UTCTime(microseconds: 0).adding(seconds: Int64(mktime(&day)))
     }
 }

@@ -59,6 +59,7 @@ struct AuditSource: ParsableArguments {
             }
         }
         verifier.finish()
+        for warning in verifier.warnings { complain("warning: \(warning)") }
         return verifier
     }
 

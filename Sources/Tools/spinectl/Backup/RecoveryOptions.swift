@@ -92,11 +92,13 @@ struct DistrustOptions: ParsableArguments {
     func times() throws -> [Signer: UTCTime] {
         let pairs: [(Signer, UTCTime)] = try distrust.map { text in
             let parts: [String] = text.split(separator: "@").map(String.init)
-            guard parts.count == 2, let key = Signer(parsing: parts[0]) else {
+            guard parts.count == 2, let key = Signer(parsing: parts[0]),
+                let time = try? UTCTime(parsing: parts[1])
+            else {
                 throw ValidationError(
                     "--distrust is a key, @ and a time, such as ed25519:…@2026-03-01T09:30:00Z")
             }
-            return (key, try UTCTime.argument(parts[1]))
+            return (key, time)
         }
         return Dictionary(pairs, uniquingKeysWith: min)
     }
