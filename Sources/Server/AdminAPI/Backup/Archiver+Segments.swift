@@ -37,8 +37,8 @@ extension Archiver {
     }
 
     mutating func collectParts() async throws {
-        for (upload, result) in segmentUploads.takeEnded()
-        where segments?.running.contains(upload.number) == true {
+        let running: Set<Int> = segments?.running ?? []
+        for (upload, result) in segmentUploads.takeEnded() where running.contains(upload.number) {
             switch result {
             case .success(.uploaded(let part, let nextWrite)):
                 segments?.delivered(

@@ -14,7 +14,7 @@ extension PlacementManager {
     private typealias Start = (revision: UInt64, origin: Placement.Origin)
 
     func report(linearizable: Bool) async -> Result<KeyspaceReport, NodeError> {
-        await refresh(linearizable: linearizable).map { records in
+        await refresh(linearizable: linearizable, onlyIfNew: true).map { records in
             var report = KeyspaceReport()
             (report.placements, report.shardMaps) = (records.placements, records.shardMaps)
             report.membership = records.cluster.membership ?? membership.founding

@@ -27,6 +27,8 @@ final class PlacementManager: NodeComponent {
     private let silentSince = Mutex<[NodeID: ContinuousClock.Instant]>([:])
     /// A backup asks for all placements once for each group.
     private let lastRead = Mutex<(index: LogIndex, records: PlacementRecords)?>(nil)
+    /// The revision of the records that were last made known.
+    private let announced = Mutex<UInt64?>(nil)
     private let promotions = Mutex<
         [GroupID: (replicas: [ReplicaID], seenAt: ContinuousClock.Instant)]
     >([:])
@@ -95,7 +97,11 @@ final class PlacementManager: NodeComponent {
     }
 
     /// Reads group 0, and makes what it finds known to the rest of the node.
-    func refresh(linearizable: Bool) async -> Result<PlacementRecords, NodeError> {
+    ///
+    /// - Parameter onlyIfNew: for a caller that may come once for each group.
+    func refresh(linearizable: Bool, onlyIfNew: Bool = false) async -> Result<
+        PlacementRecords, NodeError
+    > {
         let read = await membership.reads.read(
             .system, linearizable: linearizable, isProbe: true
         ) { [self] reader throws(RecordReadFailure) -> Result<PlacementRecords, NodeError> in
@@ -109,8 +115,10 @@ final class PlacementManager: NodeComponent {
             return read
         }
         return read.flatMap(\.self).map { records in
+            if onlyIfNew, announced.withLock({ $0 == records.revision }) { return records }
             membership.roster.learn(records)
             host.follow(records)
+            announced.withLock { $0 = records.revision }
             return records
         }
     }
