@@ -150,6 +150,7 @@ let package = Package(
         // Not a dependency of RPC, so that users of SpineClient need no zlib.
         .target(name: "Gzip", dependencies: ["CZlib", nioCore], swiftSettings: strict),
         .target(name: "ResourceLimits", dependencies: [nioCore, log], swiftSettings: strict),
+        .target(name: "DispatchShim"),
         .target(name: "RocksDBShim", dependencies: ["CRocksDB", "COpenSSL"]),
         .target(
             name: "RocksDBEngine",
@@ -368,7 +369,7 @@ let package = Package(
                 "Routing", "EtcdAPI", "RecordsAPI", "AdminAPI", "FHIRAPI", "AccessControl",
                 "AccessModel", "AuditTrail", "BearerTokens", "WebConsole", nioCore, nioPosix,
                 arguments, log, unixSignals, "Threading", "JSON", "NHSAPI", "WireProtocol",
-                "OutgoingHTTP",
+                "OutgoingHTTP", "DispatchShim",
             ],
             swiftSettings: strict),
         .executableTarget(
@@ -533,7 +534,7 @@ let folders: [String: Set<String>] = [
         "BearerTokens", "CExpat", "CJemalloc", "COpenSSL", "CRocksDB", "CZlib", "CZstd",
         "Cryptography", "Gzip", "RPC", "ResourceLimits", "RocksDBEngine", "RocksDBShim",
         "Threading", "TransportSecurity", "WireProtocol", "XMLReading", "YAMLReading",
-        "OutgoingHTTP",
+        "OutgoingHTTP", "DispatchShim",
     ],
     "Server": [
         "AccessControl", "AdminAPI", "AuditTrail", "CConsoleAssets", "EtcdAPI", "NodeRuntime",

@@ -6,6 +6,7 @@ import http.client
 import json
 import resource
 import select
+import signal
 import socket
 import struct
 import time
@@ -15,7 +16,7 @@ import pytest
 from Clients.support import resident_bytes
 from Harness.checks import check
 from lib import etcd, processes
-from lib.cluster import HOST
+from lib.cluster import HOST, signal_node
 from lib.timing import timing
 
 SECONDS = 60
@@ -332,6 +333,21 @@ def test_listeners_pause_without_descriptors(node):
         for connection, path in zip(waiting, ("/version", "/fhir/metadata")):
             connection.sendall(f"GET {path} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
             assert read_status(connection) == 200
+
+
+def test_a_busy_member_outlives_a_lack_of_descriptors(node):
+    """Once a second, if tasks wait for a thread, libdispatch opens files in /proc. After a pause, all timers are due at once."""
+    limits = resource.prlimit(node.pid, resource.RLIMIT_NOFILE)
+    resource.prlimit(node.pid, resource.RLIMIT_NOFILE, (3, limits[1]))
+    try:
+        for _ in range(3):
+            signal_node(node, signal.SIGSTOP)
+            time.sleep(1.1)
+            signal_node(node, signal.SIGCONT)
+            time.sleep(0.1)
+    finally:
+        resource.prlimit(node.pid, resource.RLIMIT_NOFILE, limits)
+    assert request(node.fhir_port, "GET", "/fhir/metadata")[0] == 200
 
 
 @pytest.mark.full

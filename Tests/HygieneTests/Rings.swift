@@ -47,6 +47,7 @@ enum Rings {
         "CZlib": "Gzip",
         "CExpat": "XMLReading",
         "CJemalloc": "spined",
+        "DispatchShim": "spined",
         "CConsoleAssets": "WebConsole",
         "NIOSSL": "TransportSecurity",
         "CYaml": "YAMLReading",
