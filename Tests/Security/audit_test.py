@@ -214,6 +214,9 @@ def test_destructive_actions_need_a_second_person(site):
         assert failure(root.txn, success=[{"request_delete_range": {"key": b"\0", "range_end": b"\0"}}])[0] == "PERMISSION_DENIED"
         assert "approval" in failure(root.delete, b"\1", range_end=b"\xff", timeout=30)[1]
         assert root.get(b"a/k")["count"] == 1
+    with check("a move into partitions that awaits its approval closes neither base"):
+        request("keyspace", "partition", "fhir", "--into", "fhir-new", "--partitions", 2, *site.at)
+        backups.wait_archived(site.root, site.cluster)
     change = ["audit", "set", *site.at, "writes"]
     with check("an approval needs an enrolled key of another person, and time"):
         text = request(*change)

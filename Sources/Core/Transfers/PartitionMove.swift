@@ -96,7 +96,8 @@ package struct PartitionMove {
         return expected.count
     }
 
-    /// Closes the targets and then the source.
+    /// Closes the source and then the targets. The fence may need an approval, and closed targets would stall the
+    /// archive until somebody gives it.
     ///
     /// - Returns: the source's final state, with its extras.
     private mutating func begin() throws -> TransferPage {
@@ -116,11 +117,11 @@ package struct PartitionMove {
             }
             return Target(party: party, state: found.state, cursor: cursor)
         }
-        for index in targets.indices where targets[index].state.sequence == 0 {
-            try apply(.begin(cursor: first.encoded), to: index)
-        }
         while state.phase != .fenced {
             state = try Self.checked(source.apply(.fence, for: id, after: state), id)
+        }
+        for index in targets.indices where targets[index].state.sequence == 0 {
+            try apply(.begin(cursor: first.encoded), to: index)
         }
         return try source.read(.extras)
     }

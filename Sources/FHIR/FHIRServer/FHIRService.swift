@@ -154,6 +154,6 @@ struct FHIRService: Sendable {
         FHIRFailure(
             409, .conflict,
             "Not done: what this write depends on was changed by others "
-                + "\(limits.conflictRetriesMax) times in a row. Try again")
+                + "\(limits.conflictRetriesMax + 1) times in a row. Try again")
     }
 }

@@ -88,7 +88,7 @@ struct WritePlacement: Sendable {
         throw resource.located(
             FHIRFailure(
                 422, .businessRule,
-                "\(resource.type)/\(resource.id) cannot change its patient in a partitioned base. Delete it, and create it with a new id"
+                "\(resource.type)/\(resource.id) cannot change its patient in a partitioned base, nor name them by id in place of NHS number or the reverse. Delete it, and create it with a new id"
             ))
     }
 
@@ -101,7 +101,7 @@ struct WritePlacement: Sendable {
         }
         return FHIRFailure(
             422, .businessRule,
-            "A transaction can write to only one partition, and this one needs \(demands.count): \(parts.joined(separator: "; ")). Send one transaction for each patient, and update shared resources separately"
+            "A transaction can write to only one partition, and this one needs \(demands.count): \(parts.joined(separator: "; ")). Send one transaction for each patient, name the patient in one way (by id or by NHS number), and update shared resources separately"
         )
     }
 }
