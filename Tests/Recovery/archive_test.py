@@ -100,7 +100,8 @@ def targets(site, source, repository):
             listing = site.ctl.json("backup", "list", "--repository", copy)
             [period] = listing["restorable"]
             assert period["to"] == before["covered"] and [pack in problem for problem in listing["problems"]] == [True], listing
-            assert re.findall(r"restorable from (\S+) to (\S+)", site.ctl.fails("snapshot", "verify", copy)) == [(period["from"], period["to"])]
+            start = "start" if period["from"].startswith("1970") else period["from"]
+            assert re.findall(r"restorable from (\S+) to (\S+)", site.ctl.fails("snapshot", "verify", copy)) == [(start, period["to"])]
             site.ctl.ok("snapshot", "restore", *site.identity, "--data-dir", site.path("data"), copy, "--to-time", period["to"])
 
 

@@ -112,7 +112,7 @@ struct BackupListCommand: AsyncParsableCommand {
                     "N", "KIND", "ORIGIN", "COVERS", "STORED", "REVISIONS", "VERSIONS", "BYTES",
                 ],
                 rows: rows + [["\(listing.segmentCount) archive segments"]]
-                    + listing.restorable.map { ["restorable from \($0.from) to \($0.to)"] }
+                    + listing.restorable.map { [($0.from...$0.to).asRestorable] }
                     + listing.problems.map { ["PROBLEM \($0)"] },
                 json: listing, inSnakeCase: true)
         }
@@ -249,5 +249,12 @@ struct BackupPruneCommand: AsyncParsableCommand {
             for failure in pruned.failures { complain("failed to delete an object: \(failure)") }
             if !pruned.failures.isEmpty { throw ExitCode(1) }
         }
+    }
+}
+
+extension ClosedRange<UTCTime> {
+    /// A point of an empty cluster also holds the state at every earlier time.
+    var asRestorable: String {
+        "restorable from \(lowerBound.microseconds == 0 ? "start" : "\(lowerBound)") to \(upperBound)"
     }
 }

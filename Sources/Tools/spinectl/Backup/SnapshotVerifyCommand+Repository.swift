@@ -77,7 +77,7 @@ extension SnapshotVerifyCommand {
                 + (answer.decrypted
                     ? "" : "; without --identity, only hashes and the chain were checked")
         ])
-        rows += periods.map { ["restorable from \($0.lowerBound) to \($0.upperBound)"] }
+        rows += periods.map { [$0.asRestorable] }
         rows += answer.manifestSha256.map { [["manifest sha256 \($0)"]] } ?? []
         rows += answer.problems.map { ["PROBLEM \($0)"] } + [[answer.valid ? "valid" : "NOT VALID"]]
         try output.print(columns: Self.columns, rows: rows, json: answer, inSnakeCase: true)
