@@ -284,7 +284,7 @@ let package = Package(
             name: "AuditTrail",
             dependencies: [
                 "AccessModel", "Cryptography", "JSON", "ObjectStorage", "Primitives",
-                "RecordModel", "SnapshotArchive",
+                "RecordModel", "SnapshotArchive", "WireProtocol", protobuf,
             ],
             swiftSettings: strict),
         .target(
@@ -379,7 +379,7 @@ let package = Package(
                 "FHIRTools", "Threading", "BackupRepository", "Cryptography", "ObjectStorage",
                 "RecoveryTools", "AccessModel", "AuditTrail", "BearerTokens",
                 arguments, unixSignals, "FHIRCore", "NodeRuntime", "Diagnosis", "OperatorTools",
-                "Transfers", "RecordStore", "FHIRSearch", "OutgoingHTTP",
+                "Transfers", "RecordStore", "FHIRSearch", "OutgoingHTTP", "FHIRValidation",
             ],
             swiftSettings: strict),
 
@@ -436,7 +436,7 @@ let package = Package(
             [
                 "AccessControl", "AccessModel", "AuditTrail", "BearerTokens", "Cryptography",
                 "JSON", "Primitives", "RecordModel", "RecordStore", "RPC", "SpineTesting",
-                "StoreAPI", nioCore, nioPosix, log,
+                "StoreAPI", "Transfers", nioCore, nioPosix, log,
             ]),
         test(
             "TransportSecurityTests",

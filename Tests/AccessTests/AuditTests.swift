@@ -132,6 +132,17 @@ import Testing
         #expect(sizes.reduce(0, +) > 40_000_000 && sizes.allSatisfy { $0 < 2 << 20 })
     }
 
+    @Test func everyPartOfASplitEntryNamesItsPatient() throws {
+        var (queue, entry) = (AuditQueue(), Self.entry(1))
+        (entry.keys, entry.patients) = (Array(repeating: .key([1]), count: 501), ["ada"])
+        queue.append(entry)
+        var reader = ByteReader(queue.take()?.writer.bytes ?? [])
+        #expect(
+            try (0..<2).map { _ in try AuditEntry(decoding: &reader).patients } == [
+                ["ada"], ["ada"],
+            ])
+    }
+
     @Test func aSearchFindsAKeyThatWasTooLongToLog() throws {
         var (entry, writer, filter) = (Self.entry(1), ByteWriter(), AuditFilter())
         filter.key = Bytes(repeating: 65, count: 5_000)

@@ -1,4 +1,5 @@
 import AccessModel
+import AuditTrail
 import Logging
 import NIOCore
 import NIOPosix
@@ -86,11 +87,61 @@ import Testing
         #expect(try await prepare(entry.withoutQuorum)?.actor == "root")
     }
 
+    @Test(arguments: ["read", "query", "write"])
+    func aDurableResponseFollowsItsEntry(kind: String) async throws {
+        try await controller.update {
+            try $0.apply(.setAuditDurable(true))
+            try $0.apply(.setAuditing(.default, reads: true, writes: true))
+        }
+        let (store, audit) = (SecuredStore(controller), controller.audit)
+        let origin = HTTPRequestOrigin(
+            peer: nil, requestID: nil, ticket: try admitRoot(to: EntryPoint(.keys)))
+        let context = RequestContext(origin, keyspace: .default)
+        let writer = Task {
+            try await Task.sleep(for: .milliseconds(300))
+            await audit.run()
+        }
+        defer { writer.cancel() }
+        switch kind {
+        case "read":
+            let allowed = try store.authorized(reading: [.key([1])], context)
+            _ = try await store.value(.linearizable, allowed, \.revision).get()
+        case "query":
+            try await store.scan(.default, for: origin) { _ in
+                store.audit(returning: [[1]], context)
+            }.get()
+        default:
+            _ = try await store.submit(.operation(.put(PutRequest(key: [1], value: []))), context)
+                .get()
+        }
+        #expect(audit.queuedBytes == 0)
+        #expect(
+            try await AuditRecords.read(.system, .linearizable, from: controller.store).head?
+                .lastEntry == 1)
+    }
+
+    @Test func aWatchHoldsItsRequestsUntilItsEntryIsDurable() {
+        let recorder = WatchRecorder()
+        let waiting = Mutex<[@Sendable (NodeError?) -> Void]>([])
+        let watch = SecuredWatch(
+            recorder, keyspace: .default, cache: controller.cache,
+            authorize: { _ in .success(nil) },
+            policyChanged: {}, whenAudited: { done in waiting.withLock { $0.append(done) } })
+        watch.attach(recorder)
+        defer { watch.close() }
+        watch.send(.create(WatchRequest(range: .key([1]))))
+        watch.send(.cancel(0))
+        #expect(recorder.cancelled.withLock { $0 } == [])
+        waiting.withLock { $0.removeFirst() }(nil)
+        watch.send(.cancel(1))
+        #expect(recorder.cancelled.withLock { $0 } == [0, 1])
+    }
+
     @Test func aWatcherThatIsRevokedDuringItsCreationIsCancelled() {
         let (recorder, stream) = (WatchRecorder(), WatchStreamID(1))
         let watch = SecuredWatch(
             recorder, keyspace: .default, cache: controller.cache,
-            authorize: { _ in .success(nil) }, policyChanged: {})
+            authorize: { _ in .success(nil) }, policyChanged: {}, whenAudited: { $0(nil) })
         watch.attach(recorder)
         defer { watch.close() }
         for key in ["p/kept", "q/revoked"] {

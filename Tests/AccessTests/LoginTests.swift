@@ -105,7 +105,7 @@ import Testing
                 if words.first == "service" { service = words[1] }
                 // These are served to members only, on the peer port.
                 if words.first == "rpc",
-                    !["Archive", "Balancing", "FHIRForwarding"].contains(service)
+                    !["Archive", "AuditReplica", "Balancing", "FHIRForwarding"].contains(service)
                 {
                     paths.insert("/\(package).\(service)/\(words[1])")
                 }

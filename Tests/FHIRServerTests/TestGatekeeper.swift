@@ -76,6 +76,12 @@ final class TestGatekeeper: FHIRGatekeeper {
         }
     }
 
+    func entries(matching filter: AuditFilter, before end: LoggedEntry.Position?, limit: Int)
+        -> Result<[LoggedEntry], FHIRDenial>
+    {
+        .success([])
+    }
+
     /// One line for each event since the last call.
     func takeEvents() -> [String] {
         let events = state.withLock { state in

@@ -37,7 +37,7 @@ GROUPS = [
     ({"recovery"}, ("Backup/Enable Backup/Disable Backup/Sign Backup/Release Backup/Reinstate Maintenance/Snapshot "
                    "Recovery/CreateSnapshot Recovery/BeginRestore Recovery/ApplyRestoreRows Recovery/FinishRestore "
                    "Recovery/ActivateRestore Recovery/AbortRestore Access/RestorePolicy")),
-    ({"auditor"}, "Auth/UserGet Auth/UserList Auth/RoleGet Auth/RoleList Access/GetPolicy Access/ReadAudit"),
+    ({"auditor"}, "Auth/UserGet Auth/UserList Auth/RoleGet Auth/RoleList Access/GetPolicy Access/ReadAudit Access/FindPatients"),
     (set(), ("KV/Compact Records/SetRetention Auth/AuthEnable Auth/AuthDisable Auth/UserAdd Auth/UserDelete "
             "Auth/UserChangePassword Auth/UserGrantRole Auth/UserRevokeRole Auth/RoleAdd Auth/RoleDelete "
             "Auth/RoleGrantPermission Auth/RoleRevokePermission Access/UnlockUser Access/SetLimits Access/SetAuditing "
@@ -82,7 +82,7 @@ def grpc_paths():
         for word, name in re.findall(r"^\s*(package|service|rpc) ([\w.]+)", proto.read_text(), re.MULTILINE):
             package, service = name if word == "package" else package, name if word == "service" else service
             # These are not served on the client port.
-            if word == "rpc" and service not in ("Archive", "Balancing", "FHIRForwarding"):
+            if word == "rpc" and service not in ("Archive", "AuditReplica", "Balancing", "FHIRForwarding"):
                 paths[f"{service}/{name}"] = f"/{package}.{service}/{name}"
     return paths
 

@@ -64,7 +64,8 @@ def _restore(world: World, moment: int, words: list[str]) -> Restore | str:
     try:
         cluster.wait_serving()
         connections = Connections(cluster, "root")
-        names = [row["name"] for row in cluster.ctl("root").json("keyspace", "list", *cluster.connection) if row["name"] != "system"]
+        names = [row["name"] for row in cluster.ctl("root").json("keyspace", "list", *cluster.connection)
+                 if row["name"] != "system" and not row["name"].startswith("audit_")]
         return Restore(moment, {name: contents(cluster, connections, name) for name in names}, result.stderr)
     finally:
         cluster.kill()

@@ -90,9 +90,10 @@ class Scenario:
         """Stops the load, and waits until the cluster is healthy. Returns a time after the last write."""
         def is_placed() -> None:
             statuses = {name: row["status"] for name, row in world.keyspaces().items()}
-            require(statuses == dict.fromkeys(["system", *world.workloads, *world.copies], "ready"), statuses)
+            require(statuses == dict.fromkeys(["system", *groups, *world.workloads, *world.copies], "ready"), statuses)
 
         world = self.world
+        groups = [f"audit_{number + 1}" for number in range(world.audit_groups)]
         workloads = list(world.workloads.values())
         concurrently(*(workload.stop_clients for workload in workloads))
         eventually("the placement of all keyspaces", is_placed, pause=POLL_SECONDS)

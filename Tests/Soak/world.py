@@ -35,6 +35,9 @@ class World:
         self.repository = folder / "volume" / "repository"
         self.identity = folder / "identity.txt"
         self.auditing = self.chance.choice(("writes", "all"))
+        # A generator of its own, so that the seed's other choices stay as they are.
+        audit = Random(f"{seed} audit")
+        self.audit_groups, self.is_audit_durable = audit.choice((0, 1, 2)), audit.random() < 0.5
         self.histories: list[History] = []
         # Of the keyspaces that exist and are not being deleted.
         self.workloads: dict[str, Workload] = {}
@@ -82,6 +85,7 @@ class World:
         deployment.add_storage_member()
         deployment.enable_access_control({USER: [ROLE]}, self.auditing, two_person=False)
         deployment.await_serving(deployment.nodes)
+        self.insist("audit", "set", "--groups", self.audit_groups, "--durable" if self.is_audit_durable else "--no-durable")
         self.connections = Connections(deployment, USER)
         self.root_connections = Connections(deployment, "root")
         created = [in_background(partial(self._create, name, name in (SHARDED, PARTITIONED))) for name in CREATED]
@@ -92,7 +96,8 @@ class World:
         for history in histories:
             self._start_workload(history)
         self.heal()
-        self.log(f"serving, with {deployment.storage.name} in {deployment.storage.zone} and auditing of {self.auditing}")
+        self.log(f"serving, with {deployment.storage.name} in {deployment.storage.zone} and auditing of {self.auditing} "
+                 f"in {self.audit_groups} groups{', durably' if self.is_audit_durable else ''}")
 
     def keyspaces(self) -> dict[str, Any]:
         return {row["name"]: row for row in self.ctl("keyspace", "list")}

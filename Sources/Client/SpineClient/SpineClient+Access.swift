@@ -44,3 +44,13 @@ extension SpineClient {
         )?.enabled
     }
 }
+
+extension SpineClient {
+    /// nil if the server is a release that cannot look up NHS numbers.
+    package func findPatients(_ request: Spine_V1_FindPatientsRequest) async throws(SpineError)
+        -> Spine_V1_FindPatientsResponse?
+    {
+        try await callWhereImplemented(
+            MethodPath.Access.findPatients, request, Spine_V1_FindPatientsResponse.self)
+    }
+}

@@ -9,12 +9,15 @@ extension SpineClient {
 
     /// - Parameter name: empty for all.
     /// - Returns: nil if the server is etcd, or a release without created keyspaces.
-    package func keyspaces(named name: String = "", serializable: Bool = false)
+    package func keyspaces(
+        named name: String = "", serializable: Bool = false, withAuditGroups: Bool = false
+    )
         async throws(SpineError)
         -> [Spine_V1_KeyspaceState]?
     {
         var request = Spine_V1_ListKeyspacesRequest()
         (request.name, request.serializable) = (name, serializable)
+        request.withAuditGroups = withAuditGroups
         return try await callWhereImplemented(
             MethodPath.Keyspaces.list, request, Spine_V1_KeyspacesResponse.self)?
             .keyspaces

@@ -113,7 +113,10 @@ package struct AuditFilter: Sendable {
     package var keyspace: KeyspaceID?
     /// Matches the entries whose keys or ranges include it.
     package var key: Bytes?
+    /// A Patient's id, or an NHS number.
     package var patient: String?
+    /// The Patients that have that NHS number. An id means something only within its base.
+    package var holders: [(base: KeyspaceID, id: String)] = []
     package var since: UTCTime?
     package var until: UTCTime?
 
@@ -127,6 +130,11 @@ package struct AuditFilter: Sendable {
         if let until, until <= entry.time { return false }
         if let key, !entry.keys.contains(where: { $0.contains(key) }) { return false }
         guard let patient else { return true }
+        return Self.names(entry, patient)
+            || holders.contains { $0.base == entry.keyspace && Self.names(entry, $0.id) }
+    }
+
+    private static func names(_ entry: AuditEntry, _ patient: String) -> Bool {
         // The key-value APIs can read the same resources, and know no compartments.
         let resource = Bytes("Patient/\(patient)".utf8)
         return entry.patients.contains(patient)

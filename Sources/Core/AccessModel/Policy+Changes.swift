@@ -20,6 +20,8 @@ package enum PolicyChange: Hashable, Sendable {
     case setLimits(actor: String, TenantLimits?)
     case setAuditing(KeyspaceID, reads: Bool, writes: Bool)
     case setAuditBytesKept(UInt64)
+    case setAuditGroups(UInt32)
+    case setAuditDurable(Bool)
     case setTwoPersonRule(isEnabled: Bool)
     /// A nil key removes the approver.
     case setApprover(String, key: String?)
@@ -141,6 +143,12 @@ extension Policy {
                 throw .invalid("the audit log's size must be from 64 KiB to 64 GiB")
             }
             auditBytesKept = bytes
+        case .setAuditGroups(let count):
+            guard count <= KeyspaceID.auditGroupsMax else {
+                throw .invalid("the audit log can have at most \(KeyspaceID.auditGroupsMax) groups")
+            }
+            auditGroups = count
+        case .setAuditDurable(let isOn): isAuditDurable = isOn
         case .setTwoPersonRule(let isOn):
             guard !isOn || isEnabled else {
                 throw .invalid("the two-person rule needs authentication: enable that first")
@@ -208,6 +216,8 @@ extension Policy {
         }
         auditedReads.formUnion(backup.auditedReads)
         auditedWrites.formUnion(backup.auditedWrites)
+        auditGroups = max(auditGroups, backup.auditGroups)
+        isAuditDurable = isAuditDurable || backup.isAuditDurable
         auditBytesKept = max(
             auditBytesKept, min(backup.auditBytesKept, Self.auditBytesKeptRange.upperBound))
         guard let rootPasswordHash else { return }

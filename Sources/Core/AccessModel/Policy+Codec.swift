@@ -4,10 +4,12 @@ import RecordModel
 /// docs/formats/access.md. Equal policies have equal encodings.
 extension Policy {
     private static let version: UInt8 = 1
+    private static let versionWithAuditGroups: UInt8 = 2
 
     package var encoded: Bytes {
         var writer = ByteWriter()
-        writer.write(Self.version)
+        let isExtended: Bool = auditGroups > 0 || isAuditDurable
+        writer.write(isExtended ? Self.versionWithAuditGroups : Self.version)
         writer.writeVarint(revision)
         writer.write(isEnabled)
         writer.writeLengthPrefixed(tokenKey)
@@ -45,6 +47,10 @@ extension Policy {
             writer.writeLengthPrefixed(stored.approval.encoded)
             writer.write(stored.isUsed)
         }
+        if isExtended {
+            writer.write(UInt8(auditGroups))
+            writer.write(isAuditDurable)
+        }
         return writer.bytes
     }
 
@@ -52,7 +58,9 @@ extension Policy {
         self.init()
         var reader = ByteReader(bytes)
         let version = try reader.read(UInt8.self, "version")
-        guard version == Self.version else { throw .unsupportedVersion(UInt64(version)) }
+        guard Self.version...Self.versionWithAuditGroups ~= version else {
+            throw .unsupportedVersion(UInt64(version))
+        }
         revision = try reader.readVarint("revision")
         isEnabled = try reader.readBool("enabled")
         tokenKey = Bytes(try reader.readLengthPrefixed("tokenKey"))
@@ -95,6 +103,14 @@ extension Policy {
                     approval: try Approval(
                         decoding: Bytes(try reader.readLengthPrefixed("approval"))),
                     isUsed: try reader.readBool("used")))
+        }
+        if version == Self.versionWithAuditGroups {
+            let offset = reader.offset
+            auditGroups = UInt32(try reader.read(UInt8.self, "auditGroups"))
+            isAuditDurable = try reader.readBool("auditDurable")
+            guard auditGroups <= KeyspaceID.auditGroupsMax, auditGroups > 0 || isAuditDurable else {
+                throw .invalid(field: "auditGroups", offset: offset)
+            }
         }
         try reader.expectEnd()
     }

@@ -75,6 +75,10 @@ package struct Policy: Hashable, Sendable {
     package var auditedWrites: Set<KeyspaceID> = []
     /// The size above which the oldest blocks of the audit log leave the cluster.
     package var auditBytesKept: UInt64 = 256 << 20
+    /// How many groups take the entries of reads and writes; 0 for keyspace `system`.
+    package var auditGroups: UInt32 = 0
+    /// An audited read or write responds only once its entry is durable.
+    package var isAuditDurable = false
     package var twoPerson = TwoPersonRule()
 
     package init() {}
@@ -98,11 +102,18 @@ package struct Policy: Hashable, Sendable {
 
     /// For administrators and auditors. A password hash becomes one zero byte.
     package var withoutSecrets: Policy {
-        var policy = self
+        var policy = withoutLevelThree
         policy.tokenKey = []
         for (name, user) in users where !user.passwordHash.isEmpty {
             policy.users[name]?.passwordHash = [0]
         }
+        return policy
+    }
+
+    /// As release 0.2.0 can decode it.
+    package var withoutLevelThree: Policy {
+        var policy = self
+        (policy.auditGroups, policy.isAuditDurable) = (0, false)
         return policy
     }
 

@@ -63,6 +63,29 @@ import Primitives
         guard label == name else { return nil }
     }
 
+    package static let auditGroupsMax: UInt32 = 32
+
+    /// A group that holds members' audit chains. No keyspace can have its name, so no client can address it.
+    package init(auditGroup number: UInt32) { self.init(hashing: "audit_\(number)") }
+
+    /// As `init(nameOrShard:)`, but also for an audit group.
+    package init?(groupName name: String) {
+        guard
+            let found = Self(nameOrShard: name)
+                ?? Self.auditGroup(named: name).map(Self.init(auditGroup:))
+        else { return nil }
+        self = found
+    }
+
+    package static func auditGroup(named name: String) -> UInt32? {
+        guard name.hasPrefix("audit_"), let number = UInt32(name.dropFirst(6)),
+            1...auditGroupsMax ~= number, name == "audit_\(number)"
+        else { return nil }
+        return number
+    }
+
+    package var auditGroup: UInt32? { label.flatMap(Self.auditGroup(named:)) }
+
     private init(hashing name: String) {
         rawValue = GroupID.firstPlaced | CRC32C.checksum(Bytes(name.utf8)) >> 2
         if name.utf8.starts(with: "fhir-".utf8) { rawValue |= Self.fhirBit }
@@ -100,7 +123,7 @@ import Primitives
         self.init(rawValue)
         guard isPlaced else { return }
         let name = String(decoding: try reader.readLengthPrefixed("keyspace"), as: UTF8.self)
-        if let named = KeyspaceID(nameOrShard: name), named == self { self = named }
+        if let named = KeyspaceID(groupName: name), named == self { self = named }
     }
 }
 

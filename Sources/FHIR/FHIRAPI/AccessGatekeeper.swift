@@ -116,7 +116,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
                 actor: creator, grant: .nothing, auditsReads: standing.auditsReads(of: keyspace)))
     }
 
-    package func record(_ event: FHIRAuditEvent, _ admission: FHIRAdmission) -> FHIRDenial? {
+    package func record(_ event: FHIRAuditEvent, _ admission: FHIRAdmission) async -> FHIRDenial? {
         let kind: AuditEntry.Kind = event.isDenied ? .denied : event.isWrite ? .write : .read
         var entry = AuditEntry(
             kind, actor: admission.actor, operation: "FHIR/\(event.interaction)", context)
@@ -138,11 +138,32 @@ package struct AccessGatekeeper: FHIRGatekeeper {
             access.record(denied: entry)
         } else if event.isWrite || !access.isAuditFull {
             access.audit.append(entry)
+            guard await !access.audit.mayRespond() else { return nil }
+            access.countDenial(AccessDenial.auditUnavailable.code)
+            return event.isWrite
+                ? FHIRDenial(.unrecorded, "the audit log cannot be written")
+                : FHIRDenial(.auditUnavailable)
         } else {
             access.countDenial(AccessDenial.auditUnavailable.code)
             return FHIRDenial(.auditUnavailable)
         }
         return nil
+    }
+
+    package func entries(
+        matching filter: AuditFilter, before end: LoggedEntry.Position?, limit: Int
+    )
+        async -> Result<[LoggedEntry], FHIRDenial>
+    {
+        var filter = filter
+        filter.keyspace = keyspace
+        do {
+            return .success(
+                try await access.newestEntries(matching: filter, before: end, limit: limit))
+        } catch {
+            return .failure(
+                FHIRDenial(.unavailable, "The audit log cannot be searched: \(error.message)"))
+        }
     }
 
     private var context: RequestContext {
@@ -162,6 +183,7 @@ extension SMARTGrant {
             writes: writes,
             mayExpunge: privileges.duties.contains(.expunge) && (writes || !keyspace.isPlaced))
         services = privileges.services
+        readsAuditLog = privileges.duties.contains(.audit)
     }
 }
 

@@ -6,6 +6,7 @@ import RPC
 import RecordModel
 import StoreAPI
 import Synchronization
+import WireProtocol
 
 /// The FHIR bases of a cluster as one member sees them. For each base of which the member has a replica, it keeps the
 /// caches and runs the background work (docs/reference/fhir-bases.md).
@@ -91,6 +92,22 @@ package final class FHIRBases: FHIRBaseDirectory {
             return .unavailable(reason: "no quorum has confirmed the users and roles")
         }
         return found
+    }
+
+    /// For a search of the audit log, which has been authorized.
+    package func patients(
+        in keyspace: KeyspaceID, numbered number: String, _ settings: FHIRServerSettings
+    )
+        async throws(EtcdError) -> [String]
+    {
+        guard case .here(let base) = location(of: keyspace) else {
+            throw EtcdError(14, "this member no longer serves the base")
+        }
+        let direct = StoreRecordService(store: store, keyspace: keyspace) {
+            base.partitioned == nil
+        }
+        return try await base.patients(numbered: number, in: direct, settings)
+            .mapError { EtcdError(14, $0.message) }.get()
     }
 
     private func locate(partition: KeyspaceID, of incarnation: UInt64, confirming: Bool) async

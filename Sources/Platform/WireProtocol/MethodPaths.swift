@@ -72,6 +72,13 @@ package enum MethodPath {
         package static let submitApproval = "/spine.v1.Access/SubmitApproval"
         package static let restorePolicy = "/spine.v1.Access/RestorePolicy"
         package static let readAudit = "/spine.v1.Access/ReadAudit"
+        package static let findPatients = "/spine.v1.Access/FindPatients"
+    }
+
+    package enum AuditReplica {
+        package static let append = "/spine.v1.AuditReplica/Append"
+        package static let read = "/spine.v1.AuditReplica/Read"
+        package static let findPatients = "/spine.v1.AuditReplica/FindPatients"
     }
 
     package enum Lock {

@@ -49,6 +49,10 @@ extension AccessController {
                 "spine_audit_write_failures_total",
                 "Attempts to append to the audit log that failed and were repeated.",
                 audit.writeFailures.load(ordering: .relaxed)),
+            .counter(
+                "spine_audit_diverted_blocks_total",
+                "Blocks that went to keyspace system, because no audit group took them.",
+                audit.divertedBlocks.load(ordering: .relaxed)),
         ])
     }
 }

@@ -1,6 +1,7 @@
 import AccessModel
 import Cryptography
 import Logging
+import Primitives
 import RPC
 import RecordModel
 import Routing
@@ -16,6 +17,7 @@ package final class AccessController: Sendable {
     private static let unconfirmedStreamsMax: Duration = .seconds(10)
 
     package let audit: AuditWriter
+    package let auditReplicas: AuditReplicas
     /// Without access control.
     let store: any Store
     let cache: PolicyCache
@@ -30,13 +32,18 @@ package final class AccessController: Sendable {
     private let streams = Mutex<[ObjectIdentifier: Admission]>([:])
     private let tasks = Mutex<[Task<Void, Never>]>([])
 
-    package init(store: any Store, tokenIdleSeconds: UInt64, logger: Logger) throws(CryptoError) {
+    /// - Parameter connections: to each member's server for forwarded calls.
+    package init(
+        store: any Store, tokenIdleSeconds: UInt64,
+        connections: @escaping @Sendable (NodeID) -> RPCClient? = { _ in nil }, logger: Logger
+    ) throws(CryptoError) {
         self.store = store
         self.logger = logger
         cache = PolicyCache(store: store)
         tokens = Tokens(idleSeconds: tokenIdleSeconds)
         passwords = try Passwords()
-        audit = AuditWriter(store: store, logger: logger)
+        auditReplicas = AuditReplicas(store: store, connections: connections)
+        audit = AuditWriter(replicas: auditReplicas, cache: cache, logger: logger)
     }
 
     package var isEnabled: Bool { cache.isEnabled }
@@ -64,7 +71,7 @@ package final class AccessController: Sendable {
 
     /// Call it after the listeners have closed, and before the node stops.
     package func stop() async {
-        if await !audit.flush(within: .seconds(2)) {
+        if await !audit.drain(within: .seconds(2)) {
             logger.error(
                 "audit entries were lost at shutdown", metadata: ["bytes": "\(audit.queuedBytes)"])
         }

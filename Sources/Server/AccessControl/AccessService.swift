@@ -42,19 +42,8 @@ package struct AccessService: PolicyService {
                     bytesInFlight: request.bytesInFlight)
                 return [.setLimits(actor: request.actor, request.remove ? nil : limits)]
             },
-            MethodPath.Access.setAuditing: change(Spine_V1_SetAuditingRequest.self) { request in
-                let size =
-                    request.keepBytes == 0
-                    ? [] : [PolicyChange.setAuditBytesKept(request.keepBytes)]
-                if request.keyspace.isEmpty, !request.reads, !request.writes { return size }
-                // A mistyped name must not leave the intended keyspace unaudited. A deleted one can be turned off.
-                guard let keyspace = KeyspaceID(name: request.keyspace),
-                    store.location(of: keyspace) != .unknown || store.shards(of: keyspace) != nil
-                        || !request.reads && !request.writes
-                else {
-                    throw EtcdError.unknownKeyspace(request.keyspace)
-                }
-                return size + [.setAuditing(keyspace, reads: request.reads, writes: request.writes)]
+            MethodPath.Access.setAuditing: method(Spine_V1_SetAuditingRequest.self) {
+                try await setAuditing($0, $1)
             },
             MethodPath.Access.setTwoPersonRule: change(Spine_V1_SetTwoPersonRuleRequest.self) {
                 [.setTwoPersonRule(isEnabled: $0.enabled)]
@@ -83,6 +72,11 @@ package struct AccessService: PolicyService {
             MethodPath.Access.readAudit: method(Spine_V1_ReadAuditRequest.self) {
                 try await readAudit($0, $1)
             },
+            MethodPath.Access.findPatients: method(Spine_V1_FindPatientsRequest.self) {
+                request, context in
+                _ = try await policy(for: context)
+                return try await controller.auditReplicas.findPatients(request)
+            },
         ]
     }
 
@@ -93,6 +87,31 @@ package struct AccessService: PolicyService {
             try await controller.apply(try make(request), named: "", context)
             return Spine_V1_AccessResponse()
         }
+    }
+
+    private func setAuditing(_ request: Spine_V1_SetAuditingRequest, _ context: RequestContext)
+        async throws -> Spine_V1_AccessResponse
+    {
+        var changes: [PolicyChange] = []
+        if request.keepBytes != 0 { changes.append(.setAuditBytesKept(request.keepBytes)) }
+        if request.hasGroups { changes.append(.setAuditGroups(request.groups)) }
+        if request.hasDurable { changes.append(.setAuditDurable(request.durable)) }
+        if request.groups > 0 || request.durable, await !store.awaitLevel(.three, context) {
+            throw EtcdError.precondition(
+                "audit groups and durable auditing need cluster level 3 (spinectl upgrade status)")
+        }
+        if !request.keyspace.isEmpty || request.reads || request.writes {
+            // A mistyped name must not leave the intended keyspace unaudited. A deleted one can be turned off.
+            guard let keyspace = KeyspaceID(name: request.keyspace),
+                store.location(of: keyspace) != .unknown || store.shards(of: keyspace) != nil
+                    || !request.reads && !request.writes
+            else {
+                throw EtcdError.unknownKeyspace(request.keyspace)
+            }
+            changes.append(.setAuditing(keyspace, reads: request.reads, writes: request.writes))
+        }
+        try await controller.apply(changes, named: "", context)
+        return Spine_V1_AccessResponse()
     }
 
     private func submit(_ bytes: Bytes) async throws -> Spine_V1_AccessResponse {
@@ -113,6 +132,10 @@ package struct AccessService: PolicyService {
             throw EtcdError.malformed("the backup's users and roles cannot be decoded")
         }
         try await controller.requireLevelTwo(context)
+        if backup != backup.withoutLevelThree, await !store.awaitLevel(.three, context) {
+            throw EtcdError.precondition(
+                "the backup's audit settings need cluster level 3 (spinectl upgrade status)")
+        }
         let hash =
             request.rootPassword.isEmpty
             ? nil : try await controller.passwords.hash(request.rootPassword)
@@ -162,16 +185,15 @@ package struct AccessService: PolicyService {
     private func readAudit(_ request: Spine_V1_ReadAuditRequest, _ context: RequestContext)
         async throws -> Spine_V1_ReadAuditResponse
     {
-        _ = try await policy(for: context)
-        let page = try await AuditRecords.page(
-            .linearizable, after: request.afterSequence, blocksMax: request.statusOnly ? 0 : 1_000,
-            bytesMax: 2 << 20, from: store)
-        return try .with {
-            $0.succession = Data(try page.succession().encoded)
-            ($0.blocks, $0.lastSequence) = (page.blocks.map { Data($0) }, page.lastSequence)
-            $0.head = Data(page.records.head?.encoded ?? [])
-            $0.floor = Data(page.records.floor?.encoded ?? [])
-            $0.copiedSequence = page.records.copied?.sequence ?? 0
+        let policy = try await policy(for: context)
+        if !request.knowsGroups, !request.statusOnly,
+            try await !controller.auditReplicas.groups(linearizable: false).isEmpty
+        {
+            throw EtcdError.precondition(
+                "the audit log has groups, which this client would leave out; upgrade spinectl")
         }
+        var response = try await controller.auditReplicas.read(request)
+        (response.groupsWanted, response.durable) = (policy.auditGroups, policy.isAuditDurable)
+        return response
     }
 }

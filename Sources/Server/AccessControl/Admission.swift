@@ -22,6 +22,8 @@ package final class Admission: RPCCallObserver {
     /// Each operation of a stream is checked against the policy of that moment, and counts as a request.
     let isStream: Bool
     let stream = Mutex(Stream())
+    /// A scan has queued an entry for the keys that it returns.
+    let auditsScans = Atomic(false)
     private let controller: AccessController
     private let reservation: Tenants.Reservation?
     private let approved = Atomic(false)

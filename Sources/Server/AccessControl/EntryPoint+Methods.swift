@@ -255,6 +255,10 @@ extension EntryPoint {
                     if request.statusOnly { entry.auditing = .none }
                 }
         ),
+        (
+            MethodPath.Access.findPatients,
+            EntryPoint(.duty(.audit), Spine_V1_FindPatientsRequest.self, .queued)
+        ),
         (MethodPath.Auth.enable, EntryPoint(administer, Etcdserverpb_AuthEnableRequest.self)),
         (
             MethodPath.Auth.disable,
@@ -308,7 +312,11 @@ extension EntryPoint {
             MethodPath.Access.setAuditing,
             EntryPoint(administer, Spine_V1_SetAuditingRequest.self, approved: true)
                 .described(Spine_V1_SetAuditingRequest.self) { request in
-                    let size = request.keepBytes == 0 ? [] : ["keep \(request.keepBytes) bytes"]
+                    var size = request.keepBytes == 0 ? [] : ["keep \(request.keepBytes) bytes"]
+                    if request.hasGroups { size.append("\(request.groups) groups") }
+                    if request.hasDurable {
+                        size.append("durable \(request.durable ? "on" : "off")")
+                    }
                     let (reads, writes) = (
                         request.reads ? "on" : "off", request.writes ? "on" : "off"
                     )
@@ -353,6 +361,9 @@ extension EntryPoint {
 
     private static func reduces(_ request: Spine_V1_SetAuditingRequest, _ policy: Policy) -> Bool {
         if request.keepBytes != 0, request.keepBytes < policy.auditBytesKept { return true }
+        // With fewer groups, the cluster keeps less.
+        if request.hasGroups, request.groups < policy.auditGroups { return true }
+        if request.hasDurable, !request.durable, policy.isAuditDurable { return true }
         guard let keyspace = KeyspaceID(name: request.keyspace) else { return false }
         return !request.reads && policy.auditedReads.contains(keyspace)
             || !request.writes && policy.auditedWrites.contains(keyspace)

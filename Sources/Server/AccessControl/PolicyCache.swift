@@ -151,9 +151,12 @@ extension RequestContext {
 }
 
 extension Store {
-    /// Runs a transaction on the `system` keyspace, and returns whether its compares held.
-    func commit(_ txn: TxnRequest) async throws(NodeError) -> Bool {
-        let outcome = try await submit(.operation(.txn(txn)), .system).get()
+    /// Runs a transaction of this process's own, and returns whether its compares held.
+    func commit(_ txn: TxnRequest, to keyspace: KeyspaceID = .system) async throws(NodeError)
+        -> Bool
+    {
+        let outcome = try await submit(.operation(.txn(txn)), RequestContext.system.with(keyspace))
+            .get()
         guard
             case .operation(.txn(let result)) = try outcome.result.mapError(NodeError.refused).get()
         else {
@@ -166,7 +169,14 @@ extension Store {
         _ mode: ReadMode,
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value
     ) async throws(NodeError) -> Value {
-        let result = await value(mode, .system) { reader in
+        try await ownRead(mode, of: .system, body)
+    }
+
+    func ownRead<Value: Sendable>(
+        _ mode: ReadMode, of keyspace: KeyspaceID,
+        _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value
+    ) async throws(NodeError) -> Value {
+        let result = await value(mode, RequestContext.system.with(keyspace)) { reader in
             Result { () throws(RecordReadFailure) in try body(reader) }.mapError {
                 self.failed($0, of: reader)
             }

@@ -76,6 +76,11 @@ extension SecuredStore {
         guard !controller.isEnabled || isForDuty(context) else {
             return .failure(EtcdError(denied(.permissionDenied, [], context)))
         }
+        if case .delete(let keyspace) = request,
+            let error = await controller.announceDeletion(of: keyspace)
+        {
+            return .failure(error)
+        }
         if let (keyspace, restored) = request.creation {
             for source in [restored, keyspace.isFHIR ? .fhir : nil].compactMap(\.self) {
                 if let error = await controller.inheritAuditing(

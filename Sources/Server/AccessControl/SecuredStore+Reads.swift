@@ -87,6 +87,20 @@ extension SecuredStore {
             .read, actor: principal.name, operation: admission.entry.name, context)
         entry.keys = keys().map(KeyRange.key)
         controller.audit.append(entry)
+        admission.auditsScans.store(true, ordering: .releasing)
+    }
+
+    /// In durable mode, a read of an audited keyspace waits for the entries so far, which include its own.
+    func waitsForAudit(reading keyspace: KeyspaceID) -> Bool {
+        let policy = controller.cache.snapshot.policy
+        return policy.isAuditDurable && policy.auditedReads.contains(keyspace)
+    }
+
+    func whenAudited(_ completion: @escaping @Sendable (NodeError?) -> Void) {
+        controller.audit.whenAccessesAreDurable { [controller] isDurable in
+            if !isDurable { controller.countDenial(AccessDenial.auditUnavailable.code) }
+            completion(isDurable ? nil : .denied(.auditUnavailable))
+        }
     }
 
     /// Calls `completion` with nil if the read may go ahead.
@@ -101,15 +115,17 @@ extension SecuredStore {
                 // A member without a quorum serves what it had applied while authentication was off.
                 if needsQuorum || !controller.isKnownOpen { return whenConfirmedOpen(completion) }
             case .keys(let principal, let admission, _):
-                if context.isReadAuthorized { break }
-                if let denial = principal.privileges.denial(
-                    reading: [.everything], in: context.keyspace)
-                {
-                    throw denial
+                if !context.isReadAuthorized {
+                    if let denial = principal.privileges.denial(
+                        reading: [.everything], in: context.keyspace)
+                    {
+                        throw denial
+                    }
+                    if admission.auditsReads(of: context.keyspace), controller.audit.isFull {
+                        throw .auditUnavailable
+                    }
                 }
-                if admission.auditsReads(of: context.keyspace), controller.audit.isFull {
-                    throw .auditUnavailable
-                }
+                if waitsForAudit(reading: context.keyspace) { return whenAudited(completion) }
             }
         } catch {
             return completion(denied(error, [], context))
@@ -179,7 +195,14 @@ extension SecuredStore {
         _ body: @escaping @Sendable (RecordReader) throws(RecordReadFailure) -> Value,
         completion: @escaping @Sendable (Result<Value, NodeError>) -> Void
     ) {
-        store.scan(found, context, body, completion: completion)
+        guard let admission = context.ticket as? Admission, waitsForAudit(reading: context.keyspace)
+        else { return store.scan(found, context, body, completion: completion) }
+        store.scan(found, context, body) { [self] result in
+            guard admission.auditsScans.load(ordering: .acquiring) else {
+                return completion(result)
+            }
+            whenAudited { completion($0.map(Result.failure) ?? result) }
+        }
     }
 
     package func failed(_ failure: RecordReadFailure, of reader: RecordReader) -> NodeError {

@@ -29,6 +29,7 @@ extension SecuredStore {
         if let omission { entry.detail = "patients may be missing: \(omission)" }
         if (try? Self.succeeded(result)) == false { entry.outcome = "refused" }
         controller.audit.append(entry)
+        guard await controller.audit.mayRespond() else { throw .outcomeUnknown }
         return try Self.succeeded(result)
     }
 

@@ -114,7 +114,8 @@ extension SecuredStore {
                 !access.leases.isEmpty && !principal.privileges.writable(in: keyspace).isEverything
             var permitted = Permitted(
                 completion: completion, uncheckedLeases: mustCheck ? access.leases : [])
-            guard isAudited || reservation != nil else { return permitted }
+            let waits: Bool = snapshot.policy.isAuditDurable && (isAudited || auditsReads)
+            guard isAudited || waits || reservation != nil else { return permitted }
             let entry =
                 isAudited
                 ? AuditEntry(
@@ -122,7 +123,11 @@ extension SecuredStore {
             permitted.completion = { [controller] result in
                 reservation?.release()
                 if let entry { controller.audit.append(entry.completed(access, result)) }
-                completion(result)
+                guard waits else { return completion(result) }
+                // The write may have been applied, so it must not look refused.
+                controller.audit.whenAccessesAreDurable {
+                    completion($0 ? result : .failure(.outcomeUnknown))
+                }
             }
             return permitted
         } catch {

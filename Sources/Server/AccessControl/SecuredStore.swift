@@ -140,6 +140,8 @@ package final class SecuredStore: Store {
             }
         } policyChanged: { [controller] in
             if let admission { controller.review(admission, under: controller.cache.snapshot) }
+        } whenAudited: { [self] completion in
+            waitsForAudit(reading: context.keyspace) ? whenAudited(completion) : completion(nil)
         }
         watch.attach(store.watch(watch, needsLeader: needsLeader, context))
         admission?.stream.withLock { $0.watchers = watch }

@@ -22,6 +22,9 @@ final class SecuredWatch: WatchSession, WatchSubscriber {
         var watchers: [Int64: Watcher] = [:]
         /// Cancel requests of this class, which the subscriber has not counted.
         var ownRequests = 0
+        /// Create requests whose audit entries are not durable yet. Until they are, all requests are held in order.
+        var unaudited = 0
+        var held: [WatchStreamRequest] = []
     }
 
     private let subscriber: any WatchSubscriber
@@ -30,13 +33,16 @@ final class SecuredWatch: WatchSession, WatchSubscriber {
     private let cache: PolicyCache
     /// Has this stream reviewed.
     private let policyChanged: @Sendable () -> Void
+    private let whenAudited: @Sendable (@escaping @Sendable (NodeError?) -> Void) -> Void
     private let state = Mutex(State())
 
     init(
         _ subscriber: any WatchSubscriber, keyspace: KeyspaceID, cache: PolicyCache,
         authorize: @escaping @Sendable (KeyRange) -> Result<Tenants.Reservation?, AccessDenial>,
-        policyChanged: @escaping @Sendable () -> Void
+        policyChanged: @escaping @Sendable () -> Void,
+        whenAudited: @escaping @Sendable (@escaping @Sendable (NodeError?) -> Void) -> Void
     ) {
+        self.whenAudited = whenAudited
         self.cache = cache
         self.policyChanged = policyChanged
         self.subscriber = subscriber
@@ -76,7 +82,11 @@ final class SecuredWatch: WatchSession, WatchSubscriber {
 
     func send(_ request: WatchStreamRequest) {
         guard case .create(let create) = request else {
-            session?.send(request)
+            let isHeld = state.withLock { state in
+                if state.unaudited > 0 { state.held.append(request) }
+                return state.unaudited > 0
+            }
+            if !isHeld { session?.send(request) }
             return
         }
         let policy = cache.snapshot
@@ -86,7 +96,26 @@ final class SecuredWatch: WatchSession, WatchSubscriber {
         if cache.snapshot !== policy { policyChanged() }
         // The store refuses a negative start, so a denial takes its place in the order of the responses.
         let refused = WatchRequest(range: .key([0]), start: Revision(-1))
-        session?.send((try? decision.get()) == nil ? .create(refused) : request)
+        state.withLock {
+            $0.unaudited += 1
+            $0.held.append((try? decision.get()) == nil ? .create(refused) : request)
+        }
+        whenAudited { [self] in audited($0) }
+    }
+
+    private func audited(_ failure: NodeError?) {
+        if let failure {
+            guard session != nil else { return }
+            close()
+            return subscriber.ended(failure)
+        }
+        while let next = state.withLock({ state -> WatchStreamRequest? in
+            if state.unaudited == 1, !state.held.isEmpty { return state.held.removeFirst() }
+            state.unaudited = max(0, state.unaudited - 1)
+            return nil
+        }) {
+            session?.send(next)
+        }
     }
 
     func becameWritable() { session?.becameWritable() }

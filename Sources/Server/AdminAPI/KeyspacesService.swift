@@ -22,7 +22,9 @@ package struct KeyspacesService: StoreService {
             MethodPath.Keyspaces.list: unary(Spine_V1_ListKeyspacesRequest.self) { wire, call in
                 Task {
                     await respond(
-                        to: call, only: wire.name, linearizable: !wire.serializable, mustExist: true
+                        to: call, only: wire.name, linearizable: !wire.serializable,
+                        mustExist: true,
+                        withAuditGroups: wire.withAuditGroups
                     )
                 }
             },
@@ -57,7 +59,7 @@ package struct KeyspacesService: StoreService {
             },
             MethodPath.Keyspaces.delete: unary(Spine_V1_DeleteKeyspaceRequest.self) {
                 wire, call throws(EtcdError) in
-                guard let keyspace = KeyspaceID(name: wire.name) else {
+                guard let keyspace = KeyspaceID(groupName: wire.name), !keyspace.isShard else {
                     throw .unknownKeyspace(wire.name)
                 }
                 change(.delete(keyspace), of: keyspace, call)
@@ -83,7 +85,7 @@ package struct KeyspacesService: StoreService {
                         as EtcdError)
             }
             var unarchived: String?
-            if case .delete = request, keyspace.isPlaced,
+            if case .delete = request, keyspace.isPlaced, keyspace.auditGroup == nil,
                 store.location(of: keyspace) != .unknown || store.shards(of: keyspace) != nil
             {
                 unarchived = await backups.awaitArchive()
@@ -101,7 +103,7 @@ package struct KeyspacesService: StoreService {
 
     private func respond(
         to call: ServiceCall, only name: String, linearizable: Bool, mustExist: Bool,
-        warning: String? = nil
+        withAuditGroups: Bool = true, warning: String? = nil
     ) async {
         switch await store.keyspaces(linearizable: linearizable, call.context(.system)) {
         case .failure(let error): call.fail(error)
@@ -115,7 +117,10 @@ package struct KeyspacesService: StoreService {
                 + shards.values.map { state(ofShards: $0, report) }
             let all =
                 KeyspaceID.all.map { state(of: $0, report) } + created.sorted { $0.name < $1.name }
-            response.keyspaces = all.filter { name.isEmpty || $0.name == name }
+            response.keyspaces = all.filter {
+                (name.isEmpty || $0.name == name)
+                    && (withAuditGroups || KeyspaceID.auditGroup(named: $0.name) == nil)
+            }
             guard !response.keyspaces.isEmpty || !mustExist else {
                 return call.fail(EtcdError.unknownKeyspace(name))
             }

@@ -42,6 +42,9 @@ package struct AuditCheckpoint: Hashable, Sendable {
         "\(sequence):\(Hex.encode(try hash()))"
     }
 
+    /// The same for both blocks, if a member has appended its entries to a second chain after an unknown outcome.
+    package var batch: Bytes { entriesHash + withUnsafeBytes(of: member, Bytes.init) }
+
     package var hasValidSignature: Bool {
         Signer(parsing: signer)?.signed(signedBytes, with: signature) ?? false
     }

@@ -3,7 +3,7 @@ import Cryptography
 import Primitives
 import RecordModel
 
-/// Checks blocks in the order of the log, and collects what is wrong with them.
+/// Checks the blocks of one chain in their order, and collects what is wrong with them.
 package struct AuditVerifier {
     package struct Problem: Hashable, Sendable, CustomStringConvertible {
         package enum Kind: String, Sendable {
@@ -31,11 +31,27 @@ package struct AuditVerifier {
     /// Any block's header can pass for a floor, so a signed entry must record the trim.
     private var unexplainedFloor: UInt64?
     private let mayStartAnywhere: Bool
+    /// For a member's chain: the hashes that anchors name. Trimmed ones are passed over.
+    private var anchored: [UInt64: Bytes]?
+    /// The block at which the newest anchor says that the repository's copy starts.
+    private var copiedFrom: UInt64 = 0
 
     /// - Parameter mayStartAnywhere: the oldest blocks may be absent, as in a repository that was enabled later.
     package init(signers: [Signer], distrusted: [Signer: UTCTime] = [:], mayStartAnywhere: Bool) {
         trust = SignerTrust(signers: signers, distrusted: distrusted)
         self.mayStartAnywhere = mayStartAnywhere
+    }
+
+    /// A verifier that trusts the same keys.
+    ///
+    /// - Parameter floor: the chain's last trimmed block, as it was before the anchors were read.
+    func forMemberChain(_ anchors: [AuditAnchor], floor: UInt64) -> AuditVerifier {
+        var chain = AuditVerifier(signers: [], mayStartAnywhere: mayStartAnywhere)
+        chain.trust = trust
+        chain.anchored = Dictionary(anchors.map { ($0.sequence, $0.hash) }) { first, _ in first }
+        if mayStartAnywhere { chain.copiedFrom = anchors.last?.copiedFrom ?? 0 }
+        if floor > anchors.map(\.floor).max() ?? 0 { chain.unexplainedFloor = floor }
+        return chain
     }
 
     /// - Returns: false if the text is not `SEQUENCE:HASH`.
@@ -75,7 +91,7 @@ package struct AuditVerifier {
                 "block \(sequence), which a checkpoint names, has been trimmed; check it with --repository"
             )
         }
-        if last == nil { unexplainedFloor = floor.sequence }
+        if last == nil, anchored == nil { unexplainedFloor = floor.sequence }
         last = floor
     }
 
@@ -84,20 +100,9 @@ package struct AuditVerifier {
     package mutating func add(_ bytes: Bytes, stored: UTCTime? = nil) throws(CryptoError) -> (
         AuditCheckpoint, [AuditEntry]
     )? {
-        guard let block = try? AuditBlock(decoding: bytes) else {
-            report(.altered, "the block after block \(last?.sequence ?? 0) cannot be decoded")
-            return nil
-        }
+        guard let (block, isIntact) = try authenticate(bytes) else { return nil }
         let checkpoint = block.checkpoint
-        guard isTrusted(checkpoint) else { return nil }
         let hash = try checkpoint.hash()
-        let isIntact = try Crypto.sha256(block.encodedEntries) == checkpoint.entriesHash
-        if !isIntact {
-            report(
-                .altered,
-                "an entry of block \(checkpoint.sequence), which ends with entry \(checkpoint.lastEntry), was changed or removed"
-            )
-        }
         if let last, checkpoint.sequence <= last.sequence {
             if hashes[checkpoint.sequence] != hash {
                 report(
@@ -111,7 +116,48 @@ package struct AuditVerifier {
         hashes[checkpoint.sequence] = hash
         hashes[checkpoint.sequence &- Self.repeatWindow] = nil
         (first, last) = (first ?? checkpoint, checkpoint)
-        guard isIntact else { return nil }
+        return isIntact ? entries(of: block, stored: stored) : nil
+    }
+
+    /// As `add`, for a block of any chain and in any order. Its links are not checked.
+    mutating func addAlone(_ bytes: Bytes, stored: UTCTime?) throws(CryptoError) -> (
+        AuditCheckpoint, [AuditEntry]
+    )? {
+        guard let (block, isIntact) = try authenticate(bytes), isIntact else { return nil }
+        return entries(of: block, stored: stored)
+    }
+
+    /// Without signers, the first one is trusted.
+    mutating func trusts(_ signer: Signer, at time: UTCTime) -> Bool {
+        if trust.signers.isEmpty { trust.signers = [signer] }
+        return (trust.current.contains(signer) || trust.former.contains(signer))
+            && !trust.isDistrusted(signer, at: time)
+    }
+
+    /// - Returns: nil unless a trusted key has signed the block's header.
+    private mutating func authenticate(_ bytes: Bytes) throws(CryptoError) -> (
+        block: AuditBlock, isIntact: Bool
+    )? {
+        guard let block = try? AuditBlock(decoding: bytes) else {
+            report(.altered, "the block after block \(last?.sequence ?? 0) cannot be decoded")
+            return nil
+        }
+        let checkpoint = block.checkpoint
+        guard isTrusted(checkpoint) else { return nil }
+        let isIntact = try Crypto.sha256(block.encodedEntries) == checkpoint.entriesHash
+        if !isIntact {
+            report(
+                .altered,
+                "an entry of block \(checkpoint.sequence), which ends with entry \(checkpoint.lastEntry), was changed or removed"
+            )
+        }
+        return (block, isIntact)
+    }
+
+    private mutating func entries(of block: AuditBlock, stored: UTCTime?) -> (
+        AuditCheckpoint, [AuditEntry]
+    )? {
+        let checkpoint = block.checkpoint
         guard let entries = try? block.entries() else {
             report(.altered, "the entries of block \(checkpoint.sequence) cannot be decoded")
             return nil
@@ -136,9 +182,25 @@ package struct AuditVerifier {
             besides: [first, last].compactMap { Signer(parsing: $0?.signer ?? "") })
     }
 
+    /// The last block of a member's chain, if only a key that has been replaced vouches for it.
+    var unanchoredByReplacedKey: UInt64? {
+        guard let last, Signer(parsing: last.signer).map(trust.former.contains) == true,
+            anchored?[last.sequence] == nil
+        else { return nil }
+        return last.sequence
+    }
+
     /// Call it after the last block.
     package mutating func finish() {
-        if let last, Signer(parsing: last.signer).map(trust.former.contains) == true {
+        if let end = anchored?.keys.max(), end > last?.sequence ?? 0, expected[end] == nil {
+            expected[end] = []
+        }
+        if let first, copiedFrom > 0, copiedFrom < first.sequence {
+            report(.removed, "blocks \(copiedFrom) to \(first.sequence - 1) are missing")
+        }
+        if anchored == nil, let last,
+            Signer(parsing: last.signer).map(trust.former.contains) == true
+        {
             distrust(last, "\(last.signer), and no block of the --signer that replaced it follows")
         }
         for signer in trust.forked.map(\.description).sorted() {
@@ -153,7 +215,10 @@ package struct AuditVerifier {
         // With the wrong signer, nothing is known about the end.
         for sequence in expected.keys.sorted() where last != nil || untrusted.isEmpty {
             let end = last?.sequence ?? 0
-            if sequence > end {
+            if last == nil, anchored != nil {
+                report(
+                    .removed, "all its blocks are missing, and an anchor names block \(sequence)")
+            } else if sequence > end {
                 report(
                     .truncated,
                     "the log ends with block \(end), but a checkpoint names block \(sequence)")
@@ -167,7 +232,8 @@ package struct AuditVerifier {
     private static let repeatWindow = UInt64(2 * AuditObject.blocksMax)
 
     private mutating func check(_ hash: Bytes, of sequence: UInt64) {
-        if expected.removeValue(forKey: sequence)?.contains(where: { $0 != hash }) == true {
+        let named: [Bytes] = expected.removeValue(forKey: sequence) ?? []
+        if named.contains(where: { $0 != hash }) || anchored?[sequence] ?? hash != hash {
             report(
                 .altered,
                 "block \(sequence) is not the block that a checkpoint names: the log was rewritten")

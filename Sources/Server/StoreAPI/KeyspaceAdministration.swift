@@ -127,5 +127,5 @@ package struct KeyspaceReport: Sendable {
 }
 
 extension Placement {
-    package var keyspace: KeyspaceID { KeyspaceID(nameOrShard: name) ?? KeyspaceID(group: group) }
+    package var keyspace: KeyspaceID { KeyspaceID(groupName: name) ?? KeyspaceID(group: group) }
 }

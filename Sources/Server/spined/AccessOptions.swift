@@ -17,7 +17,8 @@ struct AccessOptions: ParsableArguments {
 
     func start(node: Node, store: any Store, logger: Logger) async throws -> AccessController {
         let access = try AccessController(
-            store: store, tokenIdleSeconds: authTokenTtl, logger: logger)
+            store: store, tokenIdleSeconds: authTokenTtl,
+            connections: { node.forwarding.client(of: $0, isLasting: false) }, logger: logger)
         await access.start()
         node.decisions.deliver { [weak access] in access?.record(decision: $0, in: $1, $2) }
         node.addMetrics { access.metrics() }

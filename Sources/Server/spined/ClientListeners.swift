@@ -96,7 +96,7 @@ struct ClientListeners {
             ).merging(
                 exports.archiveMethods(of: scheduler)
             ) { $1 }.merging(FHIRListeners.forwarded.methods) { $1 }
-                .merging(balancing.methods) { $1 },
+                .merging(balancing.methods) { $1 }.merging(access.auditReplicas.methods) { $1 },
             gates: store.gates, group: eventLoops, logger: logger)
         node.forwarding.serve(with: forwarded)
         let status = HTTPStatusService(

@@ -34,7 +34,9 @@ struct MemberDetails: Sendable {
             MethodPath.Upgrade.status, Spine_V1_UpgradeRequest(), until: deadline)
         async let keyspaces: Fact<Spine_V1_KeyspacesResponse> = contact.ask(
             MethodPath.Keyspaces.list,
-            Spine_V1_ListKeyspacesRequest.with { $0.serializable = true }, until: deadline)
+            Spine_V1_ListKeyspacesRequest.with {
+                ($0.serializable, $0.withAuditGroups) = (true, true)
+            }, until: deadline)
         let sent = Date().timeIntervalSince1970
         let backup: Fact<Spine_V1_BackupStatus> = await contact.ask(
             MethodPath.Backup.status, Spine_V1_BackupRequest(), until: deadline)

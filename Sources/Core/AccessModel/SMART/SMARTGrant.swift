@@ -2,6 +2,10 @@
 package struct SMARTGrant: Hashable, Sendable {
     /// Allows `$expunge`. No wildcard implies it.
     package static let expungeScope = "spine/expunge"
+    /// Allows `AuditEvent/$log` for every patient. No wildcard implies it.
+    package static let auditScope = "spine/audit"
+    /// The scopes that a token with `patient/` scopes cannot have.
+    package static let unconfinedScopes = [expungeScope, auditScope]
 
     /// Authentication is off.
     package static let unrestricted = SMARTGrant(
@@ -19,6 +23,7 @@ package struct SMARTGrant: Hashable, Sendable {
     /// Unlike a grant of all scopes, this one also reaches the export jobs of other callers.
     package let isUnrestricted: Bool
     package var services = ServiceGrant()
+    package var readsAuditLog = false
 
     private init(scopes: [SMARTScope], patient: String?, mayExpunge: Bool, isUnrestricted: Bool) {
         self.scopes = scopes
@@ -51,6 +56,15 @@ package struct SMARTGrant: Hashable, Sendable {
             scopes: scopes, patient: patient,
             mayExpunge: words.contains(Self.expungeScope) && !isConfined, isUnrestricted: false)
         services = ServiceGrant(names: words)
+        readsAuditLog = words.contains(Self.auditScope) && !isConfined
+    }
+
+    /// A scope that names the type lets a patient's app read who has used the record. A wildcard does not.
+    package var readsOwnAuditLog: Bool {
+        scopes.contains {
+            $0.context == .patient && $0.type == "AuditEvent" && $0.permissions.contains(.search)
+                && $0.filters.isEmpty
+        }
     }
 
     package mutating func identifyPatient(as id: String) {

@@ -15,7 +15,7 @@ package struct ScopeLimit: Sendable {
     }
 
     package static func grantsSomething(_ word: String) -> Bool {
-        SMARTScope(word) != nil || word == SMARTGrant.expungeScope
+        SMARTScope(word) != nil || SMARTGrant.unconfinedScopes.contains(word)
             || !ServiceGrant(names: [word]).isEmpty
     }
 
@@ -38,7 +38,8 @@ package struct ScopeLimit: Sendable {
             if let scope = SMARTScope(word) {
                 return scopes.compactMap { scope.narrowed(to: $0)?.description }
             }
-            guard Self.grantsSomething(word), !(isConfined && word == SMARTGrant.expungeScope)
+            guard Self.grantsSomething(word),
+                !(isConfined && SMARTGrant.unconfinedScopes.contains(word))
             else { return [] }
             return services.contains {
                 word == $0 || word.hasPrefix($0 + ":") || word.hasPrefix($0 + "?")

@@ -54,6 +54,12 @@ struct FHIRAccess: Sendable {
             throw .insufficientScope(
                 "This request needs the scope \(type ?? "*").\(permissions) under system/ or user/, without filters"
             )
+        case .auditLog:
+            guard !grant.readsAuditLog, !grant.readsOwnAuditLog else { return }
+            throw .insufficientScope(
+                grant.patient != nil
+                    ? "$log needs the scope patient/AuditEvent.s, without filters; no wildcard implies it"
+                    : "$log needs the scope \(SMARTGrant.auditScope), or the role auditor")
         case .expunge:
             guard !grant.mayExpunge else { return }
             throw .insufficientScope(

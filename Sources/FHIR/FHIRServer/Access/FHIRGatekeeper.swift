@@ -20,9 +20,13 @@ package protocol FHIRGatekeeper: Sendable {
 
     /// Called before the response is sent, and before each chunk of an export file.
     ///
-    /// - Returns: a denial to withhold the data of a read, if it must not leave unrecorded. The result is ignored for
-    ///   writes, which have been applied, and for denials.
+    /// - Returns: a denial to withhold the data of a read, if it must not leave unrecorded. For a write, which has
+    ///   been applied, only `unrecorded` counts. The result is ignored for denials.
     func record(_ event: FHIRAuditEvent, _ admission: FHIRAdmission) async -> FHIRDenial?
+
+    /// The newest entries of the audit log that match and concern this base, newest first.
+    func entries(matching filter: AuditFilter, before end: LoggedEntry.Position?, limit: Int) async
+        -> Result<[LoggedEntry], FHIRDenial>
 }
 
 /// The head of an HTTP request.
@@ -86,6 +90,8 @@ package struct FHIRDenial: Error, Equatable, Sendable {
         case throttled(retryAfterSeconds: Int)
         /// 503.
         case unavailable
+        /// 504: a write's audit entry is not durable yet.
+        case unrecorded
     }
 
     package var kind: Kind
@@ -127,6 +133,7 @@ extension FHIRFailure {
         case .throttled(let seconds):
             self.init(429, .throttled, denial.message, retryAfterSeconds: max(1, seconds))
         case .unavailable: self.init(503, .transient, denial.message, retryAfterSeconds: 1)
+        case .unrecorded: self.init(.outcomeUnknown(reason: denial.message))
         }
     }
 

@@ -23,6 +23,7 @@ enum FHIRInteraction: String, CaseIterable, Sendable {
     case lookup = "$lookup"
     case reindex = "$reindex"
     case expunge = "$expunge"
+    case auditLog = "$log"
     case export = "$export"
     case exportStatus = "$export-poll-status"
     case exportFile = "$export-file"
@@ -39,6 +40,7 @@ enum AccessRequirement: Equatable, Sendable {
     /// The permissions on all resources of the type; nil for all types.
     case all(SMARTPermissions, of: String?)
     case expunge
+    case auditLog
 }
 
 extension FHIRRequest {
@@ -90,6 +92,7 @@ extension FHIRRequest {
         case .expand, .validateCode, .lookup: return .all(.read, of: type)
         case .reindex: return .all(method == .post ? .update : .search, of: nil)
         case .expunge: return .expunge
+        case .auditLog: return .auditLog
         case .export: return .some(.search, of: isInstance ? type : nil)
         case .exportStatus, .exportFile: return .some(.search, of: nil)
         }

@@ -148,8 +148,11 @@ final class RequestAudit: Sendable {
             _ = await record(kind, subjects, isDenied: true)
         }
         if admission.auditsWrites, hasWritten || needsEvent && isWrite {
-            _ = await record(
+            let denial = await record(
                 Kind(interaction: interaction, isWrite: true, status: status), noted.written)
+            if let denial, denial.kind == .unrecorded, hasWritten, status < 400 {
+                return FHIRFailure(denial)
+            }
         }
         guard admission.auditsReads, !noted.read.isEmpty || needsEvent && !isWrite && !hasWritten,
             let denial = await record(

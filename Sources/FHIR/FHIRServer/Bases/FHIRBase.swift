@@ -1,3 +1,4 @@
+import FHIRSearch
 import RPC
 
 /// One FHIR base on a member that has a replica of its keyspace (docs/reference/fhir-bases.md).
@@ -21,6 +22,26 @@ package struct FHIRBase: Sendable {
         self.records = records
         self.gatekeeper = gatekeeper
         self.caches = caches
+    }
+
+    /// The ids under which the audit log records the patient with this NHS number. The lookup itself is not audited.
+    package func patients(
+        numbered number: String, in records: any RecordService, _ common: FHIRServerSettings
+    )
+        async -> Result<[String], FHIRDenial>
+    {
+        var clues = PatientClues()
+        clues.add(nhsNumber: number)
+        do {
+            let found = try await FHIRService(
+                records: records, settings: common.of(self), newID: { "" }
+            )
+            .withView { [clues] in try $0.patientRecords.patients(from: clues) }
+            return found.omission.map { .failure(FHIRDenial(.unavailable, $0)) }
+                ?? .success(found.ids)
+        } catch {
+            return .failure(FHIRDenial(.unavailable, error.diagnostics))
+        }
     }
 }
 

@@ -127,6 +127,12 @@ struct FHIROperation: Sendable {
             }
         },
         .init(
+            name: "log", types: ["AuditEvent"], levels: [.type],
+            definition: "urn:spine:operation:log"
+        ) {
+            try await $0.auditLog($1)
+        },
+        .init(
             name: "reindex", levels: [.system], definition: "urn:spine:operation:reindex",
             changesState: true
         ) {

@@ -107,9 +107,32 @@ package nonisolated struct Spine_V1_SetAuditingRequest: Sendable {
   /// 0 leaves the size unchanged.
   package var keepBytes: UInt64 = 0
 
+  /// How many groups take the entries of reads and writes; 0 for keyspace `system`. It needs cluster level 3.
+  package var groups: UInt32 {
+    get {_groups ?? 0}
+    set {_groups = newValue}
+  }
+  /// Returns true if `groups` has been explicitly set.
+  package var hasGroups: Bool {self._groups != nil}
+  /// Clears the value of `groups`. Subsequent reads from it will return its default value.
+  package mutating func clearGroups() {self._groups = nil}
+
+  /// Whether an audited read or write responds only once its entry is durable. It needs cluster level 3.
+  package var durable: Bool {
+    get {_durable ?? false}
+    set {_durable = newValue}
+  }
+  /// Returns true if `durable` has been explicitly set.
+  package var hasDurable: Bool {self._durable != nil}
+  /// Clears the value of `durable`. Subsequent reads from it will return its default value.
+  package mutating func clearDurable() {self._durable = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+
+  fileprivate var _groups: UInt32? = nil
+  fileprivate var _durable: Bool? = nil
 }
 
 package nonisolated struct Spine_V1_SetTwoPersonRuleRequest: Sendable {
@@ -177,6 +200,108 @@ package nonisolated struct Spine_V1_ReadAuditRequest: Sendable {
   /// Returns no blocks.
   package var statusOnly: Bool = false
 
+  /// Without it, a cluster that has audit groups refuses to return blocks.
+  package var knowsGroups: Bool = false
+
+  /// 0 for keyspace `system`.
+  package var group: UInt32 = 0
+
+  /// Whose chain in the group.
+  package var member: UInt64 = 0
+
+  /// The last block to return; 0 for no limit.
+  package var throughSequence: UInt64 = 0
+
+  /// Returns the blocks that the index names, of all chains in the group.
+  package var selection: Spine_V1_AuditSelection {
+    get {_selection ?? Spine_V1_AuditSelection()}
+    set {_selection = newValue}
+  }
+  /// Returns true if `selection` has been explicitly set.
+  package var hasSelection: Bool {self._selection != nil}
+  /// Clears the value of `selection`. Subsequent reads from it will return its default value.
+  package mutating func clearSelection() {self._selection = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _selection: Spine_V1_AuditSelection? = nil
+}
+
+package nonisolated struct Spine_V1_AuditSelection: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// 1 to 256, of 8 bytes each.
+  package var tokens: [Data] = []
+
+  /// Since 1970, both included.
+  package var firstMinute: UInt32 = 0
+
+  package var lastMinute: UInt32 = 0
+
+  /// The previous response's `next`.
+  package var after: Spine_V1_AuditPosition {
+    get {_after ?? Spine_V1_AuditPosition()}
+    set {_after = newValue}
+  }
+  /// Returns true if `after` has been explicitly set.
+  package var hasAfter: Bool {self._after != nil}
+  /// Clears the value of `after`. Subsequent reads from it will return its default value.
+  package mutating func clearAfter() {self._after = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _after: Spine_V1_AuditPosition? = nil
+}
+
+package nonisolated struct Spine_V1_AuditPosition: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var token: UInt32 = 0
+
+  package var term: Data = Data()
+
+  package var key: Data = Data()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Spine_V1_AuditGroup: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var number: UInt32 = 0
+
+  package var incarnation: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Spine_V1_AuditChain: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var member: UInt64 = 0
+
+  package var head: Data = Data()
+
+  package var floor: Data = Data()
+
+  package var copiedSequence: UInt64 = 0
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -202,6 +327,108 @@ package nonisolated struct Spine_V1_ReadAuditResponse: Sendable {
 
   /// Of the signing key; empty if it has never been rotated.
   package var succession: Data = Data()
+
+  /// The first block of `system` that the index covers; 0 if none.
+  package var indexedFrom: UInt64 = 0
+
+  /// Absent at the end of a selection.
+  package var next: Spine_V1_AuditPosition {
+    get {_next ?? Spine_V1_AuditPosition()}
+    set {_next = newValue}
+  }
+  /// Returns true if `next` has been explicitly set.
+  package var hasNext: Bool {self._next != nil}
+  /// Clears the value of `next`. Subsequent reads from it will return its default value.
+  package mutating func clearNext() {self._next = nil}
+
+  /// In the status of `system`: the groups that exist, and the settings.
+  package var groups: [Spine_V1_AuditGroup] = []
+
+  package var groupsWanted: UInt32 = 0
+
+  package var durable: Bool = false
+
+  /// In the status of a group.
+  package var chains: [Spine_V1_AuditChain] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _next: Spine_V1_AuditPosition? = nil
+}
+
+package nonisolated struct Spine_V1_AppendAuditRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var group: UInt32 = 0
+
+  /// The checkpoint that must be the chain's head; empty for its first block.
+  package var previous: Data = Data()
+
+  package var block: Data = Data()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Spine_V1_AppendAuditResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The chain has the block, from this call or an earlier one.
+  package var stored: Bool = false
+
+  /// Otherwise, the chain's head.
+  package var head: Data = Data()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Spine_V1_FindPatientsRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var nhsNumber: String = String()
+
+  /// Only this base; empty for all.
+  package var base: String = String()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Spine_V1_FindPatientsResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var patients: [Spine_V1_FoundPatient] = []
+
+  /// Each base that could not be searched, with the cause.
+  package var failures: [String] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Spine_V1_FoundPatient: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var base: String = String()
+
+  package var id: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -406,7 +633,7 @@ nonisolated extension Spine_V1_SetLimitsRequest: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Spine_V1_SetAuditingRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".SetAuditingRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{1}reads\0\u{1}writes\0\u{3}keep_bytes\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}keyspace\0\u{1}reads\0\u{1}writes\0\u{3}keep_bytes\0\u{1}groups\0\u{1}durable\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -418,12 +645,18 @@ nonisolated extension Spine_V1_SetAuditingRequest: SwiftProtobuf.Message, SwiftP
       case 2: try { try decoder.decodeSingularBoolField(value: &self.reads) }()
       case 3: try { try decoder.decodeSingularBoolField(value: &self.writes) }()
       case 4: try { try decoder.decodeSingularUInt64Field(value: &self.keepBytes) }()
+      case 5: try { try decoder.decodeSingularUInt32Field(value: &self._groups) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self._durable) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.keyspace.isEmpty {
       try visitor.visitSingularStringField(value: self.keyspace, fieldNumber: 1)
     }
@@ -436,6 +669,12 @@ nonisolated extension Spine_V1_SetAuditingRequest: SwiftProtobuf.Message, SwiftP
     if self.keepBytes != 0 {
       try visitor.visitSingularUInt64Field(value: self.keepBytes, fieldNumber: 4)
     }
+    try { if let v = self._groups {
+      try visitor.visitSingularUInt32Field(value: v, fieldNumber: 5)
+    } }()
+    try { if let v = self._durable {
+      try visitor.visitSingularBoolField(value: v, fieldNumber: 6)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -444,6 +683,8 @@ nonisolated extension Spine_V1_SetAuditingRequest: SwiftProtobuf.Message, SwiftP
     if lhs.reads != rhs.reads {return false}
     if lhs.writes != rhs.writes {return false}
     if lhs.keepBytes != rhs.keepBytes {return false}
+    if lhs._groups != rhs._groups {return false}
+    if lhs._durable != rhs._durable {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -581,7 +822,7 @@ nonisolated extension Spine_V1_RestorePolicyRequest: SwiftProtobuf.Message, Swif
 
 nonisolated extension Spine_V1_ReadAuditRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ReadAuditRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}after_sequence\0\u{3}status_only\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}after_sequence\0\u{3}status_only\0\u{3}knows_groups\0\u{1}group\0\u{1}member\0\u{3}through_sequence\0\u{1}selection\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -591,24 +832,222 @@ nonisolated extension Spine_V1_ReadAuditRequest: SwiftProtobuf.Message, SwiftPro
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularUInt64Field(value: &self.afterSequence) }()
       case 2: try { try decoder.decodeSingularBoolField(value: &self.statusOnly) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.knowsGroups) }()
+      case 4: try { try decoder.decodeSingularUInt32Field(value: &self.group) }()
+      case 5: try { try decoder.decodeSingularFixed64Field(value: &self.member) }()
+      case 6: try { try decoder.decodeSingularUInt64Field(value: &self.throughSequence) }()
+      case 7: try { try decoder.decodeSingularMessageField(value: &self._selection) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if self.afterSequence != 0 {
       try visitor.visitSingularUInt64Field(value: self.afterSequence, fieldNumber: 1)
     }
     if self.statusOnly != false {
       try visitor.visitSingularBoolField(value: self.statusOnly, fieldNumber: 2)
     }
+    if self.knowsGroups != false {
+      try visitor.visitSingularBoolField(value: self.knowsGroups, fieldNumber: 3)
+    }
+    if self.group != 0 {
+      try visitor.visitSingularUInt32Field(value: self.group, fieldNumber: 4)
+    }
+    if self.member != 0 {
+      try visitor.visitSingularFixed64Field(value: self.member, fieldNumber: 5)
+    }
+    if self.throughSequence != 0 {
+      try visitor.visitSingularUInt64Field(value: self.throughSequence, fieldNumber: 6)
+    }
+    try { if let v = self._selection {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 7)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_ReadAuditRequest, rhs: Spine_V1_ReadAuditRequest) -> Bool {
     if lhs.afterSequence != rhs.afterSequence {return false}
     if lhs.statusOnly != rhs.statusOnly {return false}
+    if lhs.knowsGroups != rhs.knowsGroups {return false}
+    if lhs.group != rhs.group {return false}
+    if lhs.member != rhs.member {return false}
+    if lhs.throughSequence != rhs.throughSequence {return false}
+    if lhs._selection != rhs._selection {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_AuditSelection: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".AuditSelection"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}tokens\0\u{3}first_minute\0\u{3}last_minute\0\u{1}after\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedBytesField(value: &self.tokens) }()
+      case 2: try { try decoder.decodeSingularUInt32Field(value: &self.firstMinute) }()
+      case 3: try { try decoder.decodeSingularUInt32Field(value: &self.lastMinute) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._after) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.tokens.isEmpty {
+      try visitor.visitRepeatedBytesField(value: self.tokens, fieldNumber: 1)
+    }
+    if self.firstMinute != 0 {
+      try visitor.visitSingularUInt32Field(value: self.firstMinute, fieldNumber: 2)
+    }
+    if self.lastMinute != 0 {
+      try visitor.visitSingularUInt32Field(value: self.lastMinute, fieldNumber: 3)
+    }
+    try { if let v = self._after {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_AuditSelection, rhs: Spine_V1_AuditSelection) -> Bool {
+    if lhs.tokens != rhs.tokens {return false}
+    if lhs.firstMinute != rhs.firstMinute {return false}
+    if lhs.lastMinute != rhs.lastMinute {return false}
+    if lhs._after != rhs._after {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_AuditPosition: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".AuditPosition"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}token\0\u{1}term\0\u{1}key\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt32Field(value: &self.token) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.term) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.key) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.token != 0 {
+      try visitor.visitSingularUInt32Field(value: self.token, fieldNumber: 1)
+    }
+    if !self.term.isEmpty {
+      try visitor.visitSingularBytesField(value: self.term, fieldNumber: 2)
+    }
+    if !self.key.isEmpty {
+      try visitor.visitSingularBytesField(value: self.key, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_AuditPosition, rhs: Spine_V1_AuditPosition) -> Bool {
+    if lhs.token != rhs.token {return false}
+    if lhs.term != rhs.term {return false}
+    if lhs.key != rhs.key {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_AuditGroup: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".AuditGroup"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}number\0\u{1}incarnation\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt32Field(value: &self.number) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.incarnation) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.number != 0 {
+      try visitor.visitSingularUInt32Field(value: self.number, fieldNumber: 1)
+    }
+    if self.incarnation != 0 {
+      try visitor.visitSingularUInt64Field(value: self.incarnation, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_AuditGroup, rhs: Spine_V1_AuditGroup) -> Bool {
+    if lhs.number != rhs.number {return false}
+    if lhs.incarnation != rhs.incarnation {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_AuditChain: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".AuditChain"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}member\0\u{1}head\0\u{1}floor\0\u{3}copied_sequence\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularFixed64Field(value: &self.member) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.head) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.floor) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.copiedSequence) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.member != 0 {
+      try visitor.visitSingularFixed64Field(value: self.member, fieldNumber: 1)
+    }
+    if !self.head.isEmpty {
+      try visitor.visitSingularBytesField(value: self.head, fieldNumber: 2)
+    }
+    if !self.floor.isEmpty {
+      try visitor.visitSingularBytesField(value: self.floor, fieldNumber: 3)
+    }
+    if self.copiedSequence != 0 {
+      try visitor.visitSingularUInt64Field(value: self.copiedSequence, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_AuditChain, rhs: Spine_V1_AuditChain) -> Bool {
+    if lhs.member != rhs.member {return false}
+    if lhs.head != rhs.head {return false}
+    if lhs.floor != rhs.floor {return false}
+    if lhs.copiedSequence != rhs.copiedSequence {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -616,7 +1055,7 @@ nonisolated extension Spine_V1_ReadAuditRequest: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Spine_V1_ReadAuditResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ReadAuditResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}blocks\0\u{3}last_sequence\0\u{1}head\0\u{1}floor\0\u{3}copied_sequence\0\u{1}succession\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}blocks\0\u{3}last_sequence\0\u{1}head\0\u{1}floor\0\u{3}copied_sequence\0\u{1}succession\0\u{3}indexed_from\0\u{1}next\0\u{1}groups\0\u{3}groups_wanted\0\u{1}durable\0\u{1}chains\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -630,12 +1069,22 @@ nonisolated extension Spine_V1_ReadAuditResponse: SwiftProtobuf.Message, SwiftPr
       case 4: try { try decoder.decodeSingularBytesField(value: &self.floor) }()
       case 5: try { try decoder.decodeSingularUInt64Field(value: &self.copiedSequence) }()
       case 6: try { try decoder.decodeSingularBytesField(value: &self.succession) }()
+      case 7: try { try decoder.decodeSingularUInt64Field(value: &self.indexedFrom) }()
+      case 8: try { try decoder.decodeSingularMessageField(value: &self._next) }()
+      case 9: try { try decoder.decodeRepeatedMessageField(value: &self.groups) }()
+      case 10: try { try decoder.decodeSingularUInt32Field(value: &self.groupsWanted) }()
+      case 11: try { try decoder.decodeSingularBoolField(value: &self.durable) }()
+      case 12: try { try decoder.decodeRepeatedMessageField(value: &self.chains) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if !self.blocks.isEmpty {
       try visitor.visitRepeatedBytesField(value: self.blocks, fieldNumber: 1)
     }
@@ -654,6 +1103,24 @@ nonisolated extension Spine_V1_ReadAuditResponse: SwiftProtobuf.Message, SwiftPr
     if !self.succession.isEmpty {
       try visitor.visitSingularBytesField(value: self.succession, fieldNumber: 6)
     }
+    if self.indexedFrom != 0 {
+      try visitor.visitSingularUInt64Field(value: self.indexedFrom, fieldNumber: 7)
+    }
+    try { if let v = self._next {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 8)
+    } }()
+    if !self.groups.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.groups, fieldNumber: 9)
+    }
+    if self.groupsWanted != 0 {
+      try visitor.visitSingularUInt32Field(value: self.groupsWanted, fieldNumber: 10)
+    }
+    if self.durable != false {
+      try visitor.visitSingularBoolField(value: self.durable, fieldNumber: 11)
+    }
+    if !self.chains.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.chains, fieldNumber: 12)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -664,6 +1131,192 @@ nonisolated extension Spine_V1_ReadAuditResponse: SwiftProtobuf.Message, SwiftPr
     if lhs.floor != rhs.floor {return false}
     if lhs.copiedSequence != rhs.copiedSequence {return false}
     if lhs.succession != rhs.succession {return false}
+    if lhs.indexedFrom != rhs.indexedFrom {return false}
+    if lhs._next != rhs._next {return false}
+    if lhs.groups != rhs.groups {return false}
+    if lhs.groupsWanted != rhs.groupsWanted {return false}
+    if lhs.durable != rhs.durable {return false}
+    if lhs.chains != rhs.chains {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_AppendAuditRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".AppendAuditRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}group\0\u{1}previous\0\u{1}block\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt32Field(value: &self.group) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.previous) }()
+      case 3: try { try decoder.decodeSingularBytesField(value: &self.block) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.group != 0 {
+      try visitor.visitSingularUInt32Field(value: self.group, fieldNumber: 1)
+    }
+    if !self.previous.isEmpty {
+      try visitor.visitSingularBytesField(value: self.previous, fieldNumber: 2)
+    }
+    if !self.block.isEmpty {
+      try visitor.visitSingularBytesField(value: self.block, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_AppendAuditRequest, rhs: Spine_V1_AppendAuditRequest) -> Bool {
+    if lhs.group != rhs.group {return false}
+    if lhs.previous != rhs.previous {return false}
+    if lhs.block != rhs.block {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_AppendAuditResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".AppendAuditResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}stored\0\u{1}head\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBoolField(value: &self.stored) }()
+      case 2: try { try decoder.decodeSingularBytesField(value: &self.head) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.stored != false {
+      try visitor.visitSingularBoolField(value: self.stored, fieldNumber: 1)
+    }
+    if !self.head.isEmpty {
+      try visitor.visitSingularBytesField(value: self.head, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_AppendAuditResponse, rhs: Spine_V1_AppendAuditResponse) -> Bool {
+    if lhs.stored != rhs.stored {return false}
+    if lhs.head != rhs.head {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_FindPatientsRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".FindPatientsRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}nhs_number\0\u{1}base\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.nhsNumber) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.base) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.nhsNumber.isEmpty {
+      try visitor.visitSingularStringField(value: self.nhsNumber, fieldNumber: 1)
+    }
+    if !self.base.isEmpty {
+      try visitor.visitSingularStringField(value: self.base, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_FindPatientsRequest, rhs: Spine_V1_FindPatientsRequest) -> Bool {
+    if lhs.nhsNumber != rhs.nhsNumber {return false}
+    if lhs.base != rhs.base {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_FindPatientsResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".FindPatientsResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}patients\0\u{1}failures\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedMessageField(value: &self.patients) }()
+      case 2: try { try decoder.decodeRepeatedStringField(value: &self.failures) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.patients.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.patients, fieldNumber: 1)
+    }
+    if !self.failures.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.failures, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_FindPatientsResponse, rhs: Spine_V1_FindPatientsResponse) -> Bool {
+    if lhs.patients != rhs.patients {return false}
+    if lhs.failures != rhs.failures {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_FoundPatient: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".FoundPatient"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}base\0\u{1}id\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.base) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.id) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.base.isEmpty {
+      try visitor.visitSingularStringField(value: self.base, fieldNumber: 1)
+    }
+    if !self.id.isEmpty {
+      try visitor.visitSingularStringField(value: self.id, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_FoundPatient, rhs: Spine_V1_FoundPatient) -> Bool {
+    if lhs.base != rhs.base {return false}
+    if lhs.id != rhs.id {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -36,6 +36,9 @@ package nonisolated struct Spine_V1_ListKeyspacesRequest: Sendable {
   /// Respond from this member's copy of group 0, without a quorum.
   package var serializable: Bool = false
 
+  /// Also list the audit log's groups, which no call can use as a keyspace.
+  package var withAuditGroups: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -392,7 +395,7 @@ fileprivate nonisolated let _protobuf_package = "spine.v1"
 
 nonisolated extension Spine_V1_ListKeyspacesRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ListKeyspacesRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}serializable\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}serializable\0\u{3}with_audit_groups\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -402,6 +405,7 @@ nonisolated extension Spine_V1_ListKeyspacesRequest: SwiftProtobuf.Message, Swif
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularStringField(value: &self.name) }()
       case 2: try { try decoder.decodeSingularBoolField(value: &self.serializable) }()
+      case 3: try { try decoder.decodeSingularBoolField(value: &self.withAuditGroups) }()
       default: break
       }
     }
@@ -414,12 +418,16 @@ nonisolated extension Spine_V1_ListKeyspacesRequest: SwiftProtobuf.Message, Swif
     if self.serializable != false {
       try visitor.visitSingularBoolField(value: self.serializable, fieldNumber: 2)
     }
+    if self.withAuditGroups != false {
+      try visitor.visitSingularBoolField(value: self.withAuditGroups, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Spine_V1_ListKeyspacesRequest, rhs: Spine_V1_ListKeyspacesRequest) -> Bool {
     if lhs.name != rhs.name {return false}
     if lhs.serializable != rhs.serializable {return false}
+    if lhs.withAuditGroups != rhs.withAuditGroups {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

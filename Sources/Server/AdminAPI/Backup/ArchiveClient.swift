@@ -82,7 +82,7 @@ package struct ArchiveClient: Sendable {
         let serving = Set(report.shardMaps.flatMap(\.settled.groups))
         return RecoveryService.keyspaces.map { group($0, nil, on: voters.map(\.node)) }
             + report.placements.filter {
-                !$0.isDeleted && $0.origin != .restoring
+                !$0.isDeleted && $0.origin != .restoring && $0.keyspace.auditGroup == nil
                     && (!$0.keyspace.isShard || serving.contains($0.keyspace))
             }.map {
                 group(

@@ -4,7 +4,6 @@ import AuditTrail
 import BackupRepository
 import Consensus
 import Logging
-import ObjectStorage
 import Primitives
 import RecordModel
 import RecordStore
@@ -13,20 +12,30 @@ import Synchronization
 import Threading
 import Transfers
 
-/// While this member leads the `system` keyspace, copies the audit log to the backup repository and trims it to the
-/// policy's size. While backups are enabled, a block is trimmed only after it has been copied.
+/// Looks after the audit chains of each group that this member leads, `system` included: copies them to the backup
+/// repository, anchors them and trims them. The leader of `system` also creates the audit groups.
 package final class AuditArchiver: Sendable {
     private static let pollInterval: Duration = .seconds(1)
-    /// The history of the `system` keyspace is erased after each trim, and when it is this long. It would otherwise keep
-    /// every trimmed block and every earlier head.
-    private static let systemRevisionsMax: Int64 = 10_000
+    /// A group's history is erased after each trim, and when it is this long. It would otherwise keep every trimmed
+    /// block and every earlier head.
+    private static let revisionsMax: Int64 = 10_000
+
+    private struct Health {
+        var uncopied: UInt64 = 0
+        /// The last attempt to copy failed.
+        var isFailing = false
+    }
+
+    /// A leader's, for one term.
+    private struct Memory {
+        var settledAt: [Revision?]?
+        var anchored: AuditRetention.Anchored<AuditAnchor>?
+    }
 
     private let store: any Store
     private let access: AccessController
     private let logger: Logger
-    private let uncopied = Atomic<UInt64>(0)
-    /// The last attempt to copy failed.
-    private let isCopyFailing = Atomic(false)
+    private let health = Mutex<[KeyspaceID: Health]>([:])
 
     package init(store: any Store, access: AccessController, logger: Logger) {
         self.store = store
@@ -35,129 +44,159 @@ package final class AuditArchiver: Sendable {
     }
 
     package func metrics() -> String {
-        MetricLine.text([
+        let all: [Health] = health.withLock { Array($0.values) }
+        return MetricLine.text([
             .gauge(
                 "spine_audit_uncopied_blocks",
                 "Audit blocks that the backup repository lacks; 0 unless this member archives.",
-                uncopied.load(ordering: .relaxed)),
+                all.reduce(0) { $0 + $1.uncopied }),
             .gauge(
                 "spine_audit_copy_failing",
                 "1 while this member fails to copy audit blocks to the backup repository.",
-                isCopyFailing.load(ordering: .relaxed)),
+                all.contains(where: \.isFailing)),
         ])
     }
 
     /// Until the task is cancelled.
     package func run() async {
+        await withDiscardingTaskGroup { tasks in
+            tasks.addTask { await self.run(.system) }
+            tasks.addTask { await self.createGroups() }
+            var absent: [KeyspaceID] = (1...KeyspaceID.auditGroupsMax).map(
+                KeyspaceID.init(auditGroup:))
+            while (try? await Task.sleep(for: Self.pollInterval)) != nil {
+                for group in absent where store.location(of: group) == .here {
+                    absent.removeAll { $0 == group }
+                    tasks.addTask { await self.run(group) }
+                }
+            }
+        }
+    }
+
+    private func createGroups() async {
         let loop = LeaderLoop(every: Self.pollInterval) { [store] in
             store.status(of: .system)?.ledTerm
         }
+        await loop.run(remembering: ()) { _ in
+            for number in stride(from: 1, through: access.policy.auditGroups, by: 1) {
+                let group = KeyspaceID(auditGroup: number)
+                guard store.location(of: group) == .unknown else { continue }
+                try await store.change(.create(group, replicas: 3, allowsFewer: true), .system)
+                    .get()
+            }
+        } whileFollowing: {
+        } logFailure: {
+            logger.warning(
+                "failed to create an audit group; retrying", metadata: ["cause": "\($0)"])
+            return true
+        }
+    }
+
+    private func run(_ keyspace: KeyspaceID) async {
+        let loop = LeaderLoop(every: Self.pollInterval) { [store] in
+            store.location(of: keyspace) == .here ? store.status(of: keyspace)?.ledTerm : nil
+        }
         var nextCopy = ContinuousClock.now
-        await loop.run(remembering: Revision?.none) { settledAt in
-            let revision = store.revision(of: .system)
-            guard revision != settledAt else { return }
+        await loop.run(remembering: Memory()) { memory in
+            // The settings are in `system`.
+            let revisions: [Revision?] = [keyspace, .system].map(store.revision(of:))
+            guard revisions != memory.settledAt else { return }
             do {
-                if try await step(nextCopy: &nextCopy) { settledAt = revision }
+                if try await step(keyspace, &memory, nextCopy: &nextCopy) {
+                    memory.settledAt = revisions
+                }
             } catch let error where !(error is NodeError) && !Task.isCancelled {
-                isCopyFailing.store(true, ordering: .relaxed)
+                health.withLock { $0[keyspace, default: Health()].isFailing = true }
                 throw error
             }
         } whileFollowing: {
-            uncopied.store(0, ordering: .relaxed)
-            isCopyFailing.store(false, ordering: .relaxed)
+            health.withLock { $0[keyspace] = nil }
         } logFailure: { error in
             guard !(error is NodeError) else { return false }
             logger.error(
                 "the audit log cannot be copied to the backup repository",
-                metadata: ["cause": "\(error)"])
+                metadata: ["keyspace": "\(keyspace)", "cause": "\(error)"])
             return true
         }
     }
 
     /// - Returns: true if nothing is left to do.
-    private func step(nextCopy: inout ContinuousClock.Instant) async throws -> Bool {
-        let records = try await AuditRecords.read(.serializable, from: store)
-        guard let head = records.head else { return true }
+    private func step(
+        _ keyspace: KeyspaceID, _ memory: inout Memory, nextCopy: inout ContinuousClock.Instant
+    ) async throws -> Bool {
+        let group: AuditChain? =
+            keyspace == .system
+            ? .system
+            : try await access.auditReplicas.groups(linearizable: false).first {
+                $0.keyspace == keyspace
+            }
+        guard let group else { return true }
         let settings = try await BackupRecords.read(.serializable, store, .system).settings
-        var copied = AuditRetention.copied(
-            to: settings?.repository, noted: records.copied, floor: records.floor?.sequence ?? 0,
-            head: head.sequence)
-        if let settings {
-            uncopied.store(head.sequence - min(copied, head.sequence), ordering: .relaxed)
-            if copied < head.sequence, nextCopy <= .now {
-                nextCopy = .now + .seconds(settings.archiveIntervalSeconds)
-                while copied < head.sequence { copied = try await copy(after: copied, settings) }
-            }
+        var chains = try await AuditRecords.all(in: group, .serializable, from: store).map {
+            AuditCopier($0, settings, store)
         }
-        uncopied.store(head.sequence - min(copied, head.sequence), ordering: .relaxed)
-        if copied >= head.sequence { isCopyFailing.store(false, ordering: .relaxed) }
+        func noteHealth() -> Bool {
+            let uncopied: UInt64 = chains.reduce(0) { $0 + $1.uncopied }
+            health.withLock {
+                $0[keyspace] = Health(
+                    uncopied: uncopied, isFailing: uncopied > 0 && $0[keyspace]?.isFailing == true)
+            }
+            return uncopied == 0
+        }
+        if !noteHealth(), let settings, nextCopy <= .now {
+            nextCopy = .now + .seconds(settings.archiveIntervalSeconds)
+            for index in chains.indices { try await chains[index].copy() }
+        }
+        let isCopied: Bool = noteHealth()
+        let shares: [UInt64] = AuditRetention.shares(
+            of: access.policy.auditBytesKept, among: chains.map(\.storedBytes))
         var hasTrimmed = false
-        while try await trim(through: copied) { hasTrimmed = true }
-        try await eraseHistory(hasTrimmed: hasTrimmed)
-        return copied >= head.sequence
-    }
-
-    /// - Returns: the last block that the repository now has.
-    private func copy(after sequence: UInt64, _ settings: BackupSettings) async throws -> UInt64 {
-        let page = try await AuditRecords.page(
-            .serializable, after: sequence, blocksMax: AuditObject.blocksMax,
-            bytesMax: AuditObject.bytesTarget, from: store)
-        if let first = page.blocks.first, let last = page.blocks.last {
-            let policy = try settings.policy()
-            let file = try await offload(isBackground: true) {
-                try AuditObject.seal(
-                    page.blocks, succession: try page.succession(), to: policy.recipients)
+        for index in chains.indices {
+            while let last = try await chains[index].lastToTrim(keeping: shares[index]) {
+                // Recorded first: a verifier accepts a floor only if the signed log vouches for it.
+                let entry: AuditEntry =
+                    group == .system
+                    ? AuditEntry(trimmingThrough: last.sequence)
+                    : AuditAnchor.entry(
+                        of: [try await chains[index].anchor(floor: last.sequence)].compactMap(
+                            \.self))
+                guard await access.audit.appendDurably(entry) else { return false }
+                try await chains[index].trim(through: last)
+                hasTrimmed = true
             }
-            let key = AuditObject.key(
-                first: try AuditCheckpoint(prefixOf: first),
-                last: try AuditCheckpoint(prefixOf: last), succession: try page.succession())
-            // An object of that name is a previous leader's copy of the same blocks.
-            _ = try await RepositoryLocation(parsing: settings.repository).openExisting()
-                .create(
-                    key, file,
-                    lock: policy.lock(keepingUntil: store.now.adding(seconds: settings.keepSeconds))
-                )
         }
-        try await AuditRecords.noteCopied(
-            through: page.lastSequence, to: settings.repository, in: store)
-        return page.lastSequence
+        try await eraseHistory(of: keyspace, hasTrimmed: hasTrimmed)
+        guard group != .system else { return isCopied }
+        return try await anchor(chains, &memory.anchored) && isCopied
     }
 
-    /// - Returns: true if it has trimmed something.
-    private func trim(through limit: UInt64) async throws -> Bool {
-        let kept = access.policy.auditBytesKept
-        let records = try await AuditRecords.read(.serializable, from: store)
-        guard let head = records.head, head.storedBytes - (records.floor?.storedBytes ?? 0) > kept
-        else { return false }
-        let page = try await AuditRecords.page(
-            .serializable, after: 0, blocksMax: 1_000, bytesMax: 8 << 20, from: store)
-        let blocks = try page.blocks.map { try AuditCheckpoint(prefixOf: $0) }
-        let index = AuditRetention.lastToTrim(
-            of: blocks.map { ($0.sequence, $0.storedBytes) }, copied: limit, end: head.storedBytes,
-            kept: kept)
-        guard let last = index.map({ blocks[$0] }) else { return false }
-        // Recorded first: a verifier accepts a floor only if the signed log vouches for it.
-        guard await access.audit.appendDurably(AuditEntry(trimmingThrough: last.sequence)) else {
-            return false
+    /// - Returns: true if the newest anchors name the chains as they are.
+    private func anchor(
+        _ chains: [AuditCopier], _ last: inout AuditRetention.Anchored<AuditAnchor>?
+    )
+        async throws -> Bool
+    {
+        var anchors: [AuditAnchor] = []
+        for chain in chains { if let anchor = try await chain.anchor() { anchors.append(anchor) } }
+        let now = AuditRetention.Anchored(
+            anchors, copiedFrom: anchors.map(\.copiedFrom), time: store.now,
+            systemBytes: try await AuditRecords.read(.system, .serializable, from: store).head?
+                .storedBytes ?? 0)
+        guard now.isDue(after: last, kept: access.policy.auditBytesKept) else {
+            return anchors == last?.anchors ?? []
         }
-        try await page.records.trim(through: last, in: store)
+        guard await access.audit.appendDurably(AuditAnchor.entry(of: anchors)) else { return false }
+        last = now
         return true
     }
 
-    private func eraseHistory(hasTrimmed: Bool) async throws {
-        let (revision, floor) = try await store.reading(.serializable, .system) {
+    private func eraseHistory(of keyspace: KeyspaceID, hasTrimmed: Bool) async throws {
+        let context = RequestContext.system.with(keyspace)
+        let (revision, floor) = try await store.reading(.serializable, context) {
             ($0.revision, $0.historyFloor)
         }
-        guard hasTrimmed || revision.rawValue - floor.rawValue > Self.systemRevisionsMax else {
-            return
-        }
-        let command = RetentionCommand.set(
-            .revisions(1), erasesHistory: true)
-        _ = try await store.submit(.retention(command), .system).get()
+        guard hasTrimmed || revision.rawValue - floor.rawValue > Self.revisionsMax else { return }
+        let command = RetentionCommand.set(.revisions(1), erasesHistory: true)
+        _ = try await store.submit(.retention(command), context).get()
     }
-}
-
-extension AuditCheckpoint {
-    /// Entries, and about the size of each block's header and key.
-    fileprivate var storedBytes: UInt64 { totalBytes + sequence * 300 }
 }

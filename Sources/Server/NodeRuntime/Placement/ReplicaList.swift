@@ -56,7 +56,7 @@ struct ReplicaList: Hashable, Sendable {
                 list.entries[last].startsClosed = true
             }
             guard words[0] == "replica", words.count >= 4,
-                let keyspace = KeyspaceID(nameOrShard: String(words[1]))
+                let keyspace = KeyspaceID(groupName: String(words[1]))
             else {
                 continue
             }

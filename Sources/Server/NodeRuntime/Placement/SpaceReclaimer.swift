@@ -55,7 +55,7 @@ final class SpaceReclaimer: NodeComponent {
         erasures = Mutex(
             text.split(separator: "\n").map { $0.split(separator: " ") }.compactMap { words in
                 guard words.count == 2, words[0] == "keyspace" else { return nil }
-                return KeyspaceID(nameOrShard: String(words[1])).map {
+                return KeyspaceID(groupName: String(words[1])).map {
                     Erasure(keyspace: $0, sequence: storage.engine.sequence)
                 }
             })

@@ -1,15 +1,18 @@
 import AccessModel
 import ArgumentParser
 import AuditTrail
+import FHIRValidation
 import Foundation
 import Primitives
 import RecordModel
 import SpineClient
+import SwiftProtobuf
+import WireProtocol
 
 extension AuditCommand {
     struct Search: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Verify the log and list entries matching all options.",
+            abstract: "List the entries that match all options.",
             examples: [
                 "spinectl audit search --patient ada --kind read",
                 "spinectl audit search --actor dispensing --since 2026-03-01T09:00:00Z",
@@ -21,8 +24,8 @@ extension AuditCommand {
             [AuditEntry.Kind] = []
         @Option(help: "A key that the request named, or that its range included.") var record:
             String?
-        @Option(help: "The ID of a FHIR Patient: any request about that patient.") var patient:
-            String?
+        @Option(help: "An NHS number, or the ID of a FHIR Patient: any request about that patient.")
+        var patient: String?
         @Option(
             help: ArgumentHelp(
                 "From this time on, or from the start of this date in the local time zone.",
@@ -40,6 +43,8 @@ extension AuditCommand {
         )
         var withCoverage = false
         @Flag(help: "Print CSV for a spreadsheet.") var csv = false
+        @Flag(help: "Read and verify the whole log, instead of using the index.") var wholeLog =
+            false
 
         func validate() throws {
             guard limit > 0 else { throw ValidationError("--limit must be at least 1") }
@@ -121,15 +126,31 @@ extension AuditCommand {
                 $0.hasPrefix("Patient/") ? String($0.dropFirst("Patient/".count)) : $0
             }
             try await reportingFailures {
+                let failures: [String] = try await addHolders(to: &filter)
+                let selection = wholeLog || source.needsWholeLog ? nil : try AuditSelection(filter)
                 var (rows, total, isActorKnown) = ([Row](), 0, actor == nil)
-                let log = try await source.read { checkpoint, entries in
-                    let found = entries.filter(filter.matches)
-                    total += found.count
+                var batches: Set<Bytes> = []
+                func keepNewest() { rows = rows.sorted { $0.time < $1.time }.suffix(limit) }
+                let log = try await source.read(selection) { [filter] checkpoint, entries in
                     isActorKnown = isActorKnown || entries.contains { $0.actor == actor }
+                    let found = entries.filter(filter.matches)
+                    guard !found.isEmpty, batches.insert(checkpoint.batch).inserted else {
+                        return true
+                    }
+                    total += found.count
                     rows += found.map { Row($0, in: checkpoint) }
-                    if rows.count / 2 > limit { rows.removeFirst(rows.count - limit) }
+                    if rows.count / 2 > limit { keepNewest() }
+                    return true
                 }
-                rows = rows.sorted { $0.time < $1.time }.suffix(limit)
+                keepNewest()
+                if !isActorKnown, selection != nil, patient != nil || since ?? until != nil {
+                    var anyTime = AuditFilter()
+                    anyTime.actor = actor
+                    _ = try await source.read(try AuditSelection(anyTime)) { _, entries in
+                        isActorKnown = entries.contains { $0.actor == actor }
+                        return !isActorKnown
+                    }
+                }
                 if rows.isEmpty, let keyspace = filter.keyspace, keyspace.isPlaced {
                     complain("no entry matches; check that a keyspace is or was named \(keyspace)")
                 }
@@ -146,22 +167,62 @@ extension AuditCommand {
                 }
                 if total == 0, patient != nil {
                     complain(
-                        "nothing matches. --patient takes a Patient's resource id, not an NHS number"
+                        "nothing matches. --patient takes a valid NHS number, or a Patient's resource id"
                     )
                 }
                 if total > limit {
                     complain("\(total - limit) older entries also match; raise --limit")
                 }
-                if let first = log.first, first.sequence > 1 {
+                if log.isTrimmed {
                     complain(
-                        "this copy of the log starts at block \(first.sequence); older entries were not searched"
+                        "this copy of the log lacks the oldest blocks; older entries were not searched"
                     )
                 }
                 for problem in log.problems {
-                    complain("the audit log is damaged: \(escaped(problem.description))")
+                    let state: String = problem.kind == .unchecked ? "incomplete" : "damaged"
+                    complain("the audit log is \(state): \(escaped(problem.description))")
                 }
-                if !log.problems.isEmpty { throw ExitCode(1) }
+                for failure in failures {
+                    complain(
+                        "entries may be missing, because the NHS number was not looked up in \(escaped(failure))"
+                    )
+                }
+                if !log.problems.isEmpty || !failures.isEmpty { throw ExitCode(1) }
             }
+        }
+
+        /// Most entries name a patient only by id, so an NHS number is looked up in the FHIR bases.
+        ///
+        /// - Returns: the bases in which that failed, with the causes.
+        private func addHolders(to filter: inout AuditFilter) async throws -> [String] {
+            guard let given = filter.patient else { return [] }
+            let number: String = given.filter { !$0.isWhitespace && $0 != "-" }
+            guard NHSNumber.isValid(number) else { return [] }
+            filter.patient = number
+            guard source.repository == nil else {
+                complain(
+                    "warning: in a repository, an NHS number finds only the entries that used it; also search by the Patient's id"
+                )
+                return []
+            }
+            let request = Spine_V1_FindPatientsRequest.with {
+                ($0.nhsNumber, $0.base) = (number, filter.keyspace?.name ?? "")
+            }
+            let found: Spine_V1_FindPatientsResponse? = try await source.access.connection.run(
+                keyspace: "default"
+            ) {
+                try await $0.findPatients(request)
+            }
+            guard let found else {
+                complain(
+                    "warning: this release of the server cannot look up NHS numbers; also search by the Patient's id"
+                )
+                return []
+            }
+            filter.holders = found.patients.compactMap { patient in
+                KeyspaceID(name: patient.base).map { ($0, patient.id) }
+            }
+            return found.failures
         }
 
         /// nil for a repository's copy.

@@ -26,6 +26,42 @@ struct AuditCommand: AsyncParsableCommand {
             var reads, writes, unauditedReads, unauditedWrites: [String]
             var keepBytes, entries, trimmedThrough, copiedThrough: UInt64
             var signer, checkpoint: String?
+            var durable: Bool
+            var groupsWanted: UInt32
+            var groups: [Group]
+        }
+
+        private struct Group: Encodable {
+            var name: String
+            var chains = 0
+            var entries: UInt64 = 0
+            var uncopiedBlocks: UInt64 = 0
+            /// Why it could not be read.
+            var error: String?
+
+            init(_ number: UInt32, _ client: SpineClient) async {
+                name = KeyspaceID(auditGroup: number).name
+                do {
+                    let status = try await client.readAudit(
+                        .with { ($0.statusOnly, $0.group) = (true, number) })
+                    chains = status.chains.count
+                    for chain in status.chains {
+                        guard let head = try chain.head.checkpoint() else { continue }
+                        entries += head.lastEntry
+                        uncopiedBlocks += head.sequence - min(head.sequence, chain.copiedSequence)
+                    }
+                } catch {
+                    self.error = "\(error)"
+                }
+            }
+
+            var row: [String] {
+                [
+                    name,
+                    error.map(escaped)
+                        ?? "\(entries) entries in \(chains) chains; \(uncopiedBlocks) blocks are not in backups",
+                ]
+            }
         }
 
         func run() async throws {
@@ -35,15 +71,19 @@ struct AuditCommand: AsyncParsableCommand {
                 let log = try await client.readAudit(.with { $0.statusOnly = true })
                 let head = try log.head.checkpoint()
                 let coverage = try await AuditCoverage(of: client, policy)
+                var groups: [Group] = []
+                for group in log.groups { groups.append(await Group(group.number, client)) }
                 let report = Report(
                     enabled: policy.isEnabled, reads: policy.auditedReads.sorted().map(\.name),
                     writes: policy.auditedWrites.sorted().map(\.name),
                     unauditedReads: coverage.unauditedReads,
                     unauditedWrites: coverage.unauditedWrites,
-                    keepBytes: policy.auditBytesKept, entries: head?.lastEntry ?? 0,
+                    keepBytes: policy.auditBytesKept,
+                    entries: groups.reduce(head?.lastEntry ?? 0) { $0 + $1.entries },
                     trimmedThrough: try log.floor.checkpoint()?.sequence ?? 0,
                     copiedThrough: log.copiedSequence,
-                    signer: head?.signer, checkpoint: try head?.reference())
+                    signer: head?.signer, checkpoint: try head?.reference(),
+                    durable: log.durable, groupsWanted: log.groupsWanted, groups: groups)
                 func names(_ keyspaces: [String]) -> String {
                     keyspaces.isEmpty ? "none" : keyspaces.joined(separator: " ")
                 }
@@ -61,8 +101,11 @@ struct AuditCommand: AsyncParsableCommand {
                     ["copied to backups", block(report.copiedThrough)],
                     ["signer", report.signer ?? "none yet"],
                     ["checkpoint", report.checkpoint ?? "none yet"],
+                    ["durable", report.durable ? "on" : "off"],
+                    ["groups", "\(report.groupsWanted)"],
                 ]
-                try access.output.print(columns: [], rows: rows, json: report, inSnakeCase: true)
+                try access.output.print(
+                    columns: [], rows: rows + groups.map(\.row), json: report, inSnakeCase: true)
             }
         }
     }
@@ -70,7 +113,7 @@ struct AuditCommand: AsyncParsableCommand {
     struct Configure: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
             commandName: "set",
-            abstract: "Set the keyspace's audit level, or the log's size.",
+            abstract: "Set the keyspace's audit level, or how the log is kept.",
             examples: ["spinectl audit set all --keyspace fhir"])
         @OptionGroup var access: AccessOptions
 
@@ -80,10 +123,23 @@ struct AuditCommand: AsyncParsableCommand {
         var level: Level?
         @Option(help: "The size above which the oldest entries leave the cluster.")
         var keepBytes: UInt64?
+        @Option(
+            help:
+                "Spread the entries of reads and writes over this many Raft groups; 0 keeps them in system."
+        )
+        var groups: UInt32?
+        @Flag(
+            inversion: .prefixedNo,
+            help: "Respond to an audited read or write only once its entry is durable.")
+        var durable: Bool?
 
         func validate() throws {
-            guard level != nil || keepBytes != nil else {
-                throw ValidationError("give off, reads, writes or all, or --keep-bytes")
+            guard level != nil || keepBytes != nil || groups != nil || durable != nil else {
+                throw ValidationError(
+                    "give off, reads, writes or all, or --keep-bytes, --groups or --durable")
+            }
+            guard groups ?? 0 <= KeyspaceID.auditGroupsMax else {
+                throw ValidationError("--groups is from 0 to \(KeyspaceID.auditGroupsMax)")
             }
             guard keepBytes.map(Policy.auditBytesKeptRange.contains) ?? true else {
                 throw ValidationError(
@@ -94,13 +150,25 @@ struct AuditCommand: AsyncParsableCommand {
         func run() async throws {
             var request = Spine_V1_SetAuditingRequest()
             request.keepBytes = keepBytes ?? 0
+            if let groups { request.groups = groups }
+            if let durable { request.durable = durable }
+            if groups ?? 0 > 0 || durable == true {
+                // Release 0.2.0 would ignore the fields, and lacks this method.
+                _ = try await access.connection.run(keyspace: "default") {
+                    try await $0.readAccess(
+                        MethodPath.Access.getSigners, Spine_V1_AccessRequest(),
+                        Spine_V1_Signers.self)
+                }
+            }
             if let level {
                 request.keyspace = access.connection.keyspace
                 (request.reads, request.writes) = (
                     [.reads, .all].contains(level), [.writes, .all].contains(level)
                 )
             }
-            let done = level.map { "auditing of keyspace \(request.keyspace): \($0)" } ?? "size set"
+            let done =
+                level.map { "auditing of keyspace \(request.keyspace): \($0)" }
+                ?? (groups == nil && durable == nil ? "size set" : "audit settings changed")
             try await access.change(
                 MethodPath.Access.setAuditing, request, usesKeyspace: level != nil, done: done)
         }
@@ -117,6 +185,8 @@ struct AuditCommand: AsyncParsableCommand {
         private struct Report: Encodable {
             var ok: Bool
             var entries: Int
+            /// Besides that of `system`, which the next three describe.
+            var memberChains: Int
             var firstBlock: UInt64?
             var signer, checkpoint: String?
             var problems: [String]
@@ -125,16 +195,19 @@ struct AuditCommand: AsyncParsableCommand {
         func run() async throws {
             try source.access.refuseKeyspace()
             try await reportingFailures {
-                let log = try await source.read { _, _ in }
+                let log = try await source.read(nil) { _, _ in true }
                 let report = Report(
                     ok: log.problems.isEmpty, entries: log.entryCount,
-                    firstBlock: log.first?.sequence, signer: log.last?.signer,
-                    checkpoint: try log.last?.reference(), problems: log.problems.map(\.description)
+                    memberChains: log.chainCount,
+                    firstBlock: log.system.first?.sequence, signer: log.system.last?.signer,
+                    checkpoint: try log.system.last?.reference(),
+                    problems: log.problems.map(\.description)
                 )
                 let rows =
                     report.problems.map { [escaped($0)] } + [
                         ["audit log", report.ok ? "ok" : "DAMAGED"],
                         ["entries", "\(report.entries)"],
+                        ["members' chains", "\(report.memberChains)"],
                         ["first block", report.firstBlock.map { "\($0)" } ?? "none"],
                         ["signer", report.signer ?? "none"],
                         ["checkpoint", report.checkpoint ?? "none"],

@@ -3,7 +3,6 @@ import ArgumentParser
 import AuditTrail
 import BackupRepository
 import Cryptography
-import struct Foundation.Data
 import ObjectStorage
 import Primitives
 import SpineClient
@@ -12,8 +11,6 @@ import WireProtocol
 
 /// Where `audit verify` and `audit search` read the log: the cluster, or its copy in a backup repository.
 struct AuditSource: ParsableArguments {
-    typealias Visitor = (AuditCheckpoint, [AuditEntry]) throws -> Void
-
     @OptionGroup var access: AccessOptions
     @Option(
         help: ArgumentHelp(
@@ -40,8 +37,15 @@ struct AuditSource: ParsableArguments {
         }
     }
 
-    /// Verifies the whole log, and passes on each authentic block.
-    func read(_ visit: Visitor) async throws -> AuditVerifier {
+    /// These options are checked against the whole log.
+    var needsWholeLog: Bool { !checkpoint.isEmpty || !distrust.distrust.isEmpty }
+
+    /// Passes on each authentic block.
+    ///
+    /// - Parameter selection: nil reads and verifies the whole log.
+    func read(_ selection: AuditSelection?, _ visit: @escaping AuditReading.Visitor) async throws
+        -> AuditReading
+    {
         var verifier = AuditVerifier(
             signers: try signer.signers(), distrusted: try distrust.times(),
             mayStartAnywhere: repository != nil)
@@ -49,50 +53,25 @@ struct AuditSource: ParsableArguments {
             throw ValidationError(
                 "--checkpoint is a sequence number, a colon and 64 hexadecimal digits")
         }
+        var reading = AuditReading(verifier, selecting: selection, visit: visit)
         if let repository {
-            try await read(
-                try RepositoryLocation(parsing: repository).open(reportingTo: complain), &verifier,
-                visit)
+            var copy = try await copy(
+                in: try RepositoryLocation(parsing: repository).open(reportingTo: complain))
+            try await reading.read(copy: &copy)
+            guard !copy.hasWrongKey else {
+                throw BackupProblem(
+                    .wrongKey, "wrong key: the audit log is not sealed to any of the identities")
+            }
         } else {
             try await access.connection.run(keyspace: "default") {
-                try await read($0, &verifier, visit)
+                try await reading.read(cluster: $0.readAudit)
             }
         }
-        verifier.finish()
-        for warning in verifier.warnings { complain("warning: \(warning)") }
-        return verifier
+        for warning in reading.warnings { complain("warning: \(escaped(warning))") }
+        return reading
     }
 
-    private func read(_ client: SpineClient, _ verifier: inout AuditVerifier, _ visit: Visitor)
-        async throws
-    {
-        var position: UInt64 = 0
-        // Reading adds entries, so it ends at the head that it first saw.
-        var end: UInt64?
-        repeat {
-            let page = try await client.readAudit(.with { $0.afterSequence = position })
-            verifier.learn(succession: Bytes(page.succession))
-            if let floor = try page.floor.checkpoint(), floor.sequence > position {
-                try verifier.skip(through: floor)
-            }
-            if end == nil {
-                let head = try page.head.checkpoint()
-                if let head { _ = verifier.expect(reference: try head.reference()) }
-                end = head?.sequence ?? 0
-            }
-            for block in page.blocks {
-                if let (checkpoint, entries) = try verifier.add(Bytes(block)) {
-                    try visit(checkpoint, entries)
-                }
-            }
-            guard page.lastSequence > position else { break }
-            position = page.lastSequence
-        } while position < end ?? 0
-    }
-
-    private func read(_ store: any ObjectStore, _ verifier: inout AuditVerifier, _ visit: Visitor)
-        async throws
-    {
+    private func copy(in store: any ObjectStore) async throws -> AuditCopy {
         let identities = try identity.flatMap {
             try readFile($0, for: "--identity") { try AgeIdentity.parse(file: $0) }
         }
@@ -106,35 +85,7 @@ struct AuditSource: ParsableArguments {
                     : "choose a log with --log; \(store) holds "
                         + logs.keys.sorted().map(escaped).joined(separator: ", "))
         }
-        // A --signer may be newer than the first blocks. The loop reports an object that cannot be opened.
-        for object in objects.suffix(3) {
-            let file = try await AuditObject.read(object, from: store) ?? []
-            if let opened = try? AuditObject.open(file, with: identities) {
-                verifier.learn(succession: opened.succession, stored: object.storedBy)
-            }
-        }
-        var wrongKeys = 0
-        for object in objects {
-            let (blocks, succession): ([Bytes], Bytes)
-            do {
-                (blocks, succession) = try AuditObject.open(
-                    try await AuditObject.read(object, from: store) ?? [], with: identities)
-            } catch let error where !(error is ObjectStoreError || error is CancellationError) {
-                if error as? AgeError == .wrongIdentity { wrongKeys += 1 }
-                verifier.report(.altered, "\(escaped(object.key)) cannot be opened: \(error)")
-                continue
-            }
-            verifier.learn(succession: succession, stored: object.storedBy)
-            for block in blocks {
-                if let (checkpoint, entries) = try verifier.add(block, stored: object.storedBy) {
-                    try visit(checkpoint, entries)
-                }
-            }
-        }
-        if wrongKeys == objects.count {
-            throw BackupProblem(
-                .wrongKey, "wrong key: the audit log is not sealed to any of the identities")
-        }
+        return AuditCopy(objects, in: store, identities: identities)
     }
 }
 
@@ -143,19 +94,5 @@ extension SpineClient {
         -> Spine_V1_ReadAuditResponse
     {
         try await readAccess(MethodPath.Access.readAudit, request, Spine_V1_ReadAuditResponse.self)
-    }
-}
-
-extension Data {
-    /// nil for an empty field.
-    func checkpoint() throws -> AuditCheckpoint? {
-        isEmpty ? nil : try AuditCheckpoint(prefixOf: Bytes(self))
-    }
-}
-
-extension ObjectVersion {
-    /// S3 dates a multipart upload by its start.
-    fileprivate var storedBy: UTCTime {
-        isMultipart ? UTCTime(microseconds: UTCTime.microsecondsMax) : stored
     }
 }

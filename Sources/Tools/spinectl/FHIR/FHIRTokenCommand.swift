@@ -45,7 +45,7 @@ struct FHIRTokenCommand: AsyncParsableCommand {
         if let patient, !ResourceID.isValid(patient) {
             throw ValidationError("--patient takes the id of a Patient, without 'Patient/'")
         }
-        for text in scopes where text != SMARTGrant.expungeScope {
+        for text in scopes where !SMARTGrant.unconfinedScopes.contains(text) {
             let services = ServiceGrant(names: [text])
             if services.demographics.contains(.patient), patient == nil {
                 throw ValidationError("the scope \(text) needs --patient")

@@ -7,7 +7,7 @@ import WireProtocol
 /// RPCs: `spine.v1.Keyspaces`.
 struct KeyspaceCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "keyspace", abstract: "Create, list and delete keyspaces.",
+        commandName: "keyspace", abstract: "Create, list, partition and delete keyspaces.",
         examples: ["spinectl keyspace list"],
         subcommands: [
             Create.self, List.self, Describe.self, Delete.self, KeyspacePartitionCommand.self,
@@ -220,10 +220,11 @@ struct KeyspaceCommand: AsyncParsableCommand {
         static func read(named name: String, _ client: SpineClient) async throws -> [Row] {
             var states: [Spine_V1_KeyspaceState]?
             do throws(SpineError) {
-                states = try await client.keyspaces(named: name)
+                states = try await client.keyspaces(named: name, withAuditGroups: true)
             } catch {
                 guard error.code == .unavailable else { throw error }
-                states = try await client.keyspaces(named: name, serializable: true)
+                states = try await client.keyspaces(
+                    named: name, serializable: true, withAuditGroups: true)
                 complain("no quorum responded; this is one member's last view")
             }
             guard let states else {

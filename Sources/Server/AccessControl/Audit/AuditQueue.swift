@@ -9,6 +9,8 @@ struct AuditQueue {
     private static let blockBytes = 512 << 10
     /// An entry with more keys or patients is split, so that every block fits in a log command.
     private static let namesMax = 500
+    /// The same for a block, whose index terms are in that command too.
+    private static let blockNamesMax = 8_192
     /// Logins and denials of one actor that get an entry each. Further ones are counted by actor and outcome.
     private static let listed = (burst: 100.0, perSecond: 1.0)
     private static let actorsMax = 10_000
@@ -17,6 +19,7 @@ struct AuditQueue {
     struct Batch {
         var writer = ByteWriter()
         var count = 0
+        var names = 0
         /// The position of its last entry among all that were ever queued.
         var through: UInt64 = 0
     }
@@ -40,7 +43,10 @@ struct AuditQueue {
         for start in stride(from: 0, to: names, by: Self.namesMax) {
             var part = entry
             part.keys = Array(entry.keys.dropFirst(start).prefix(Self.namesMax))
-            part.patients = Array(entry.patients.dropFirst(start).prefix(Self.namesMax))
+            // Each part names the patients, unless they too are split.
+            if entry.patients.count > Self.namesMax {
+                part.patients = Array(entry.patients.dropFirst(start).prefix(Self.namesMax))
+            }
             encode(part)
         }
     }
@@ -51,7 +57,8 @@ struct AuditQueue {
         bytes += open.writer.count - before
         queuedThrough += 1
         (open.count, open.through) = (open.count + 1, queuedThrough)
-        if open.writer.count >= Self.blockBytes { close() }
+        open.names += 1 + entry.keys.count + entry.patients.count
+        if open.writer.count >= Self.blockBytes || open.names >= Self.blockNamesMax { close() }
     }
 
     /// Anybody can cause these, so they take bounded space.

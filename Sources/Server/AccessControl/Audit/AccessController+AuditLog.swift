@@ -1,0 +1,58 @@
+import AccessModel
+import AuditTrail
+import Cryptography
+import MultiRaft
+import Primitives
+import RecordModel
+import StoreAPI
+import WireProtocol
+
+extension AccessController {
+    /// The newest entries of the cluster's log that match, newest first. It fails rather than leave any out.
+    ///
+    /// - Parameter end: only entries before this one.
+    package func newestEntries(
+        matching filter: AuditFilter, before end: LoggedEntry.Position?, limit: Int
+    ) async throws(EtcdError) -> [LoggedEntry] {
+        var (found, blocks) = ([LoggedEntry](), Set<Bytes>())
+        func keepNewest() {
+            found = Array(found.sorted { $0.position > $1.position }.prefix(limit))
+        }
+        let problem: AuditVerifier.Problem?
+        do {
+            let key = try await ClusterKey.audit.read(.linearizable, from: store)?.key()
+            let verifier = AuditVerifier(
+                signers: key.map { [$0.signer] } ?? [], mayStartAnywhere: false)
+            var reading = AuditReading(verifier, selecting: try AuditSelection(filter)) {
+                block, entries in
+                guard blocks.insert(block.batch).inserted else { return true }
+                let name: String = Hex.encode(Bytes(block.entriesHash.prefix(12)))
+                for (index, entry) in entries.enumerated() where filter.matches(entry) {
+                    let logged = LoggedEntry(entry, id: "\(name)-\(index)", member: block.member)
+                    if end.map({ logged.position < $0 }) ?? true { found.append(logged) }
+                }
+                if found.count > 2 * limit { keepNewest() }
+                return true
+            }
+            try await reading.read(cluster: auditReplicas.read)
+            problem = reading.problems.first
+        } catch {
+            throw EtcdError(policy: error)
+        }
+        if let problem { throw EtcdError(14, problem.description) }
+        keepNewest()
+        return found
+    }
+
+    /// Records that an audit group is about to be deleted, so that a verifier can tell that from its loss.
+    func announceDeletion(of keyspace: KeyspaceID) async -> EtcdError? {
+        guard let number = keyspace.auditGroup else { return nil }
+        let groups: [AuditChain]
+        do { groups = try await auditReplicas.groups(linearizable: true) } catch {
+            return EtcdError(Self.beforeWrite(error))
+        }
+        guard let group = groups.first(where: { $0.group == number }) else { return nil }
+        let entry = AuditAnchor.entry(deletingGroup: number, incarnation: group.incarnation)
+        return await audit.appendDurably(entry) ? nil : EtcdError(AccessDenial.auditUnavailable)
+    }
+}

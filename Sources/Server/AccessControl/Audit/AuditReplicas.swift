@@ -1,0 +1,253 @@
+import AuditTrail
+import Cryptography
+import struct Foundation.Data
+import MultiRaft
+import NIOCore
+import Primitives
+import RPC
+import RecordModel
+import RecordStore
+import Routing
+import StoreAPI
+import SwiftProtobuf
+import Synchronization
+import WireProtocol
+
+/// Both sides of `spine.v1.AuditReplica`: runs the audit log's calls here, or at a member that has the replica.
+package final class AuditReplicas: StoreService {
+    /// The ids of the Patients that have an NHS number, in a base that this member serves.
+    package typealias PatientFinder =
+        @Sendable (KeyspaceID, _ number: String) async throws -> [String]
+
+    private static let pageBytes = 2 << 20
+    private static let pageBlocks = 1_000
+
+    /// Without access control.
+    package let store: any Store
+    private let connections: @Sendable (NodeID) -> RPCClient?
+    private let finder = Mutex<PatientFinder?>(nil)
+
+    init(store: any Store, connections: @escaping @Sendable (NodeID) -> RPCClient?) {
+        (self.store, self.connections) = (store, connections)
+    }
+
+    package func findPatients(with finder: @escaping PatientFinder) {
+        self.finder.withLock { $0 = finder }
+    }
+
+    /// For the peer port only.
+    package var methods: [String: RPCMethod] {
+        [
+            MethodPath.AuditReplica.append: method { try await self.appendHere($0) },
+            MethodPath.AuditReplica.read: method { try await self.readHere($0) },
+            MethodPath.AuditReplica.findPatients: method { try await self.findHere($0) },
+        ]
+    }
+
+    private func method<Request: Message, Response: Message>(
+        _ handle: @escaping @Sendable (Request) async throws -> Response
+    ) -> RPCMethod {
+        unary(Request.self) { request, call in
+            Task {
+                do { call.succeed(try await handle(request)) } catch {
+                    call.fail(EtcdError(policy: error))
+                }
+            }
+        }
+    }
+
+    /// Every method may be repeated.
+    private func call<Request: Message, Response: Message>(
+        _ path: String, _ request: Request, of keyspace: KeyspaceID,
+        timeout: Duration = .seconds(5),
+        here: (Request) async throws -> Response
+    ) async throws -> Response {
+        guard store.availability(of: keyspace)?.hasMajority != false else {
+            throw EtcdError(14, "spine: \(keyspace) has no majority")
+        }
+        guard case .elsewhere(let nodes) = store.location(of: keyspace) else {
+            return try await here(request)
+        }
+        let message = ByteBuffer(bytes: try request.serializedBytes() as Bytes)
+        let outcome = await Failover.run(over: nodes.compactMap(connections)) {
+            client throws(RPCClientError) in
+            try await client.unary(path, message, timeout: timeout)
+        } decide: {
+            FailoverPolicy.transfer.step(after: MemberFailure($0))
+        }
+        switch outcome {
+        case .served(let response): return try Response(serializedBytes: Array(buffer: response))
+        case .failed(let error) where MemberFailure(error).cause == .noSpace:
+            throw EtcdError.noSpace
+        case .failed(let error): throw EtcdError(9, error.status.message)
+        case .unserved(let errors):
+            throw errors.last.map { EtcdError(14, $0.status.message) } ?? KeyspaceRouter.notHere
+        }
+    }
+
+    private func served(_ group: UInt32, _ member: UInt64) throws(EtcdError) -> AuditChain {
+        guard group > 0 else { return .system }
+        let chain = AuditChain(group: group, incarnation: 0, member: member)
+        switch store.location(of: chain.keyspace) {
+        case .here: return chain
+        case .elsewhere, .unknown: throw KeyspaceRouter.notHere
+        }
+    }
+
+    // MARK: Appending
+
+    /// As `AuditRecords.append`, to this member's chain in the group.
+    func append(_ block: AuditBlock, to group: UInt32, after previous: Bytes) async throws -> Bytes?
+    {
+        let request = Spine_V1_AppendAuditRequest.with {
+            ($0.group, $0.previous, $0.block) = (group, Data(previous), Data(block.encoded))
+        }
+        let response = try await call(
+            MethodPath.AuditReplica.append, request, of: KeyspaceID(auditGroup: group),
+            timeout: .seconds(2), here: appendHere)
+        return response.stored ? nil : Bytes(response.head)
+    }
+
+    private func appendHere(_ request: Spine_V1_AppendAuditRequest) async throws
+        -> Spine_V1_AppendAuditResponse
+    {
+        guard request.group > 0 else { throw EtcdError.malformed("name an audit group") }
+        let block = try AuditBlock(decoding: Bytes(request.block))
+        let head = try await AuditRecords.append(
+            block, to: try served(request.group, block.checkpoint.member),
+            after: Bytes(request.previous), isIndexed: true, in: store)
+        return .with { ($0.stored, $0.head) = (head == nil, Data(head ?? [])) }
+    }
+
+    // MARK: Reading
+
+    func read(_ request: Spine_V1_ReadAuditRequest) async throws -> Spine_V1_ReadAuditResponse {
+        guard request.group <= KeyspaceID.auditGroupsMax else {
+            throw EtcdError.malformed("there is no audit group \(request.group)")
+        }
+        var response = try await call(
+            MethodPath.AuditReplica.read, request,
+            of: request.group == 0 ? .system : KeyspaceID(auditGroup: request.group), here: readHere
+        )
+        // It is read last, so that it includes the signers of all the blocks.
+        let key = try await ClusterKey.audit.read(.linearizable, from: store)
+        response.succession = Data(try (key?.key().succession ?? KeySuccession()).encoded)
+        return response
+    }
+
+    /// In the order of their numbers.
+    package func groups(linearizable: Bool) async throws(NodeError) -> [AuditChain] {
+        try await store.keyspaces(linearizable: linearizable, .system).get().placements.compactMap {
+            guard !$0.isDeleted, let number = KeyspaceID.auditGroup(named: $0.name) else {
+                return nil
+            }
+            return AuditChain(group: number, incarnation: $0.incarnation, member: 0)
+        }.sorted()
+    }
+
+    private func readHere(_ request: Spine_V1_ReadAuditRequest) async throws
+        -> Spine_V1_ReadAuditResponse
+    {
+        let chain = try served(request.group, request.member)
+        if request.hasSelection { return try await search(chain.keyspace, request.selection) }
+        if request.statusOnly, chain != .system {
+            let all = try await AuditRecords.all(in: chain, .linearizable, from: store)
+            return .with { $0.chains = all.map(Spine_V1_AuditChain.init) }
+        }
+        let page = try await AuditRecords.page(
+            of: chain, .linearizable, after: request.afterSequence,
+            through: request.throughSequence == 0 ? .max : request.throughSequence,
+            blocksMax: request.statusOnly ? 0 : Self.pageBlocks, bytesMax: Self.pageBytes,
+            from: store)
+        let status = Spine_V1_AuditChain(page.records)
+        var response = Spine_V1_ReadAuditResponse()
+        (response.blocks, response.lastSequence) = (page.blocks.map { Data($0) }, page.lastSequence)
+        (response.head, response.floor) = (status.head, status.floor)
+        (response.copiedSequence, response.indexedFrom) = (
+            status.copiedSequence, page.records.indexedFrom
+        )
+        guard request.statusOnly else { return response }
+        response.groups = try await groups(linearizable: false).map { group in
+            .with { ($0.number, $0.incarnation) = (group.group, group.incarnation) }
+        }
+        return response
+    }
+
+    private func search(_ keyspace: KeyspaceID, _ wire: Spine_V1_AuditSelection) async throws
+        -> Spine_V1_ReadAuditResponse
+    {
+        guard 1...AuditSelection.tokensMax ~= wire.tokens.count,
+            wire.firstMinute <= wire.lastMinute,
+            wire.tokens.allSatisfy({ $0.count == AuditIndex.tokenBytes })
+        else {
+            throw EtcdError.malformed(
+                "a selection has 1 to \(AuditSelection.tokensMax) tokens of 8 bytes, and its minutes are in order"
+            )
+        }
+        let selection = AuditSelection(
+            tokens: wire.tokens.map { Bytes($0) }, minutes: wire.firstMinute...wire.lastMinute)
+        let after = QueryPosition(
+            alternative: wire.after.token, value: Bytes(wire.after.term), key: Bytes(wire.after.key)
+        )
+        let query = RecordQuery(
+            clauses: [AuditIndex.clause(for: selection)], limit: Self.pageBlocks,
+            after: wire.hasAfter ? after : nil)
+        let result = try await store.scan(
+            keyspace, for: HTTPRequestOrigin(peer: nil, requestID: nil)
+        ) {
+            reader throws(RecordReadFailure) in
+            try reader.query(query, QueryLimits(bytesMax: Self.pageBytes))
+        }.get()
+        var response = Spine_V1_ReadAuditResponse()
+        response.blocks = result.records.map { Data($0.value) }
+        if let next = result.next {
+            response.next = .with {
+                ($0.token, $0.term, $0.key) = (next.alternative, Data(next.value), Data(next.key))
+            }
+        }
+        return response
+    }
+
+    // MARK: NHS numbers
+
+    func findPatients(_ request: Spine_V1_FindPatientsRequest) async throws
+        -> Spine_V1_FindPatientsResponse
+    {
+        let created = try await store.keyspaces(linearizable: true, .system).get().placements
+            .filter { !$0.isDeleted }.map(\.keyspace.whole).filter(\.isFHIR)
+        var response = Spine_V1_FindPatientsResponse()
+        for base in Set([.fhir] + created).sorted() where ["", base.name].contains(request.base) {
+            var one = request
+            one.base = base.name
+            do {
+                response.patients += try await call(
+                    MethodPath.AuditReplica.findPatients, one, of: base, here: findHere
+                ).patients
+            } catch {
+                response.failures.append("\(base): \(EtcdError(policy: error).message)")
+            }
+        }
+        return response
+    }
+
+    private func findHere(_ request: Spine_V1_FindPatientsRequest) async throws
+        -> Spine_V1_FindPatientsResponse
+    {
+        guard let base = KeyspaceID(name: request.base), let finder = finder.withLock(\.self) else {
+            throw KeyspaceRouter.notHere
+        }
+        var response = Spine_V1_FindPatientsResponse()
+        for id in try await finder(base, request.nhsNumber) {
+            response.patients.append(.with { ($0.base, $0.id) = (base.name, id) })
+        }
+        return response
+    }
+}
+
+extension Spine_V1_AuditChain {
+    fileprivate init(_ records: AuditRecords) {
+        self.init()
+        (member, copiedSequence) = (records.chain.member, records.marks[.copied]?.sequence ?? 0)
+        (head, floor) = (Data(records.head?.encoded ?? []), Data(records.floor?.encoded ?? []))
+    }
+}

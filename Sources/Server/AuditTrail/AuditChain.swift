@@ -1,0 +1,100 @@
+import AccessModel
+import Primitives
+import RecordModel
+
+/// Names one hash chain of the audit log: that of keyspace `system`, or one member's in an audit group
+/// (docs/decisions/0047-audit-chains.md).
+package struct AuditChain: Hashable, Comparable, Sendable, CustomStringConvertible {
+    package static let system = AuditChain(group: 0, incarnation: 0, member: 0)
+
+    package var group: UInt32
+    /// Of the group, which may have been deleted and created again.
+    package var incarnation: UInt64
+    package var member: UInt64
+
+    package init(group: UInt32, incarnation: UInt64, member: UInt64) {
+        (self.group, self.incarnation, self.member) = (group, incarnation, member)
+    }
+
+    package static func < (a: Self, b: Self) -> Bool {
+        (a.group, a.incarnation, a.member) < (b.group, b.incarnation, b.member)
+    }
+
+    package var keyspace: KeyspaceID { group == 0 ? .system : KeyspaceID(auditGroup: group) }
+
+    /// As in the names of objects and in anchors.
+    var name: String { "\(group)_\(String(incarnation, radix: 16))_\(String(member, radix: 16))" }
+
+    init?(name: some StringProtocol) {
+        let parts = name.split(separator: "_", omittingEmptySubsequences: false)
+        guard parts.count == 3, let group = UInt32(parts[0]), group > 0,
+            let incarnation = UInt64(parts[1], radix: 16), let member = UInt64(parts[2], radix: 16)
+        else { return nil }
+        self.init(group: group, incarnation: incarnation, member: member)
+    }
+
+    /// The same for all chains of one incarnation of a group.
+    var ofGroup: AuditChain { AuditChain(group: group, incarnation: incarnation, member: 0) }
+
+    package var description: String {
+        group == 0
+            ? "the chain of system"
+            : "the chain of member \(String(member, radix: 16)) in \(keyspace)"
+    }
+}
+
+/// A statement, in the chain of `system`, of how far a member's chain reaches. It shows that chain's loss.
+package struct AuditAnchor: Hashable, Sendable {
+    private static let operation = "Audit/Anchor"
+    private static let deletion = "Audit/DeleteGroup"
+
+    package var chain: AuditChain
+    package var sequence: UInt64
+    package var hash: Bytes
+    /// Blocks through this one may be trimmed.
+    package var floor: UInt64
+    /// The first block in the backup repository, which also has `sequence`; 0 while backups are disabled.
+    package var copiedFrom: UInt64
+
+    package init(
+        _ chain: AuditChain, sequence: UInt64, hash: Bytes, floor: UInt64, copiedFrom: UInt64
+    ) {
+        (self.chain, self.sequence, self.hash) = (chain, sequence, hash)
+        (self.floor, self.copiedFrom) = (floor, copiedFrom)
+    }
+
+    package static func entry(of anchors: [AuditAnchor]) -> AuditEntry {
+        var entry = AuditEntry(.result, actor: "", operation: operation, keyspace: .system)
+        entry.outcome = "ok"
+        entry.keys = anchors.map {
+            let text: String =
+                "\($0.chain.name):\($0.sequence):\(Hex.encode($0.hash)):\($0.floor):\($0.copiedFrom)"
+            return .key(Bytes(text.utf8))
+        }
+        return entry
+    }
+
+    static func all(in entry: AuditEntry) -> [AuditAnchor] {
+        guard entry.operation == operation else { return [] }
+        return entry.keys.compactMap { key in
+            let parts = String(decoding: key.lower, as: UTF8.self).split(separator: ":")
+            guard parts.count == 5, let chain = AuditChain(name: parts[0]),
+                let sequence = UInt64(parts[1]), let hash = Hex.decode(String(parts[2])),
+                let floor = UInt64(parts[3]), let copiedFrom = UInt64(parts[4])
+            else { return nil }
+            return AuditAnchor(
+                chain, sequence: sequence, hash: hash, floor: floor, copiedFrom: copiedFrom)
+        }
+    }
+
+    /// Explains why the cluster lacks the group's chains.
+    package static func entry(deletingGroup group: UInt32, incarnation: UInt64) -> AuditEntry {
+        var entry = AuditEntry(.request, actor: "", operation: deletion, keyspace: .system)
+        entry.detail = AuditChain(group: group, incarnation: incarnation, member: 0).name
+        return entry
+    }
+
+    static func deletedGroup(in entry: AuditEntry) -> AuditChain? {
+        entry.operation == deletion ? AuditChain(name: entry.detail) : nil
+    }
+}

@@ -1,0 +1,76 @@
+import AccessModel
+import Cryptography
+import Primitives
+import RecordModel
+
+/// One pass over the audit log, in the cluster or in a repository. It checks blocks, and passes on the authentic ones.
+///
+/// The chain of `system` comes first: it establishes the signers, and anchors the members' chains.
+package struct AuditReading {
+    /// Returns false to end a search.
+    package typealias Visitor = (AuditCheckpoint, [AuditEntry]) throws -> Bool
+
+    /// nil reads and verifies the whole log.
+    package let selection: AuditSelection?
+    package var system: AuditVerifier
+    /// Whether the oldest entries of some chain are not in this copy of the log.
+    package internal(set) var isTrimmed = false
+    /// The members' chains that were verified.
+    package private(set) var chainCount = 0
+    private(set) var isStopped = false
+    private(set) var anchors: [AuditChain: [AuditAnchor]] = [:]
+    private(set) var deletedGroups: Set<AuditChain> = []
+    private var ownWarnings: [String] = []
+    private var memberEntryCount = 0
+    private let visit: Visitor
+
+    package init(_ verifier: AuditVerifier, selecting: AuditSelection?, visit: @escaping Visitor) {
+        (system, selection, self.visit) = (verifier, selecting, visit)
+    }
+
+    package var problems: [AuditVerifier.Problem] { system.problems }
+    package var warnings: [String] { ownWarnings + system.warnings }
+    package var entryCount: Int { system.entryCount + memberEntryCount }
+
+    mutating func warn(_ text: String) { ownWarnings.append(text) }
+
+    /// The next block of `system`'s chain.
+    mutating func add(_ block: Bytes, stored: UTCTime? = nil) throws {
+        guard let (checkpoint, entries) = try system.add(block, stored: stored) else { return }
+        for entry in entries where entry.actor.isEmpty {
+            for anchor in AuditAnchor.all(in: entry) {
+                anchors[anchor.chain, default: []].append(anchor)
+            }
+            if let group = AuditAnchor.deletedGroup(in: entry) { deletedGroups.insert(group) }
+        }
+        _ = try visit(checkpoint, entries)
+    }
+
+    /// The next block of a member's chain.
+    func add(_ block: Bytes, to chain: inout AuditVerifier, stored: UTCTime? = nil) throws {
+        guard let (checkpoint, entries) = try chain.add(block, stored: stored) else { return }
+        _ = try visit(checkpoint, entries)
+    }
+
+    /// A block of any chain that the index has named.
+    mutating func add(selected block: Bytes, stored: UTCTime? = nil) throws {
+        guard !isStopped, let (checkpoint, entries) = try system.addAlone(block, stored: stored)
+        else { return }
+        isStopped = try !visit(checkpoint, entries)
+    }
+
+    mutating func finish(_ chain: AuditChain, _ verifier: consuming AuditVerifier) {
+        verifier.finish()
+        for problem in verifier.problems {
+            system.report(problem.kind, "\(chain): \(problem.detail)")
+        }
+        if let block = verifier.unanchoredByReplacedKey {
+            warn(
+                "\(chain) ends with block \(block), which a replaced key has signed and no anchor names yet"
+            )
+        }
+        memberEntryCount += verifier.entryCount
+        chainCount += 1
+        isTrimmed = isTrimmed || verifier.first?.sequence ?? 0 > 1
+    }
+}
