@@ -101,7 +101,7 @@ import Transfers
         ) throws -> [AuditVerifier.Problem.Kind] {
             let anchor = AuditAnchor(
                 chain, sequence: 3, hash: try all[2].checkpoint.hash(), floor: floor,
-                copiedFrom: copiedFrom)
+                copiedFrom: copiedFrom, repository: 0)
             var verifier = AuditVerifier(signers: [key.signer], mayStartAnywhere: copiedFrom > 0)
                 .forMemberChain(
                     AuditAnchor.all(in: AuditAnchor.entry(of: [anchor])), floor: UInt64(trimmed))
@@ -129,7 +129,7 @@ import Transfers
             -> AuditRetention.Anchored<Int>
         {
             .init(
-                heads, copiedFrom: heads.map { _ in 1 },
+                heads, copies: heads.map { _ in [1] },
                 time: UTCTime(microseconds: 0).adding(seconds: second),
                 systemBytes: bytes)
         }

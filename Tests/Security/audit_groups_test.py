@@ -245,3 +245,34 @@ def test_a_lost_group_is_passed_over_reported_and_replaced(folder, clusters):
         cluster.serve()
         site.await_groups(1)
         assert "audit_1 was deleted" in site.auditor.ok("audit", "verify").stderr
+
+
+@pytest.mark.full
+def test_a_reused_name_and_a_new_repository_bring_nothing_along(folder, clusters):
+    site = Site(folder, clusters, groups=1)
+    site.enable_backups()
+    root, own = site.users.token("root"), site.users.token("auditor")
+
+    def create(level):
+        eventually("the name", lambda: site.root.run("keyspace", "create", "fhir-gp").returncode == 0)
+        site.root.ok("audit", "set", level, "--keyspace", "fhir-gp")
+        assert site.fhir(root, "PUT", "fhir-gp/Patient/1", patient("1", NUMBER))[0] == 201
+
+    def operations():
+        return [entry["resource"]["subtype"][-1]["code"] for entry in site.fhir(own, "GET", "fhir-gp/AuditEvent/$log?patient=1")[1]["entry"]]
+
+    create("all")
+    assert site.fhir(root, "GET", "fhir-gp/Patient/1")[0] == 200
+    site.root.ok("keyspace", "delete", "fhir-gp", "--confirm", "fhir-gp")
+    create("writes")
+    with check("a patient does not inherit the events of an earlier base, and reading them is always recorded"):
+        assert [operations(), operations()] == [["FHIR/update"], ["FHIR/$log", "FHIR/update"]]
+    site.await_copy(1)
+    site.root.ok("audit", "set", "--groups", 0)
+    site.root.ok("keyspace", "delete", "audit_1", "--confirm", "audit_1")
+    second = ["--repository", folder / "second", "--identity", folder / "second.txt"]
+    site.root.ok("backup", "enable", *second[:2], "--archive-interval", "1s", "--recipient", backups.make_identity(second[3]))
+    with check("a new repository need not hold a deleted group"):
+        eventually("the copy", lambda: "Audit/Anchor" in site.offline.run("audit", "search", *second).stdout)
+        assert site.offline.json("audit", "verify", *second)["member_chains"] == 0
+        assert site.offline.json("audit", "verify", *site.copy)["member_chains"] == 1

@@ -115,8 +115,8 @@ package struct AuditFilter: Sendable {
     package var key: Bytes?
     /// A Patient's id, or an NHS number.
     package var patient: String?
-    /// The Patients that have that NHS number. An id means something only within its base.
-    package var holders: [(base: KeyspaceID, id: String)] = []
+    /// The Patients that have that NHS number. An id means something only within its base; nil is any.
+    package var holders: [(base: KeyspaceID?, id: String)] = []
     package var since: UTCTime?
     package var until: UTCTime?
 
@@ -131,7 +131,9 @@ package struct AuditFilter: Sendable {
         if let key, !entry.keys.contains(where: { $0.contains(key) }) { return false }
         guard let patient else { return true }
         return Self.names(entry, patient)
-            || holders.contains { $0.base == entry.keyspace && Self.names(entry, $0.id) }
+            || holders.contains {
+                $0.base ?? entry.keyspace == entry.keyspace && Self.names(entry, $0.id)
+            }
     }
 
     private static func names(_ entry: AuditEntry, _ patient: String) -> Bool {

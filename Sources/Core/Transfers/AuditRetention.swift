@@ -27,15 +27,14 @@ package enum AuditRetention {
         package static var intervalSeconds: Double { 60 }
 
         package let anchors: [Anchor]
-        private let copiedFrom: [UInt64]
+        private let copies: [[UInt64]]
         private let time: UTCTime
         private let systemBytes: UInt64
 
-        /// - Parameter copiedFrom: where each chain starts in the repository.
+        /// - Parameter copies: identifies each chain's copy: its start and its repository.
         /// - Parameter systemBytes: the size of all blocks that the chain of `system` has ever had.
-        package init(_ anchors: [Anchor], copiedFrom: [UInt64], time: UTCTime, systemBytes: UInt64)
-        {
-            (self.anchors, self.copiedFrom) = (anchors, copiedFrom)
+        package init(_ anchors: [Anchor], copies: [[UInt64]], time: UTCTime, systemBytes: UInt64) {
+            (self.anchors, self.copies) = (anchors, copies)
             (self.time, self.systemBytes) = (time, systemBytes)
         }
 
@@ -43,7 +42,7 @@ package enum AuditRetention {
         /// of `system` can remove them.
         package func isDue(after last: Self?, kept: UInt64) -> Bool {
             guard let last, !anchors.isEmpty else { return !anchors.isEmpty }
-            return copiedFrom != last.copiedFrom || systemBytes > last.systemBytes + kept / 2
+            return copies != last.copies || systemBytes > last.systemBytes + kept / 2
                 || anchors != last.anchors
                     && abs(time.seconds(since: last.time)) >= Self.intervalSeconds
         }

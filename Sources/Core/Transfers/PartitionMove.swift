@@ -113,7 +113,10 @@ package struct PartitionMove {
                 found.state.id == id && cursor.origin == origin
                 && (state.phase == .fenced || found.state.phase == .loading && cursor.rows == 0)
             guard isResumed || found.state.sequence == 0 && found.revision == .initial else {
-                throw TransferFailure("the new base is not empty; choose another name")
+                throw TransferFailure(
+                    "the new base is not empty; choose another name"
+                        + (state.phase == .fenced
+                            ? ", after you have deleted it and run this command with --undo" : ""))
             }
             return Target(party: party, state: found.state, cursor: cursor)
         }

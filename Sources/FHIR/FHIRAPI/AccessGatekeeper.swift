@@ -160,6 +160,11 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         do {
             return .success(
                 try await access.newestEntries(matching: filter, before: end, limit: limit))
+        } catch  where error == .tooManyRequests {
+            return .failure(
+                FHIRDenial(
+                    .throttled(retryAfterSeconds: 1),
+                    "Too many searches of the audit log are running"))
         } catch {
             return .failure(
                 FHIRDenial(.unavailable, "The audit log cannot be searched: \(error.message)"))

@@ -29,6 +29,8 @@ package final class AccessController: Sendable {
     let denials = Mutex<[String: UInt64]>([:])
     let logins = Atomic(0)
     let exposedKeys = Atomic(0)
+    /// In flight.
+    let auditSearches = Atomic(0)
     private let streams = Mutex<[ObjectIdentifier: Admission]>([:])
     private let tasks = Mutex<[Task<Void, Never>]>([])
 

@@ -47,6 +47,7 @@ package struct AuditChain: Hashable, Comparable, Sendable, CustomStringConvertib
 package struct AuditAnchor: Hashable, Sendable {
     private static let operation = "Audit/Anchor"
     private static let deletion = "Audit/DeleteGroup"
+    private static let move = "Audit/NewRepository"
 
     package var chain: AuditChain
     package var sequence: UInt64
@@ -55,12 +56,15 @@ package struct AuditAnchor: Hashable, Sendable {
     package var floor: UInt64
     /// The first block in the backup repository, which also has `sequence`; 0 while backups are disabled.
     package var copiedFrom: UInt64
+    /// `id(ofRepository:)`.
+    package var repository: UInt32
 
     package init(
-        _ chain: AuditChain, sequence: UInt64, hash: Bytes, floor: UInt64, copiedFrom: UInt64
+        _ chain: AuditChain, sequence: UInt64, hash: Bytes, floor: UInt64, copiedFrom: UInt64,
+        repository: UInt32
     ) {
         (self.chain, self.sequence, self.hash) = (chain, sequence, hash)
-        (self.floor, self.copiedFrom) = (floor, copiedFrom)
+        (self.floor, self.copiedFrom, self.repository) = (floor, copiedFrom, repository)
     }
 
     package static func entry(of anchors: [AuditAnchor]) -> AuditEntry {
@@ -68,7 +72,7 @@ package struct AuditAnchor: Hashable, Sendable {
         entry.outcome = "ok"
         entry.keys = anchors.map {
             let text: String =
-                "\($0.chain.name):\($0.sequence):\(Hex.encode($0.hash)):\($0.floor):\($0.copiedFrom)"
+                "\($0.chain.name):\($0.sequence):\(Hex.encode($0.hash)):\($0.floor):\($0.repository):\($0.copiedFrom)"
             return .key(Bytes(text.utf8))
         }
         return entry
@@ -78,13 +82,28 @@ package struct AuditAnchor: Hashable, Sendable {
         guard entry.operation == operation else { return [] }
         return entry.keys.compactMap { key in
             let parts = String(decoding: key.lower, as: UTF8.self).split(separator: ":")
-            guard parts.count == 5, let chain = AuditChain(name: parts[0]),
+            guard parts.count == 6, let chain = AuditChain(name: parts[0]),
                 let sequence = UInt64(parts[1]), let hash = Hex.decode(String(parts[2])),
-                let floor = UInt64(parts[3]), let copiedFrom = UInt64(parts[4])
+                let floor = UInt64(parts[3]), let repository = UInt32(parts[4]),
+                let copiedFrom = UInt64(parts[5])
             else { return nil }
             return AuditAnchor(
-                chain, sequence: sequence, hash: hash, floor: floor, copiedFrom: copiedFrom)
+                chain, sequence: sequence, hash: hash, floor: floor, copiedFrom: copiedFrom,
+                repository: repository)
         }
+    }
+
+    package static func id(ofRepository url: String) -> UInt32 { CRC32C.checksum(Bytes(url.utf8)) }
+
+    /// The new repository gets the earlier anchors too, but need not have the blocks that they name.
+    package static func entry(movingTo repository: UInt32) -> AuditEntry {
+        var entry = AuditEntry(.result, actor: "", operation: move, keyspace: .system)
+        (entry.outcome, entry.detail) = ("ok", "\(repository)")
+        return entry
+    }
+
+    static func newRepository(in entry: AuditEntry) -> UInt32? {
+        entry.operation == move ? UInt32(entry.detail) : nil
     }
 
     /// Explains why the cluster lacks the group's chains.

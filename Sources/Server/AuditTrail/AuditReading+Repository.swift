@@ -61,7 +61,9 @@ extension AuditReading {
         }
         system.finish()
         isTrimmed = system.first?.sequence ?? 0 > 1
-        let copied = anchors.mapValues { $0.filter { $0.copiedFrom > 0 } }.filter {
+        let copied = anchors.mapValues {
+            $0.filter { $0.copiedFrom > 0 && $0.repository == repository }
+        }.filter {
             !$0.value.isEmpty
         }
         for chain in Set(copy.chains.keys).union(copied.keys).sorted() where chain != .system {

@@ -20,6 +20,8 @@ package struct AuditReading {
     private(set) var isStopped = false
     private(set) var anchors: [AuditChain: [AuditAnchor]] = [:]
     private(set) var deletedGroups: Set<AuditChain> = []
+    /// The last one to which the log says that it was copied.
+    private(set) var repository: UInt32?
     private var ownWarnings: [String] = []
     private var memberEntryCount = 0
     private let visit: Visitor
@@ -40,7 +42,9 @@ package struct AuditReading {
         for entry in entries where entry.actor.isEmpty {
             for anchor in AuditAnchor.all(in: entry) {
                 anchors[anchor.chain, default: []].append(anchor)
+                if anchor.copiedFrom > 0 { repository = anchor.repository }
             }
+            repository = AuditAnchor.newRepository(in: entry) ?? repository
             if let group = AuditAnchor.deletedGroup(in: entry) { deletedGroups.insert(group) }
         }
         _ = try visit(checkpoint, entries)

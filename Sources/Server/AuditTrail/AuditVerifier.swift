@@ -127,11 +127,12 @@ package struct AuditVerifier {
         return entries(of: block, stored: stored)
     }
 
-    /// Without signers, the first one is trusted.
+    /// For an index, which could hide blocks. Without signers, the first one is trusted.
     mutating func trusts(_ signer: Signer, at time: UTCTime) -> Bool {
         if trust.signers.isEmpty { trust.signers = [signer] }
         return (trust.current.contains(signer) || trust.former.contains(signer))
             && !trust.isDistrusted(signer, at: time)
+            && trust.current.allSatisfy { trust.end(of: signer, before: $0) ?? time >= time }
     }
 
     /// - Returns: nil unless a trusted key has signed the block's header.

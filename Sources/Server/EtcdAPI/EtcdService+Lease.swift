@@ -110,8 +110,15 @@ extension EtcdService {
             completion: { result in
                 do throws(EtcdError) {
                     let response = try result.mapError { EtcdError($0) }.get()
-                    _ = try store.authorize(reading: response.keys.map { .key(Bytes($0)) }, context)
-                    call.succeed(response)
+                    let keys: [KeyRange] = response.keys.map { .key(Bytes($0)) }
+                    // A read waits for the audit entry, if responses must.
+                    store.read(.serializable, try store.authorize(reading: keys, context)) {
+                        if case .failure(let error) = $0 {
+                            call.fail(error)
+                        } else {
+                            call.succeed(response)
+                        }
+                    }
                 } catch {
                     call.fail(error)
                 }

@@ -12,20 +12,30 @@ extension FHIRService {
         try call.allow(only: ["patient", "date", "_count", "_page"])
         let items = try call.queryItems()
         let (paging, patient) = (try Paging(items, limits), try auditedPatient(items))
-        guard let gatekeeper = audit?.gatekeeper else {
+        guard let audit else {
             throw FHIRFailure(400, .notSupported, "This server keeps no audit log")
         }
         guard paging.count > 0 else { throw FHIRFailure(400, .value, "_count is 1 or more") }
-        audit?.note(patients: [patient])
+        audit.note(patients: [patient])
         var filter = AuditFilter()
         (filter.patient, filter.kinds) = (patient, [.read, .write, .denied])
         for item in items where item.name == "date" { try narrow(&filter, to: item.value) }
         let end = try paging.token.map(Self.position)
         if let end { filter.until = min(filter.until ?? end.time.next, end.time.next) }
-        let found = try await gatekeeper.entries(
+        let found = try await audit.gatekeeper.entries(
             matching: filter, before: end, limit: paging.count + 1
         )
         .mapError { FHIRFailure($0) }.get()
+        // Reading the log is recorded even where other reads are not.
+        if !audit.admission.auditsReads, audit.admission.actor != nil {
+            let event = FHIRAuditEvent(
+                interaction: FHIRInteraction.auditLog.rawValue, isWrite: false, isDenied: false,
+                status: 200,
+                resources: [], patients: [patient])
+            if let denial = await audit.gatekeeper.record(event, audit.admission) {
+                throw FHIRFailure(denial)
+            }
+        }
         let shown = found.prefix(paging.count)
         let next: String? = found.count > shown.count ? shown.last.map(Self.token) : nil
         var bundle = JSONObject(["resourceType": "Bundle", "type": "searchset"])

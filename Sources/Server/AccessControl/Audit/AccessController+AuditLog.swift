@@ -5,21 +5,38 @@ import MultiRaft
 import Primitives
 import RecordModel
 import StoreAPI
+import Synchronization
 import WireProtocol
 
 extension AccessController {
+    /// Each may read every block that has no index.
+    private static let searchesMax = 4
+
     /// The newest entries of the cluster's log that match, newest first. It fails rather than leave any out.
+    /// Those of an earlier keyspace with the filter's name do not match: its ids were other patients'.
     ///
     /// - Parameter end: only entries before this one.
     package func newestEntries(
         matching filter: AuditFilter, before end: LoggedEntry.Position?, limit: Int
     ) async throws(EtcdError) -> [LoggedEntry] {
+        defer { auditSearches.wrappingSubtract(1, ordering: .relaxed) }
+        guard auditSearches.wrappingAdd(1, ordering: .relaxed).newValue <= Self.searchesMax else {
+            throw .tooManyRequests
+        }
+        var filter = filter
         var (found, blocks) = ([LoggedEntry](), Set<Bytes>())
         func keepNewest() {
             found = Array(found.sorted { $0.position > $1.position }.prefix(limit))
         }
         let problem: AuditVerifier.Problem?
         do {
+            // A name that may have been used before starts at the time of its creation.
+            let start: UInt64 =
+                try await store.keyspaces(linearizable: false, .system).get().placements
+                .first { $0.keyspace.whole == filter.keyspace }?.startRevision ?? 0
+            if start > 1 {
+                filter.since = UTCTime(microseconds: max(start, filter.since?.microseconds ?? 0))
+            }
             let key = try await ClusterKey.audit.read(.linearizable, from: store)?.key()
             let verifier = AuditVerifier(
                 signers: key.map { [$0.signer] } ?? [], mayStartAnywhere: false)

@@ -46,6 +46,8 @@ struct AuditQueue {
             // Each part names the patients, unless they too are split.
             if entry.patients.count > Self.namesMax {
                 part.patients = Array(entry.patients.dropFirst(start).prefix(Self.namesMax))
+                // A single patient would seem to own the part's keys.
+                if part.patients.count == 1 { part.patients = entry.patients.suffix(2) }
             }
             encode(part)
         }

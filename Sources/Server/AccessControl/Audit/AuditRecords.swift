@@ -93,10 +93,12 @@ package struct AuditRecords: Sendable {
                 guard page.lastSequence < min(end, records.head?.sequence ?? 0), bytes < bytesMax
                 else { break }
                 page.lastSequence += 1
-                guard let block = try reader.record(chain.key(ofBlock: page.lastSequence))?.value
-                else { continue }
-                page.blocks.append(block)
-                bytes += block.count
+                guard let block = try reader.record(chain.key(ofBlock: page.lastSequence)) else {
+                    continue
+                }
+                page.blocks.append(block.value)
+                // Terms count too, so that one command can delete a page.
+                bytes += block.value.count + 16 * block.terms.count
             }
             return page
         }

@@ -30,6 +30,9 @@ package final class AuditArchiver: Sendable {
     private struct Memory {
         var settledAt: [Revision?]?
         var anchored: AuditRetention.Anchored<AuditAnchor>?
+        var pausedUntil = ContinuousClock.now
+        /// The repository that the log has been told of.
+        var announced: String?
     }
 
     private let store: any Store
@@ -100,11 +103,17 @@ package final class AuditArchiver: Sendable {
         await loop.run(remembering: Memory()) { memory in
             // The settings are in `system`.
             let revisions: [Revision?] = [keyspace, .system].map(store.revision(of:))
-            guard revisions != memory.settledAt else { return }
+            guard revisions != memory.settledAt, memory.pausedUntil <= .now else { return }
             do {
                 if try await step(keyspace, &memory, nextCopy: &nextCopy) {
                     memory.settledAt = revisions
                 }
+            } catch NodeError.refused(let refusal) {
+                logger.error(
+                    "failed to trim the audit log or to note its copy; retrying in a minute",
+                    metadata: ["keyspace": "\(keyspace)", "cause": "\(refusal)"])
+                // Each attempt to trim adds an entry.
+                memory.pausedUntil = .now + .seconds(60)
             } catch let error where !(error is NodeError) && !Task.isCancelled {
                 health.withLock { $0[keyspace, default: Health()].isFailing = true }
                 throw error
@@ -145,6 +154,15 @@ package final class AuditArchiver: Sendable {
         }
         if !noteHealth(), let settings, nextCopy <= .now {
             nextCopy = .now + .seconds(settings.archiveIntervalSeconds)
+            if group == .system, chains.contains(where: \.hasMoved),
+                memory.announced != settings.repository,
+                store.clusterLevel >= .three
+            {
+                let entry = AuditAnchor.entry(
+                    movingTo: AuditAnchor.id(ofRepository: settings.repository))
+                guard await access.audit.appendDurably(entry) else { return false }
+                memory.announced = settings.repository
+            }
             for index in chains.indices { try await chains[index].copy() }
         }
         let isCopied: Bool = noteHealth()
@@ -179,7 +197,8 @@ package final class AuditArchiver: Sendable {
         var anchors: [AuditAnchor] = []
         for chain in chains { if let anchor = try await chain.anchor() { anchors.append(anchor) } }
         let now = AuditRetention.Anchored(
-            anchors, copiedFrom: anchors.map(\.copiedFrom), time: store.now,
+            anchors, copies: anchors.map { [$0.copiedFrom, UInt64($0.repository)] },
+            time: store.now,
             systemBytes: try await AuditRecords.read(.system, .serializable, from: store).head?
                 .storedBytes ?? 0)
         guard now.isDue(after: last, kept: access.policy.auditBytesKept) else {

@@ -26,6 +26,11 @@ struct AuditCopier: Sendable {
     var uncopied: UInt64 { head - min(copied, head) }
     var storedBytes: UInt64 { (records.head?.storedBytes ?? 0) - (records.floor?.storedBytes ?? 0) }
 
+    /// Its last copy went to another repository.
+    var hasMoved: Bool {
+        records.marks[.copied].map { $0.repository != settings?.repository } ?? false
+    }
+
     private var copiesIndex: Bool { settings != nil && store.clusterLevel >= .three }
 
     private func position(of mark: AuditRecords.Mark) -> UInt64 {
@@ -142,7 +147,8 @@ struct AuditCopier: Sendable {
         return AuditAnchor(
             records.chain, sequence: block.sequence, hash: try block.hash(),
             floor: max(floor, records.floor?.sequence ?? 0),
-            copiedFrom: start?.repository == settings?.repository ? start?.sequence ?? 0 : 0)
+            copiedFrom: start?.repository == settings?.repository ? start?.sequence ?? 0 : 0,
+            repository: AuditAnchor.id(ofRepository: settings?.repository ?? ""))
     }
 
     /// nil if the chain is small enough, or its oldest block is not copied yet.

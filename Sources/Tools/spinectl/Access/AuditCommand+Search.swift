@@ -130,10 +130,17 @@ extension AuditCommand {
                 let selection = wholeLog || source.needsWholeLog ? nil : try AuditSelection(filter)
                 var (rows, total, isActorKnown) = ([Row](), 0, actor == nil)
                 var batches: Set<Bytes> = []
+                var (anyBase, otherBases) = (filter, Set<KeyspaceID>())
+                anyBase.holders = filter.holders.map { (nil, $0.id) }
                 func keepNewest() { rows = rows.sorted { $0.time < $1.time }.suffix(limit) }
                 let log = try await source.read(selection) { [filter] checkpoint, entries in
                     isActorKnown = isActorKnown || entries.contains { $0.actor == actor }
                     let found = entries.filter(filter.matches)
+                    if !filter.holders.isEmpty {
+                        otherBases.formUnion(
+                            entries.filter { anyBase.matches($0) && !filter.matches($0) }.map(
+                                \.keyspace))
+                    }
                     guard !found.isEmpty, batches.insert(checkpoint.batch).inserted else {
                         return true
                     }
@@ -170,6 +177,11 @@ extension AuditCommand {
                         "nothing matches. --patient takes a valid NHS number, or a Patient's resource id"
                     )
                 }
+                for base in otherBases.sorted() {
+                    complain(
+                        "warning: entries of \(base) have the same id, which may be another person's. If the patient was moved from there, also search by id with --keyspace \(base)"
+                    )
+                }
                 if total > limit {
                     complain("\(total - limit) older entries also match; raise --limit")
                 }
@@ -199,6 +211,8 @@ extension AuditCommand {
             let number: String = given.filter { !$0.isWhitespace && $0 != "-" }
             guard NHSNumber.isValid(number) else { return [] }
             filter.patient = number
+            // With hyphens it may be an id as well.
+            if given != number { filter.holders = [(nil, given)] }
             guard source.repository == nil else {
                 complain(
                     "warning: in a repository, an NHS number finds only the entries that used it; also search by the Patient's id"
@@ -219,7 +233,7 @@ extension AuditCommand {
                 )
                 return []
             }
-            filter.holders = found.patients.compactMap { patient in
+            filter.holders += found.patients.compactMap { patient in
                 KeyspaceID(name: patient.base).map { ($0, patient.id) }
             }
             return found.failures
