@@ -146,7 +146,8 @@ def test_a_stalled_leader_hands_over(clusters, request, part):
         abandoned = grant(client)
         with check(f"{part}: the stalled leader hands over, and says so"):
             leader(others)
-            assert re.search(f"cause={part} .*giving up leadership", log(stalled))
+            # It sends the transfer before it logs that, and strace slows it.
+            processes.wait_until("the log line", lambda: re.search(f"cause={part} .*giving up leadership", log(stalled)), PATIENCE)
             assert metric(stalled, "spine_stall_handovers_total") > 0
             assert metric(stalled, f"spine_groups_{part}_stalled") > 0
         with check(f"{part}: a lease that nobody renews expires"):
