@@ -46,6 +46,18 @@ extension SpineClient {
 }
 
 extension SpineClient {
+    /// Audit groups came with the same release as this method.
+    package func knowsAuditGroups() async throws(SpineError) -> Bool {
+        do {
+            _ = try await readAccess(
+                MethodPath.Access.getSigners, Spine_V1_AccessRequest(), Spine_V1_Signers.self)
+            return true
+        } catch {
+            guard error.isUnimplemented else { throw error }
+            return false
+        }
+    }
+
     /// nil if the server is a release that cannot look up NHS numbers.
     package func findPatients(_ request: Spine_V1_FindPatientsRequest) async throws(SpineError)
         -> Spine_V1_FindPatientsResponse?

@@ -153,11 +153,13 @@ struct AuditCommand: AsyncParsableCommand {
             if let groups { request.groups = groups }
             if let durable { request.durable = durable }
             if groups ?? 0 > 0 || durable == true {
-                // Release 0.2.0 would ignore the fields, and lacks this method.
-                _ = try await access.connection.run(keyspace: "default") {
-                    try await $0.readAccess(
-                        MethodPath.Access.getSigners, Spine_V1_AccessRequest(),
-                        Spine_V1_Signers.self)
+                // Release 0.2.0 would ignore these fields.
+                let isKnown: Bool = try await access.connection.run(keyspace: "default") {
+                    try await $0.knowsAuditGroups()
+                }
+                guard isKnown else {
+                    throw refusal(
+                        "--groups and --durable need cluster level 3; see spinectl upgrade status")
                 }
             }
             if let level {
