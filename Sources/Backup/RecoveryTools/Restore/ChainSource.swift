@@ -131,6 +131,7 @@ package final class ChainSource: RestoreSource {
             }
             workspace.progress("counting the versions of the keyspaces", index, of: parts.count)
             try await group.finish(counts: !plan.keepsErased)
+            group.keyspace.replicas = try plan.replicas(of: part)
             groups.append(group)
             keyspaces.append(group.keyspace)
         }

@@ -39,6 +39,9 @@ package struct OfflineRestore {
         var created: [KeyspaceID: Int] = [:]
         for keyspace in source.keyspaces { created[keyspace.id] = keyspace.replicas }
         let maps = try source.shardMaps()
+        for map in maps {
+            for shard in map.groups { created[shard] = map.replicas }
+        }
         // RocksDB creates its files with 0644.
         umask(0o077)
         let directories = try paths.map {

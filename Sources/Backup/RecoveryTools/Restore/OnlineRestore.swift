@@ -372,7 +372,8 @@ package final class OnlineRestore {
         if absent.contains(keyspace.id), let replicas = keyspace.replicas {
             let map = shardMaps.first { $0.keyspace == keyspace.id.whole }
             _ = try await client.createKeyspace(
-                keyspace.id.whole.name, replicas: UInt32(replicas), allowsFewer: true,
+                keyspace.id.whole.name, replicas: UInt32(map?.replicas ?? replicas),
+                allowsFewer: true,
                 shardMap: map?.encoded ?? [], restoredFrom: renamed?.original.name ?? "")
             absent.subtract(map?.groups ?? [keyspace.id])
             workspace.note("keyspace \(keyspace.id.whole) created")

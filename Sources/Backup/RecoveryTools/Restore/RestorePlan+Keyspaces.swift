@@ -68,6 +68,13 @@ extension RestorePlan {
         return shards
     }
 
+    /// The replica count at the plan's time, which may differ from the point's. nil for a built-in keyspace.
+    func replicas(of part: Chain.Part) throws(BackupProblem) -> Int? {
+        let latest = division.last.parts(of: part.family).first ?? part
+        _ = try RestoredKeyspace.id(named: latest.name, replicas: latest.replicas)
+        return latest.replicas
+    }
+
     /// An idle segment matters only for its new shards, and for a group's metadata, which a later one supersedes.
     var segmentsToRead: [Chain.Entry] {
         var seen: [String: Int] = [:]

@@ -70,12 +70,14 @@ extension RestoreSource {
                     "the backup lacks partition \(missing), so \(name) would be incomplete; choose the other keyspaces with --keyspace, and restore \(name) from another backup"
                 )
             }
-            guard let map = stated?.keeping(Set(numbers)), Set(map.groups) == ids,
-                map.replicas == parts[0].replicas
+            guard var map = stated?.keeping(Set(numbers)), Set(map.groups) == ids,
+                let replicas = parts[0].replicas
             else {
                 throw BackupProblem(
                     .refused, "the backup's shards of keyspace \(name) do not fit its shard map")
             }
+            // The count may have changed since the map was stated, or between two shards of one backup.
+            map.replicas = replicas
             return map
         }
     }
