@@ -16,6 +16,20 @@ package struct SilenceTracker: Sendable {
         since = Dictionary(uniqueKeysWithValues: silent.map { ($0, since[$0] ?? now) })
         return since.mapValues { UInt64((now - $0).components.seconds) }
     }
+
+    /// The members whose replicas autopilot rebuilds. The delay does not run while a member is drained, or while its
+    /// whole zone is unreachable: the first member to return would otherwise get the replicas of all the others.
+    package mutating func observeLost(
+        _ membership: Membership, reachable: Set<NodeID>, zones: [NodeID: ZoneID], at now: Duration
+    ) -> Set<NodeID> {
+        let running = Set(reachable.compactMap { zones[$0] })
+        let excused = membership.members.filter { member in
+            member.isDrained || zones[member.node].map(running.contains) != true
+        }
+        let silent = observe(membership, reachable: reachable.union(excused.map(\.node)), at: now)
+        guard let delay = membership.autopilotSeconds else { return [] }
+        return Set(silent.filter { $0.value >= delay }.keys)
+    }
 }
 
 // A quarantined member's decisions (docs/decisions/0037-self-healing.md).

@@ -8,7 +8,7 @@ extension PlacementPlanner {
             condition(of: replica.node) ?? .leaving == .leaving
         }
         if placement.replicas.count == placement.replicasWanted,
-            placement.replicas.allSatisfy({ $0.state == .serving && !isGoing($0) })
+            placement.replicas.allSatisfy({ $0.state == .serving && !isGoing($0) && !isLost($0) })
         {
             return nil
         }
@@ -16,7 +16,8 @@ extension PlacementPlanner {
         // No node is left to erase these.
         next.replicas.removeAll { $0.state == .retired && offset(of: $0.node) == nil }
         for replica in placement.replicas where replica.state == .joining {
-            if isGoing(replica) || condition(of: replica.node) == .down {
+            if isGoing(replica) || isLongSilent(replica) || isStalledRebuild(replica, of: placement)
+            {
                 next.set(.leaving, of: replica.id)
             }
         }
@@ -26,6 +27,7 @@ extension PlacementPlanner {
         let serving = placement.replicas.filter { $0.state == .serving }
         guard let old = serving.first(where: isGoing) else {
             if serving.count > placement.replicasWanted { return shrunk(placement) }
+            if let next = rebuilding(index, revision) { return next }
             guard serving.count < placement.replicasWanted, let target = target(for: index) else {
                 return nil
             }
@@ -40,12 +42,13 @@ extension PlacementPlanner {
         return next
     }
 
-    /// An offline restore starts a keyspace on every founding member.
+    /// An operator has lowered the count, or an offline restore has started the keyspace on every founding member.
     private func shrunk(_ placement: Placement) -> Placement? {
         var next = placement
         func worth(_ replica: Placement.Replica) -> (Int, Int, Int64) {
             (
-                condition(of: replica.node) == .available ? 1 : 0,
+                !canVote(replica, in: placement)
+                    ? 0 : condition(of: replica.node) == .available ? 2 : 1,
                 -Set(zones(of: next, without: replica)).count, -weight(of: replica.node)
             )
         }

@@ -15,6 +15,8 @@ package struct PlacementPlanner: Sendable {
             case idle
             /// Silent for long. A replica that is joining there is given up.
             case down
+            /// As `down`, and autopilot rebuilds its replicas on other nodes of its zone.
+            case lost
             /// Gives up its replicas where another node can take them without the loss of a zone.
             case drained
             /// Being removed from the cluster.
@@ -24,8 +26,13 @@ package struct PlacementPlanner: Sendable {
         package var id: NodeID
         package var zone: ZoneID
         package var condition: Condition
+        /// The groups in which its replica cannot vote.
+        package var quarantined: Set<GroupID>
 
-        package init(_ id: NodeID, zone: ZoneID, _ condition: Condition) {
+        package init(
+            _ id: NodeID, zone: ZoneID, _ condition: Condition, quarantined: Set<GroupID> = []
+        ) {
+            self.quarantined = quarantined
             self.id = id
             self.zone = zone
             self.condition = condition
@@ -202,11 +209,15 @@ package struct PlacementPlanner: Sendable {
     }
 
     /// The offset of the best node for another replica of a placement.
-    func target(for index: Int, replacing old: Placement.Replica? = nil) -> Int? {
+    ///
+    /// - Parameter zone: nil for any.
+    func target(for index: Int, replacing old: Placement.Replica? = nil, in zone: ZoneID? = nil)
+        -> Int?
+    {
         let placement = placements[index]
         let bytes = usage?.groups[placement.group]?.bytes ?? 0
         return best(beside: zones(of: placement, without: old)) {
-            bytes <= $0.roomBytes
+            bytes <= $0.roomBytes && (zone == nil || $0.node.zone == zone)
                 && placement.replica(on: $0.node.id) == nil
         }
     }

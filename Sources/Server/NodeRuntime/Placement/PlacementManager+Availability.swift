@@ -3,6 +3,7 @@ import MultiRaft
 import Primitives
 import RecordModel
 import StoreAPI
+import Threading
 
 /// Which replicas can vote now. It comes from the placements and the members' probes, so a member knows it of
 /// keyspaces that it has no replica of, and of idle groups, whose followers do not notice a lost leader.
@@ -20,7 +21,7 @@ extension PlacementManager {
         return Dictionary(uniqueKeysWithValues: nodes.map { ($0, Set(quarantined(on: $0))) })
     }
 
-    private func isRunning(_ node: NodeID, in group: GroupID) -> Bool {
+    func isRunning(_ node: NodeID, in group: GroupID) -> Bool {
         membership.isReachable(node) && !isQuarantined(node, in: group)
     }
 
@@ -78,5 +79,11 @@ extension PlacementManager {
             "Its voters that this member reaches and that are not quarantined.", \.running)
         gauge("spine_keyspace_replicas_wanted", "The replicas that it is to have.", \.wanted)
         return text
+            + MetricLine.text([
+                .counter(
+                    "spine_autopilot_replica_rebuilds_total",
+                    "Replicas of dead members that this member has begun to rebuild elsewhere.",
+                    rebuilds.value)
+            ])
     }
 }

@@ -6,6 +6,7 @@ import RecordModel
 import RecordStore
 import StoreAPI
 import Synchronization
+import Threading
 
 /// Follows the placements of created keyspaces (docs/decisions/0040-placed-keyspaces.md). Every node opens and erases
 /// its own replicas, the leader of each group changes that group's configuration, and the leader of group 0 plans.
@@ -23,7 +24,11 @@ final class PlacementManager: NodeComponent {
     let usage: UsageBoard
     let gauge: SpaceGauge
     let health: PeerHealth
+    let rebuilds = Counter()
     private let keeper: MembershipKeeper
+    private let startedAt = ContinuousClock.now
+    /// For autopilot, in the term in which this member last led group 0.
+    private let lostSilence = Mutex<(term: Term?, tracker: SilenceTracker)>((nil, SilenceTracker()))
     private let silentSince = Mutex<[NodeID: ContinuousClock.Instant]>([:])
     /// A backup asks for all placements once for each group.
     private let lastRead = Mutex<(index: LogIndex, records: PlacementRecords)?>(nil)
@@ -133,7 +138,9 @@ final class PlacementManager: NodeComponent {
         }
     }
 
-    func planner(_ records: PlacementRecords) -> PlacementPlanner {
+    /// - Parameter lost: the members whose replicas autopilot rebuilds.
+    func planner(_ records: PlacementRecords, lost: Set<NodeID> = []) -> PlacementPlanner {
+        let quarantined = quarantinedReplicas
         let (now, reachable, zones) = (
             ContinuousClock.now, membership.reachable, records.cluster.zones
         )
@@ -149,12 +156,13 @@ final class PlacementManager: NodeComponent {
                 if member.role == .leaving {
                     .leaving
                 } else if let silent = silence[member.node] {
-                    silent >= Self.downAfter ? .down : .idle
+                    lost.contains(member.node) ? .lost : silent >= Self.downAfter ? .down : .idle
                 } else {
                     member.isDrained ? .drained : isHolder ? .available : .idle
                 }
             return PlacementPlanner.Node(
-                member.node, zone: zones[member.node] ?? .unknown, condition)
+                member.node, zone: zones[member.node] ?? .unknown, condition,
+                quarantined: quarantined[member.node] ?? [])
         }
         return PlacementPlanner(nodes: nodes, placements: records.placements, usage: usage.current)
     }
@@ -305,7 +313,7 @@ final class PlacementManager: NodeComponent {
             silentSince.withLock { $0 = [:] }
             return false
         }
-        var planner = planner(records)
+        var planner = planner(records, lost: lostMembers(records))
         let changes = planner.plan(revision: records.revision)
         for placement in changes {
             guard case .success(true) = await write(records.writing(placement, addsReplicas: true))
@@ -317,7 +325,36 @@ final class PlacementManager: NodeComponent {
             logger.notice(
                 "placement changed",
                 metadata: ["keyspace": "\(placement.name)", "replicas": "\(replicas)"])
+            if let move = planner.rebuild(in: placement),
+                records.placement(of: placement.group)?.replica(on: move.to) == nil
+            {
+                recordRebuild(of: placement, from: move.from, to: move.to)
+            }
         }
         return !changes.isEmpty
+    }
+
+    /// None below level 3, where a group would pass through an even number of voters with one of them dead.
+    private func lostMembers(_ records: PlacementRecords) -> Set<NodeID> {
+        guard let term = board.status(of: .system)?.ledTerm, membership.levels.durable >= .three
+        else { return [] }
+        let (cluster, reachable) = (
+            records.cluster.membership ?? membership.founding, membership.reachable
+        )
+        return lostSilence.withLock { state in
+            if state.term != term { state = (term, SilenceTracker()) }
+            return state.tracker.observeLost(
+                cluster, reachable: reachable, zones: records.cluster.zones, at: .now - startedAt)
+        }
+    }
+
+    private func recordRebuild(of placement: Placement, from dead: NodeID, to target: NodeID) {
+        rebuilds.add()
+        context.decisions.record(
+            "RebuildReplica", in: placement.keyspace.whole,
+            "\(placement.name): \(dead) on \(target)")
+        logger.warning(
+            "autopilot is rebuilding a replica of an unreachable member",
+            metadata: ["keyspace": "\(placement.name)", "member": "\(dead)", "target": "\(target)"])
     }
 }

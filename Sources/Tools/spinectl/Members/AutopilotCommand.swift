@@ -5,7 +5,8 @@ import WireProtocol
 /// RPC: `spine.v1.Members`. See docs/operations/membership.md.
 struct AutopilotCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "autopilot", abstract: "Replace failed voters with standbys automatically.",
+        commandName: "autopilot",
+        abstract: "Replace failed voters and rebuild lost replicas automatically.",
         examples: ["spinectl autopilot enable --dead-after 10m"],
         subcommands: [Status.self, Enable.self, Disable.self], defaultSubcommand: Status.self)
 
@@ -27,12 +28,13 @@ struct AutopilotCommand: AsyncParsableCommand {
 
     struct Enable: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
-            abstract: "Replace failed voters with standbys of the same zone.",
+            abstract:
+                "Replace failed voters with standbys, and rebuild a dead member's replicas, within its zone.",
             examples: ["spinectl autopilot enable --dead-after 10m"])
 
         @OptionGroup var connection: ConnectionOptions
         @OptionGroup var output: OutputOptions
-        @Option(help: "How long a voter must be unreachable, from 5s to 7d.")
+        @Option(help: "How long a member must be unreachable, from 5s to 7d.")
         var deadAfter = TimeSpan(duration: .seconds(600))
 
         func validate() throws {
