@@ -30,7 +30,8 @@ GROUPS = [
     ({"reader"}, "Records/Query Records/Hold Records/ReleaseHold Transfer/Read"),
     ({"operator"}, ("Cluster/MemberAdd Cluster/MemberRemove Cluster/MemberUpdate Cluster/MemberPromote Maintenance/Defragment "
                    "Maintenance/Hash Maintenance/HashKV Maintenance/MoveLeader Zones/Require Zones/Prefer Zones/Override "
-                   "Upgrade/Hold Upgrade/Finalize Members/Change Keyspaces/Reshard Keyspaces/Create")),
+                   "Upgrade/Hold Upgrade/Finalize Members/Change Keyspaces/Reshard Keyspaces/Create "
+                   "Keyspaces/CreateSplit Keyspaces/SetReplicas")),
     ({"operator", "recovery"}, "Keyspaces/Shards"),
     (MONITORS, "Backup/Status Recovery/Status Capacity/Get Access/GetSigners"),
     ({"backup", "recovery"}, "Backup/TakePoint"),

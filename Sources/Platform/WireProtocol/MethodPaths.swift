@@ -148,6 +148,8 @@ package enum MethodPath {
         package static let list = "/spine.v1.Keyspaces/List"
         package static let create = "/spine.v1.Keyspaces/Create"
         package static let delete = "/spine.v1.Keyspaces/Delete"
+        package static let createSplit = "/spine.v1.Keyspaces/CreateSplit"
+        package static let setReplicas = "/spine.v1.Keyspaces/SetReplicas"
         package static let shards = "/spine.v1.Keyspaces/Shards"
         package static let reshard = "/spine.v1.Keyspaces/Reshard"
     }

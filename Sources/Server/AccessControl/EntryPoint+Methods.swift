@@ -144,6 +144,11 @@ extension EntryPoint {
             MethodPath.Keyspaces.delete,
             EntryPoint(administer, Spine_V1_DeleteKeyspaceRequest.self, approved: true)
         ),
+        (
+            MethodPath.Keyspaces.createSplit,
+            EntryPoint(operate, Spine_V1_CreateSplitKeyspaceRequest.self)
+        ),
+        (MethodPath.Keyspaces.setReplicas, EntryPoint(operate, Spine_V1_SetReplicasRequest.self)),
         (MethodPath.Capacity.get, EntryPoint(.duty(.monitor)).withoutQuorum),
         // The keys at which shards begin may name patients.
         (MethodPath.Keyspaces.shards, EntryPoint(.duty(.listShards))),

@@ -30,12 +30,7 @@ package struct KeyspacesService: StoreService {
             },
             MethodPath.Keyspaces.create: unary(Spine_V1_CreateKeyspaceRequest.self) {
                 wire, call throws(EtcdError) in
-                guard let keyspace = KeyspaceID(name: wire.name) else {
-                    throw .malformed("a keyspace's name has \(KeyspaceID.nameRule)")
-                }
-                guard Placement.replicaCounts.contains(Int(wire.replicas)) else {
-                    throw .malformed("a keyspace has 1, 3 or 5 replicas, not \(wire.replicas)")
-                }
+                let keyspace = try Self.checked(name: wire.name, replicas: wire.replicas)
                 let source = KeyspaceID(name: wire.restoredFrom)
                 guard wire.restoredFrom.isEmpty || source?.isFHIR == keyspace.isFHIR else {
                     throw .malformed(
@@ -55,7 +50,32 @@ package struct KeyspacesService: StoreService {
                         ?? .create(
                             keyspace, replicas: Int(wire.replicas), allowsFewer: wire.allowFewer,
                             restoring: source),
-                    of: keyspace, call)
+                    of: keyspace, call,
+                    levelThreeFor: sharded != nil && keyspace.isFHIR ? "a partitioned base" : nil)
+            },
+            // A method of its own, because an older server would ignore a new field of Create.
+            MethodPath.Keyspaces.createSplit: unary(Spine_V1_CreateSplitKeyspaceRequest.self) {
+                wire, call throws(EtcdError) in
+                let keyspace = try Self.checked(name: wire.name, replicas: wire.replicas)
+                change(
+                    .createSharded(try ShardMap(wire, keyspace), allowsFewer: false), of: keyspace,
+                    call,
+                    levelThreeFor: "creating a keyspace with split keys")
+            },
+            MethodPath.Keyspaces.setReplicas: unary(Spine_V1_SetReplicasRequest.self) {
+                wire, call throws(EtcdError) in
+                if let group = KeyspaceID(groupName: wire.name), group.isShard {
+                    throw .malformed(
+                        "all shards or partitions have the same replica count; name keyspace \(group.whole)"
+                    )
+                }
+                guard KeyspaceID.auditGroup(named: wire.name) == nil else {
+                    throw .precondition("the replica count of an audit group cannot change")
+                }
+                let keyspace = try Self.checked(name: wire.name, replicas: wire.replicas)
+                change(
+                    .setReplicas(keyspace, Int(wire.replicas)), of: keyspace, call,
+                    levelThreeFor: "changing a replica count")
             },
             MethodPath.Keyspaces.delete: unary(Spine_V1_DeleteKeyspaceRequest.self) {
                 wire, call throws(EtcdError) in
@@ -67,7 +87,21 @@ package struct KeyspacesService: StoreService {
         ]
     }
 
-    private func change(_ request: KeyspaceRequest, of keyspace: KeyspaceID, _ call: ServiceCall) {
+    private static func checked(name: String, replicas: UInt32) throws(EtcdError) -> KeyspaceID {
+        guard let keyspace = KeyspaceID(name: name) else {
+            throw .malformed("a keyspace's name has \(KeyspaceID.nameRule)")
+        }
+        guard Placement.replicaCounts.contains(Int(replicas)) else {
+            throw .malformed("a keyspace has 1, 3 or 5 replicas, not \(replicas)")
+        }
+        return keyspace
+    }
+
+    /// - Parameter feature: names the request in the error, if it needs cluster level 3.
+    private func change(
+        _ request: KeyspaceRequest, of keyspace: KeyspaceID, _ call: ServiceCall,
+        levelThreeFor feature: String? = nil
+    ) {
         let context = call.context(.system)
         Task {
             guard await store.awaitLevel(.two, context) else {
@@ -76,12 +110,10 @@ package struct KeyspacesService: StoreService {
                         "created keyspaces need cluster level 2; see spinectl upgrade status")
                         as EtcdError)
             }
-            if case .createSharded = request, keyspace.isFHIR,
-                await !store.awaitLevel(.three, context)
-            {
+            if let feature, await !store.awaitLevel(.three, context) {
                 return call.fail(
                     .precondition(
-                        "a partitioned base needs cluster level 3; see spinectl upgrade status")
+                        "\(feature) needs cluster level 3; see spinectl upgrade status")
                         as EtcdError)
             }
             var unarchived: String?
@@ -152,11 +184,33 @@ package struct KeyspacesService: StoreService {
         state.servedHere = store.location(of: placement.keyspace) == .here
         state.replicasWanted = UInt32(placement.replicasWanted)
         state.replicas = placement.replicas.map {
-            Self.replica(
+            var replica = Self.replica(
                 on: $0.node, of: placement.group,
                 .init(rawValue: Int($0.state.rawValue)) ?? .unspecified, report)
+            replica.rebuild = rebuild(of: $0, in: placement, report)
+            return replica
         }
         return state
+    }
+
+    private func rebuild(
+        of replica: Placement.Replica, in placement: Placement, _ report: KeyspaceReport
+    )
+        -> Spine_V1_KeyspaceReplica.Rebuild
+    {
+        guard replica.state == .serving, !report.reachable.contains(replica.node),
+            report.membership.autopilotSeconds != nil, store.clusterLevel >= .three,
+            let dead = report.membership.member(replica.node), !dead.isDrained,
+            dead.role != .leaving
+        else { return .unspecified }
+        func zone(_ node: NodeID) -> String? { report.records.first { $0.id == node }?.zone }
+        let hasTarget = report.membership.staying.contains {
+            ($0.role == .voter || $0.isStorage) && !$0.isDrained
+                && report.reachable.contains($0.node)
+                && zone($0.node) == zone(dead.node)
+                && placement.replica(on: $0.node)?.state != .serving
+        }
+        return hasTarget ? .expected : .noMemberInZone
     }
 
     /// The shards that serve, in key order; or those that are not erased yet, once the keyspace is deleted.

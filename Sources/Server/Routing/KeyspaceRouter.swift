@@ -84,7 +84,9 @@ package struct KeyspaceRouter: Sendable {
             return .replica
         case MethodPath.Maintenance.status: return .status
         // Creation asks whether the cluster was restored, and deletion waits for the archive.
-        case MethodPath.Keyspaces.create, MethodPath.Keyspaces.delete: return .backup
+        case MethodPath.Keyspaces.create, MethodPath.Keyspaces.createSplit,
+            MethodPath.Keyspaces.delete:
+            return .backup
         // A permission outlives its keyspace, and must still be shown and revoked.
         case MethodPath.Auth.roleGet, MethodPath.Auth.roleRevokePermission: return nil
         default: return path.hasPrefix("/spine.v1.Keyspaces/") ? nil : .cluster

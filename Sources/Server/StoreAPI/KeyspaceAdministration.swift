@@ -88,13 +88,15 @@ package enum KeyspaceRequest: Hashable, Sendable {
     case endRestore(KeyspaceID, keeps: Bool)
     /// Compare-and-swap. It also creates and deletes the shards that only one of the maps lists.
     case replace(ShardMap, with: ShardMap)
+    /// Of a created keyspace, or of all its shards. The planner adds or removes replicas afterwards.
+    case setReplicas(KeyspaceID, Int)
 
     /// The keyspace that it creates, and the one whose backup will fill it.
     package var creation: (keyspace: KeyspaceID, restoring: KeyspaceID?)? {
         switch self {
         case .create(let keyspace, _, _, let source): (keyspace, source)
         case .createSharded(let map, _, let source): (map.keyspace, source)
-        case .delete, .endRestore, .replace: nil
+        case .delete, .endRestore, .replace, .setReplicas: nil
         }
     }
 }

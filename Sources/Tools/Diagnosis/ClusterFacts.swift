@@ -58,6 +58,10 @@ package struct KeyspaceFacts: Sendable {
     package var missing: [String]
     /// A restore into the running cluster has not opened it yet.
     package var isRestoring = false
+    /// Of `missing`, the members whose replicas autopilot is to rebuild.
+    package var awaitingRebuild: [String] = []
+    /// Of `missing`, the members whose replicas autopilot cannot rebuild, because their zones have no other member.
+    package var withoutSpare: [String] = []
 
     package init(name: String, replicasWanted: Int, voters: Int, missing: [String]) {
         (self.name, self.replicasWanted, self.voters, self.missing) = (

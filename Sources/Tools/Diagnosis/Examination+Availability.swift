@@ -77,12 +77,23 @@ extension Examination {
                 report(
                     .warning, nil,
                     "keyspace \(keyspace.name) is degraded (\(running) of \(keyspace.replicasWanted) replicas run\(missing))",
-                    action: keyspace.missing.isEmpty
-                        ? "Add a storage member, unless a replica is joining."
-                        : "Start or replace the missing members.",
-                    .keyspaces)
+                    action: Self.action(forDegraded: keyspace), .keyspaces)
             }
         }
+    }
+
+    private static func action(forDegraded keyspace: KeyspaceFacts) -> String {
+        if keyspace.missing.isEmpty { return "Add a storage member, unless a replica is joining." }
+        let start = "Start or replace the missing members."
+        if !keyspace.withoutSpare.isEmpty {
+            return
+                "\(start) Autopilot cannot rebuild the replica of \(Words.list(keyspace.withoutSpare)): "
+                + "no other running member of the same zone can take it. Add a storage member there."
+        }
+        guard !keyspace.awaitingRebuild.isEmpty else { return start }
+        return
+            "\(start) Otherwise autopilot rebuilds the replica of \(Words.list(keyspace.awaitingRebuild)) "
+            + "after its delay, if a member of the same zone has the free space."
     }
 
     mutating func checkMembers() {

@@ -84,11 +84,16 @@ extension MemberDetails {
 extension KeyspaceFacts {
     fileprivate init(_ wire: Spine_V1_KeyspaceState) {
         let voters = wire.replicas.filter { $0.state == .serving }
+        func names(_ isIncluded: (Spine_V1_KeyspaceReplica) -> Bool) -> [String] {
+            voters.filter(isIncluded).map {
+                $0.memberName.isEmpty ? String($0.memberID, radix: 16) : $0.memberName
+            }.sorted()
+        }
         self.init(
             name: wire.name, replicasWanted: Int(wire.replicasWanted), voters: voters.count,
-            missing: voters.filter { !$0.reachable || $0.quarantined }.map {
-                $0.memberName.isEmpty ? String($0.memberID, radix: 16) : $0.memberName
-            }.sorted())
+            missing: names { !$0.reachable || $0.quarantined })
+        awaitingRebuild = names { $0.rebuild == .expected }
+        withoutSpare = names { $0.rebuild == .noMemberInZone }
         isRestoring = wire.restoring
     }
 }

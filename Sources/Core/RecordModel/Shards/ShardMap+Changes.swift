@@ -8,11 +8,51 @@ extension ShardMap {
 
     /// - Parameter key: the first key of the upper half.
     package func splitting(at key: Bytes) throws(Refusal) -> ShardMap {
+        try checkBoundary(key)
         let old = shard(of: key).keys
+        return try filling([
+            KeyInterval(lower: old.lower, upper: key), KeyInterval(lower: key, upper: old.upper),
+        ])
+    }
+
+    /// For a keyspace that does not exist yet. Its shards are numbered in key order.
+    ///
+    /// - Parameter keys: the first key of each shard but the first, in any order.
+    package func presplit(at keys: [Bytes]) throws(Refusal) -> ShardMap {
+        guard keys.count < Self.shardsMax else {
+            throw Refusal(
+                description:
+                    "a keyspace can have at most \(Self.shardsMax) shards, so at most \(Self.shardsMax - 1) split keys, not \(keys.count)"
+            )
+        }
+        // Keys may name patients, so an error gives the position.
+        for (index, key) in keys.enumerated() {
+            guard !key.isEmpty else {
+                throw Refusal(description: "split key \(index + 1) is empty")
+            }
+            if let first = keys[..<index].firstIndex(of: key) {
+                throw Refusal(description: "split keys \(first + 1) and \(index + 1) are the same")
+            }
+            do throws(Refusal) { try checkBoundary(key) } catch {
+                throw Refusal(description: "split key \(index + 1): \(error)")
+            }
+        }
+        let lowers: [Bytes] = [[]] + keys.sorted { $0.lexicographicallyPrecedes($1) }
+        var next = self
+        next.shards = lowers.indices.map {
+            Shard(
+                number: UInt32($0 + 1),
+                keys: KeyInterval(lower: lowers[$0], upper: lowers.dropFirst($0 + 1).first))
+        }
+        next.nextNumber = UInt32(lowers.count + 1)
+        return next
+    }
+
+    private func checkBoundary(_ key: Bytes) throws(Refusal) {
         guard key.count <= Self.boundaryBytesMax else {
             throw Refusal(description: "a split key has at most \(Self.boundaryBytesMax) bytes")
         }
-        guard old.lower != key else {
+        guard shard(of: key).keys.lower != key else {
             throw Refusal(description: "a shard begins at this key already")
         }
         let boundary = partition.boundary(atOrBelow: key)
@@ -24,9 +64,6 @@ extension ShardMap {
         guard shards.count < Self.shardsMax else {
             throw Refusal(description: "a keyspace can have at most \(Self.shardsMax) shards")
         }
-        return try filling([
-            KeyInterval(lower: old.lower, upper: key), KeyInterval(lower: key, upper: old.upper),
-        ])
     }
 
     /// Merges a shard with the next one in key order.

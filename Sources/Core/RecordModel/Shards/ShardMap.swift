@@ -10,7 +10,7 @@ package struct ShardMap: Hashable, Sendable {
     package struct Shard: Hashable, Sendable {
         package var number: UInt32
         package var keys: KeyInterval
-        /// In key order. Empty for a keyspace's first shard, and for a target.
+        /// In key order. Empty for the shards that a keyspace is created with, and for a target.
         package var origins: [Origin] = []
 
         package init(number: UInt32, keys: KeyInterval) {

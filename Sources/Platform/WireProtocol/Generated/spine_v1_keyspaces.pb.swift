@@ -81,6 +81,51 @@ package nonisolated struct Spine_V1_CreateKeyspaceRequest: Sendable {
   fileprivate var _sharding: Spine_V1_Sharding? = nil
 }
 
+package nonisolated struct Spine_V1_CreateSplitKeyspaceRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var name: String = String()
+
+  /// 1, 3 or 5.
+  package var replicas: UInt32 = 0
+
+  package var sharding: Spine_V1_Sharding {
+    get {_sharding ?? Spine_V1_Sharding()}
+    set {_sharding = newValue}
+  }
+  /// Returns true if `sharding` has been explicitly set.
+  package var hasSharding: Bool {self._sharding != nil}
+  /// Clears the value of `sharding`. Subsequent reads from it will return its default value.
+  package mutating func clearSharding() {self._sharding = nil}
+
+  /// The first key of each shard but the first, in any order. At most 63.
+  package var splitKeys: [Data] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _sharding: Spine_V1_Sharding? = nil
+}
+
+package nonisolated struct Spine_V1_SetReplicasRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// A created keyspace. All its shards or partitions get the count.
+  package var name: String = String()
+
+  /// 1, 3 or 5.
+  package var replicas: UInt32 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 package nonisolated struct Spine_V1_Sharding: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -283,6 +328,9 @@ package nonisolated struct Spine_V1_KeyspaceReplica: Sendable {
   /// It neither votes nor serves until its member has been rebuilt.
   package var quarantined: Bool = false
 
+  /// Of a serving replica of a created keyspace.
+  package var rebuild: Spine_V1_KeyspaceReplica.Rebuild = .unspecified
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package nonisolated enum State: SwiftProtobuf.Enum, Swift.CaseIterable {
@@ -335,6 +383,50 @@ package nonisolated struct Spine_V1_KeyspaceReplica: Sendable {
       .leaving,
       .retired,
       .learner,
+    ]
+
+  }
+
+  package nonisolated enum Rebuild: SwiftProtobuf.Enum, Swift.CaseIterable {
+    package typealias RawValue = Int
+
+    /// Its member is reachable or drained, or autopilot is off.
+    case unspecified // = 0
+
+    /// Autopilot rebuilds it after its delay, given a running majority and free space.
+    case expected // = 1
+
+    /// Its zone has no other running member that could take it.
+    case noMemberInZone // = 2
+    case UNRECOGNIZED(Int)
+
+    package init() {
+      self = .unspecified
+    }
+
+    package init?(rawValue: Int) {
+      switch rawValue {
+      case 0: self = .unspecified
+      case 1: self = .expected
+      case 2: self = .noMemberInZone
+      default: self = .UNRECOGNIZED(rawValue)
+      }
+    }
+
+    package var rawValue: Int {
+      switch self {
+      case .unspecified: return 0
+      case .expected: return 1
+      case .noMemberInZone: return 2
+      case .UNRECOGNIZED(let i): return i
+      }
+    }
+
+    // The compiler won't synthesize support with the UNRECOGNIZED case.
+    package static let allCases: [Spine_V1_KeyspaceReplica.Rebuild] = [
+      .unspecified,
+      .expected,
+      .noMemberInZone,
     ]
 
   }
@@ -487,6 +579,90 @@ nonisolated extension Spine_V1_CreateKeyspaceRequest: SwiftProtobuf.Message, Swi
     if lhs._sharding != rhs._sharding {return false}
     if lhs.shardMap != rhs.shardMap {return false}
     if lhs.restoredFrom != rhs.restoredFrom {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_CreateSplitKeyspaceRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".CreateSplitKeyspaceRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}replicas\0\u{1}sharding\0\u{3}split_keys\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 2: try { try decoder.decodeSingularUInt32Field(value: &self.replicas) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._sharding) }()
+      case 4: try { try decoder.decodeRepeatedBytesField(value: &self.splitKeys) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 1)
+    }
+    if self.replicas != 0 {
+      try visitor.visitSingularUInt32Field(value: self.replicas, fieldNumber: 2)
+    }
+    try { if let v = self._sharding {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    if !self.splitKeys.isEmpty {
+      try visitor.visitRepeatedBytesField(value: self.splitKeys, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_CreateSplitKeyspaceRequest, rhs: Spine_V1_CreateSplitKeyspaceRequest) -> Bool {
+    if lhs.name != rhs.name {return false}
+    if lhs.replicas != rhs.replicas {return false}
+    if lhs._sharding != rhs._sharding {return false}
+    if lhs.splitKeys != rhs.splitKeys {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_SetReplicasRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".SetReplicasRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}name\0\u{1}replicas\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 2: try { try decoder.decodeSingularUInt32Field(value: &self.replicas) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 1)
+    }
+    if self.replicas != 0 {
+      try visitor.visitSingularUInt32Field(value: self.replicas, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_SetReplicasRequest, rhs: Spine_V1_SetReplicasRequest) -> Bool {
+    if lhs.name != rhs.name {return false}
+    if lhs.replicas != rhs.replicas {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -805,7 +981,7 @@ nonisolated extension Spine_V1_DeleteKeyspaceRequest: SwiftProtobuf.Message, Swi
 
 nonisolated extension Spine_V1_KeyspaceReplica: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".KeyspaceReplica"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}member_id\0\u{3}member_name\0\u{1}zone\0\u{3}client_urls\0\u{1}state\0\u{1}reachable\0\u{1}quarantined\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}member_id\0\u{3}member_name\0\u{1}zone\0\u{3}client_urls\0\u{1}state\0\u{1}reachable\0\u{1}quarantined\0\u{1}rebuild\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -820,6 +996,7 @@ nonisolated extension Spine_V1_KeyspaceReplica: SwiftProtobuf.Message, SwiftProt
       case 5: try { try decoder.decodeSingularEnumField(value: &self.state) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.reachable) }()
       case 7: try { try decoder.decodeSingularBoolField(value: &self.quarantined) }()
+      case 8: try { try decoder.decodeSingularEnumField(value: &self.rebuild) }()
       default: break
       }
     }
@@ -847,6 +1024,9 @@ nonisolated extension Spine_V1_KeyspaceReplica: SwiftProtobuf.Message, SwiftProt
     if self.quarantined != false {
       try visitor.visitSingularBoolField(value: self.quarantined, fieldNumber: 7)
     }
+    if self.rebuild != .unspecified {
+      try visitor.visitSingularEnumField(value: self.rebuild, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -858,6 +1038,7 @@ nonisolated extension Spine_V1_KeyspaceReplica: SwiftProtobuf.Message, SwiftProt
     if lhs.state != rhs.state {return false}
     if lhs.reachable != rhs.reachable {return false}
     if lhs.quarantined != rhs.quarantined {return false}
+    if lhs.rebuild != rhs.rebuild {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -865,6 +1046,10 @@ nonisolated extension Spine_V1_KeyspaceReplica: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Spine_V1_KeyspaceReplica.State: SwiftProtobuf._ProtoNameProviding {
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0STATE_UNSPECIFIED\0\u{1}JOINING\0\u{1}SERVING\0\u{1}LEAVING\0\u{1}RETIRED\0\u{1}LEARNER\0")
+}
+
+nonisolated extension Spine_V1_KeyspaceReplica.Rebuild: SwiftProtobuf._ProtoNameProviding {
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0REBUILD_UNSPECIFIED\0\u{1}EXPECTED\0\u{1}NO_MEMBER_IN_ZONE\0")
 }
 
 nonisolated extension Spine_V1_KeyspaceState: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {

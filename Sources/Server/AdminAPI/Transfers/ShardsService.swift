@@ -141,9 +141,6 @@ extension ShardMap {
     /// nil for a keyspace without shards.
     init?(_ request: Spine_V1_CreateKeyspaceRequest, _ keyspace: KeyspaceID) throws(EtcdError) {
         guard request.hasSharding || !request.shardMap.isEmpty else { return nil }
-        guard !keyspace.isFHIR || !request.shardMap.isEmpty else {
-            throw .malformed("a FHIR base cannot be sharded; create it with --partitions")
-        }
         guard request.shardMap.isEmpty else {
             guard let map = try? ShardMap(decoding: Bytes(request.shardMap)),
                 map.keyspace.name == keyspace.name,
@@ -152,7 +149,24 @@ extension ShardMap {
             self = map.settled
             return
         }
-        let wire = request.sharding
+        self = try Self.unsplit(keyspace, replicas: request.replicas, request.sharding)
+    }
+
+    init(_ request: Spine_V1_CreateSplitKeyspaceRequest, _ keyspace: KeyspaceID) throws(EtcdError) {
+        let whole = try Self.unsplit(keyspace, replicas: request.replicas, request.sharding)
+        do throws(Refusal) {
+            self = try whole.presplit(at: request.splitKeys.map { Bytes($0) })
+        } catch {
+            throw .malformed(error.description)
+        }
+    }
+
+    private static func unsplit(_ keyspace: KeyspaceID, replicas: UInt32, _ wire: Spine_V1_Sharding)
+        throws(EtcdError) -> ShardMap
+    {
+        guard !keyspace.isFHIR else {
+            throw .malformed("a FHIR base cannot be sharded; create it with --partitions")
+        }
         var partition =
             wire.partitionBytes > 0 ? PartitionRule.bytes(Int(wire.partitionBytes)) : .wholeKey
         if wire.partitionSegments > 0 || !wire.partitionSeparator.isEmpty {
@@ -169,9 +183,9 @@ extension ShardMap {
             throw .malformed(
                 "a partition prefix has 1 to \(PartitionRule.lengthMax) bytes or segments")
         }
-        self.init(
+        return ShardMap(
             keyspace: keyspace, incarnation: .random(in: 1 ... .max),
-            replicas: Int(request.replicas), partition: partition,
+            replicas: Int(replicas), partition: partition,
             splitBytes: try Self.checked(splitBytes: wire.splitBytes))
     }
 

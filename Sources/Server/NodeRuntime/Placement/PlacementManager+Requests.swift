@@ -40,6 +40,11 @@ extension PlacementManager {
                             placement.isDeleted ? "keyspace deleted" : "keyspace created",
                             metadata: ["keyspace": "\(placement.name)"])
                     }
+                    if case .setReplicas(let keyspace, let count) = request {
+                        logger.notice(
+                            "replica count set",
+                            metadata: ["keyspace": "\(keyspace)", "replicas": "\(count)"])
+                    }
                     _ = await refresh(linearizable: false)
                     for placement in placements {
                         await awaitEffect(of: placement, until: deadline)
@@ -64,7 +69,7 @@ extension PlacementManager {
         case .replace(let old, _):
             return old.groups.compactMap { records.placement(of: $0.group)?.startRevision }.max()
                 ?? 1
-        case .delete, .endRestore: return 1
+        case .delete, .endRestore, .setReplicas: return 1
         }
         let read = await membership.reads.read(.system, linearizable: false, isProbe: true) {
             reader throws(RecordReadFailure) in
@@ -119,6 +124,8 @@ extension PlacementManager {
                 own[index].origin = .restored
             }
             return ([], records.writing(nil, over: nil, with: own))
+        case .setReplicas(let keyspace, let count):
+            return ([], try settingReplicas(of: keyspace, to: count, records))
         case .create(let keyspace, let replicas, let allowsFewer, _):
             try checkFree(keyspace, records)
             placement = try placing(
@@ -142,6 +149,55 @@ extension PlacementManager {
                 old, with: new, allowsFewer: false, start: start, records)
         }
         return ([placement], records.writing(placement, addsReplicas: !placement.isDeleted))
+    }
+
+    private func settingReplicas(
+        of keyspace: KeyspaceID, to count: Int, _ records: PlacementRecords
+    )
+        throws(EtcdError) -> TxnRequest
+    {
+        guard keyspace.isPlaced else {
+            throw .precondition(
+                "keyspace \(keyspace) is built in, and has a replica on every voter; add or remove voters instead"
+            )
+        }
+        var own = records.placements.filter {
+            $0.keyspace.whole.name == keyspace.name && !$0.isDeleted
+        }
+        guard let before = own.first?.replicasWanted else { throw .unknownKeyspace(keyspace.name) }
+        guard !own.contains(where: { $0.origin == .restoring }) else {
+            throw .precondition(
+                "keyspace \(keyspace) is being restored; its replica count cannot change yet")
+        }
+        if count > before, case let found = planner(records).nodes(forNew: count).count,
+            found < count
+        {
+            throw Self.tooFewMembers(found, for: count)
+        }
+        for index in own.indices {
+            if count < before { try checkMayShrink(own[index], to: count) }
+            own[index].replicasWanted = count
+        }
+        let old = records.shardMaps.first { $0.keyspace.name == keyspace.name }
+        var new = old
+        new?.replicas = count
+        return records.writing(new, over: old, with: own)
+    }
+
+    /// The replicas that stay must all be running, and the group needs a majority to remove the others.
+    private func checkMayShrink(_ placement: Placement, to count: Int) throws(EtcdError) {
+        let state = KeyspaceAvailability(placement) { isRunning($0, in: placement.group) }
+        let needed = max(count, state.voters / 2 + 1)
+        guard state.voters > count, state.running < needed else { return }
+        throw .precondition(
+            "keyspace \(placement.name) has \(state.running) of \(state.voters) replicas running, and needs \(needed) to go down to \(count); start the missing members first"
+        )
+    }
+
+    private static func tooFewMembers(_ found: Int, for replicas: Int) -> EtcdError {
+        .precondition(
+            "\(replicas) replicas need as many running voters or storage members that are not drained, and there are \(found)"
+        )
     }
 
     private func replacing(
@@ -210,9 +266,7 @@ extension PlacementManager {
         }
         let nodes = try nodes(forNew: replicas, copying: bytes, records)
         guard nodes.count >= (allowsFewer ? 1 : replicas) else {
-            throw .precondition(
-                "\(replicas) replicas need as many running voters or storage members that are not drained, and there are \(nodes.count)"
-            )
+            throw Self.tooFewMembers(nodes.count, for: replicas)
         }
         var placement = Placement(
             name: keyspace.name, group: keyspace.group, on: nodes, wanted: replicas,

@@ -7,10 +7,11 @@ import WireProtocol
 /// RPCs: `spine.v1.Keyspaces`.
 struct KeyspaceCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "keyspace", abstract: "Create, list, partition and delete keyspaces.",
+        commandName: "keyspace", abstract: "Create, list, change, partition and delete keyspaces.",
         examples: ["spinectl keyspace list"],
         subcommands: [
-            Create.self, List.self, Describe.self, Delete.self, KeyspacePartitionCommand.self,
+            Create.self, List.self, Describe.self, SetReplicas.self, Delete.self,
+            KeyspacePartitionCommand.self,
         ])
 
     struct Create: AsyncParsableCommand {
@@ -19,6 +20,7 @@ struct KeyspaceCommand: AsyncParsableCommand {
             examples: [
                 "spinectl keyspace create prescriptions --replicas 3",
                 "spinectl keyspace create people --sharded --partition-segments 2",
+                "spinectl keyspace create events --sharded --split-at g --split-at p",
                 "spinectl keyspace create fhir-gp --partitions 16",
             ])
 
@@ -49,9 +51,37 @@ struct KeyspaceCommand: AsyncParsableCommand {
 
         func run() async throws {
             try await connection.runOnCluster { client in
-                for state in try await client.createKeyspace(
+                for state in try await create(client) { try Row(state).print(output) }
+            }
+        }
+
+        private func create(_ client: SpineClient) async throws -> [Spine_V1_KeyspaceState] {
+            guard let wire = sharding.wire, !sharding.splitAt.isEmpty else {
+                return try await client.createKeyspace(
                     name, replicas: replicas, sharding: sharding.wire, shardMap: partitionMap())
-                {
+            }
+            return try await client.createKeyspace(
+                name, replicas: replicas, sharding: wire,
+                splitAt: sharding.splitAt.map { Array($0.utf8) })
+        }
+    }
+
+    struct SetReplicas: AsyncParsableCommand {
+        static let configuration = CommandConfiguration(
+            commandName: "set",
+            abstract:
+                "Change a keyspace's replica count. Replicas are added or removed in the background.",
+            examples: ["spinectl keyspace set prescriptions --replicas 5"])
+
+        @OptionGroup var connection: ConnectionOptions
+        @OptionGroup var output: OutputOptions
+        @Option(help: "1, 3 or 5. A keyspace with one replica is lost with its member.")
+        var replicas: UInt32
+        @Argument var name: String
+
+        func run() async throws {
+            try await connection.runOnCluster { client in
+                for state in try await client.setReplicas(of: name, to: replicas) {
                     try Row(state).print(output)
                 }
             }
@@ -205,7 +235,8 @@ struct KeyspaceCommand: AsyncParsableCommand {
                 } else if running < replicasWanted {
                     "degraded"
                 } else {
-                    state.replicas.contains { $0.state == .joining || $0.state == .leaving }
+                    serving.count > replicasWanted
+                        || state.replicas.contains { $0.state == .joining || $0.state == .leaving }
                         ? "moving" : "ready"
                 }
             guard !state.shards.isEmpty else { return }

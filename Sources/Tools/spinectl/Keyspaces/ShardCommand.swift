@@ -194,8 +194,16 @@ struct ShardingOptions: ParsableArguments {
             "A shard that takes more disk space is split; 0 for never. (default: \(ShardMap.splitBytesDefault))"
     )
     var splitBytes: UInt64?
+    @Option(
+        help: ArgumentHelp(
+            "Create the keyspace already split, with a shard that begins at this key. Repeat it for more shards.",
+            valueName: "key"))
+    var splitAt: [String] = []
 
     func validate() throws {
+        guard sharded || splitAt.isEmpty else {
+            throw ValidationError("--split-at needs --sharded")
+        }
         guard sharded || partitionSegments == nil && partitionBytes == nil && splitBytes == nil
         else {
             throw ValidationError(
