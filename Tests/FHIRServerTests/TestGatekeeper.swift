@@ -77,9 +77,9 @@ final class TestGatekeeper: FHIRGatekeeper {
     }
 
     func entries(matching filter: AuditFilter, before end: LoggedEntry.Position?, limit: Int)
-        -> Result<[LoggedEntry], FHIRDenial>
+        -> Result<LoggedEntries, FHIRDenial>
     {
-        .success([])
+        .success(LoggedEntries([], isTrimmed: false))
     }
 
     /// One line for each event since the last call.

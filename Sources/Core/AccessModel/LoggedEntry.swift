@@ -23,3 +23,14 @@ package struct LoggedEntry: Sendable {
         position = Position(time: entry.time, id: id)
     }
 }
+
+/// The result of a search of the cluster's audit log.
+package struct LoggedEntries: Sendable {
+    package var entries: [LoggedEntry]
+    /// The cluster no longer has its oldest entries, of which some may have matched.
+    package var isTrimmed: Bool
+
+    package init(_ entries: [LoggedEntry], isTrimmed: Bool) {
+        (self.entries, self.isTrimmed) = (entries, isTrimmed)
+    }
+}

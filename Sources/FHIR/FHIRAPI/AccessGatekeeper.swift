@@ -153,7 +153,7 @@ package struct AccessGatekeeper: FHIRGatekeeper {
     package func entries(
         matching filter: AuditFilter, before end: LoggedEntry.Position?, limit: Int
     )
-        async -> Result<[LoggedEntry], FHIRDenial>
+        async -> Result<LoggedEntries, FHIRDenial>
     {
         var filter = filter
         filter.keyspace = keyspace

@@ -26,7 +26,7 @@ package protocol FHIRGatekeeper: Sendable {
 
     /// The newest entries of the audit log that match and concern this base, newest first.
     func entries(matching filter: AuditFilter, before end: LoggedEntry.Position?, limit: Int) async
-        -> Result<[LoggedEntry], FHIRDenial>
+        -> Result<LoggedEntries, FHIRDenial>
 }
 
 /// The head of an HTTP request.

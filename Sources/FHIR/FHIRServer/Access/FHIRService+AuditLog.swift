@@ -36,19 +36,25 @@ extension FHIRService {
                 throw FHIRFailure(denial)
             }
         }
-        let shown = found.prefix(paging.count)
-        let next: String? = found.count > shown.count ? shown.last.map(Self.token) : nil
+        let shown = found.entries.prefix(paging.count)
+        let next: String? = found.entries.count > shown.count ? shown.last.map(Self.token) : nil
         var bundle = JSONObject(["resourceType": "Bundle", "type": "searchset"])
         bundle["link"] = paging.links(
             "\(call.request.base)/AuditEvent/$log",
             items.filter { !Paging.names.contains($0.name) },
             next: next)
         let isForPatient: Bool = !access.grant.readsAuditLog && !access.grant.isUnrestricted
-        let entries: [JSONValue] = shown.map {
+        var entries: [JSONValue] = shown.map {
             [
                 "resource": $0.auditEvent(about: patient, isForPatient: isForPatient),
                 "search": ["mode": "match"],
             ]
+        }
+        if found.isTrimmed {
+            entries.append(
+                Self.outcomeEntry(
+                    "Older events may be missing: the server has removed the oldest part of its audit log",
+                    .incomplete))
         }
         if !entries.isEmpty { bundle["entry"] = .array(entries) }
         return FHIRAnswer(status: 200, body: .object(bundle))

@@ -18,7 +18,7 @@ extension AccessController {
     /// - Parameter end: only entries before this one.
     package func newestEntries(
         matching filter: AuditFilter, before end: LoggedEntry.Position?, limit: Int
-    ) async throws(EtcdError) -> [LoggedEntry] {
+    ) async throws(EtcdError) -> LoggedEntries {
         defer { auditSearches.wrappingSubtract(1, ordering: .relaxed) }
         guard auditSearches.wrappingAdd(1, ordering: .relaxed).newValue <= Self.searchesMax else {
             throw .tooManyRequests
@@ -29,6 +29,7 @@ extension AccessController {
             found = Array(found.sorted { $0.position > $1.position }.prefix(limit))
         }
         let problem: AuditVerifier.Problem?
+        let isTrimmed: Bool
         do {
             // A name that may have been used before starts at the time of its creation.
             let start: UInt64 =
@@ -52,13 +53,13 @@ extension AccessController {
                 return true
             }
             try await reading.read(cluster: auditReplicas.read)
-            problem = reading.problems.first
+            (problem, isTrimmed) = (reading.problems.first, reading.isTrimmed)
         } catch {
             throw EtcdError(policy: error)
         }
         if let problem { throw EtcdError(14, problem.description) }
         keepNewest()
-        return found
+        return LoggedEntries(found, isTrimmed: isTrimmed)
     }
 
     /// Records that an audit group is about to be deleted, so that a verifier can tell that from its loss.
