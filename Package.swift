@@ -436,7 +436,8 @@ let package = Package(
             [
                 "AccessControl", "AccessModel", "AuditTrail", "BearerTokens", "Cryptography",
                 "JSON", "Primitives", "RecordModel", "RecordStore", "RPC", "SpineTesting",
-                "StoreAPI", "Transfers", nioCore, nioPosix, log,
+                "StoreAPI", "Transfers", "BackupRepository", "ObjectStorage", "FHIRAPI",
+                "FHIRServer", "WireProtocol", nioCore, nioPosix, log,
             ]),
         test(
             "TransportSecurityTests",
@@ -490,7 +491,7 @@ let package = Package(
             [
                 "BackupRepository", "BoltFile", "Cryptography", "ObjectStorage", "Primitives",
                 "RecordModel", "RecordStore", "RecoveryTools", "SnapshotArchive", "StorageEngine",
-                "AccessModel", "Transfers", "OutgoingHTTP",
+                "AccessModel", "AuditTrail", "Transfers", "OutgoingHTTP",
             ]),
         test("WireProtocolTests", ["WireProtocol", "RecordModel", "Primitives", protobuf]),
         test(

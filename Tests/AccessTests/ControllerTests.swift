@@ -1,5 +1,6 @@
 import AccessModel
 import AuditTrail
+import FHIRAPI
 import Logging
 import NIOCore
 import NIOPosix
@@ -9,8 +10,10 @@ import RecordStore
 import StoreAPI
 import Synchronization
 import Testing
+import WireProtocol
 
 @testable import AccessControl
+@testable import FHIRServer
 @testable import SpineTesting
 
 /// Access control on a store in memory, under `Policy.example`. The controller is not started, so its audit entries
@@ -118,6 +121,39 @@ import Testing
         #expect(
             try await AuditRecords.read(.system, .linearizable, from: controller.store).head?
                 .lastEntry == 1)
+    }
+
+    /// No writer runs, so each wait ends at its limit.
+    @Test func aDurableResponseFailsIfItsEntryIsNotWritten() async throws {
+        try await controller.update {
+            try $0.apply(.setAuditDurable(true))
+            try $0.apply(.setAuditing(.default, reads: true, writes: true))
+        }
+        let origin = HTTPRequestOrigin(
+            peer: nil, requestID: nil, ticket: try admitRoot(to: EntryPoint(.keys)))
+        let (store, context) = (
+            SecuredStore(controller), RequestContext(origin, keyspace: .default)
+        )
+        let allowed = try store.authorized(reading: [.key([1])], context)
+        let gatekeeper = AccessGatekeeper(access: controller, verifier: nil)
+        @Sendable func fhirStatus(isWrite: Bool) async -> Int? {
+            let event = FHIRAuditEvent(
+                interaction: "read", isWrite: isWrite, isDenied: false, status: 200, resources: [],
+                patients: ["ada"])
+            return await gatekeeper.record(
+                event, FHIRAdmission(actor: "root", grant: .unrestricted)
+            )
+            .map { FHIRFailure($0).status }
+        }
+        async let read = store.value(.linearizable, allowed, { $0.revision })
+        async let write = store.submit(.operation(.put(PutRequest(key: [1], value: []))), context)
+        async let fhirRead = fhirStatus(isWrite: false)
+        async let fhirWrite = fhirStatus(isWrite: true)
+        let (keyValue, fhir) = await ((read, write), [fhirRead, fhirWrite])
+        #expect(fhir == [503, 504])
+        #expect(throws: NodeError.denied(.auditUnavailable)) { try keyValue.0.get() }
+        #expect(throws: NodeError.outcomeUnknown) { try keyValue.1.get() }
+        #expect(EtcdError(NodeError.denied(.auditUnavailable)).code == 14)
     }
 
     @Test func aWatchHoldsItsRequestsUntilItsEntryIsDurable() {

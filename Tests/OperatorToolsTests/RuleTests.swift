@@ -80,6 +80,8 @@ import Testing
                 #"spine_audit_fhir_bases{audited="false"}"#: 1,
             ], "warning authentication - audit"
         ),
+        (["spine_audit_repaired_records_total": 1], "warning authentication n2 audit"),
+        (["spine_audit_copy_failing": 1], "warning authentication n2 audit"),
         (["spine_member_drained": 1], "warning members n2 membership"),
         (["spine_cluster_level_supported": nil], "warning versions - upgrades"),
         (

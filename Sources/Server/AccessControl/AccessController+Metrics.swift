@@ -50,6 +50,10 @@ extension AccessController {
                 "Attempts to append to the audit log that failed and were repeated.",
                 audit.writeFailures.load(ordering: .relaxed)),
             .counter(
+                "spine_audit_repaired_records_total",
+                "Damaged heads and other records of audit chains that this member has rebuilt.",
+                auditReplicas.repairedRecords.load(ordering: .relaxed)),
+            .counter(
                 "spine_audit_diverted_blocks_total",
                 "Blocks that went to keyspace system, because no audit group took them.",
                 audit.divertedBlocks.load(ordering: .relaxed)),

@@ -44,7 +44,7 @@ package final class AccessController: Sendable {
         cache = PolicyCache(store: store)
         tokens = Tokens(idleSeconds: tokenIdleSeconds)
         passwords = try Passwords()
-        auditReplicas = AuditReplicas(store: store, connections: connections)
+        auditReplicas = AuditReplicas(store: store, connections: connections, logger: logger)
         audit = AuditWriter(replicas: auditReplicas, cache: cache, logger: logger)
     }
 

@@ -23,6 +23,18 @@ package struct AuditCheckpoint: Hashable, Sendable {
 
     init() {}
 
+    /// No chain counts this far, and sums of smaller counters cannot overflow.
+    package static let counterMax: UInt64 = 1 << 55
+
+    package var isInRange: Bool { max(sequence, lastEntry, totalBytes) < Self.counterMax }
+
+    /// Can be encoded and decoded, but nobody has signed it.
+    package static var blank: AuditCheckpoint {
+        var blank = AuditCheckpoint()
+        (blank.entriesHash, blank.signature) = (blank.previousHash, Bytes(repeating: 0, count: 64))
+        return blank
+    }
+
     var signedBytes: Bytes {
         var writer = ByteWriter()
         writer.writeRaw(Self.label)

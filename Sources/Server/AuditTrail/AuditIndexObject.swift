@@ -5,8 +5,7 @@ import Primitives
 /// The index of consecutive blocks of one chain, for a backup repository. It is sealed like the blocks, and signed
 /// because anybody can seal (docs/formats/access.md, "Audit index").
 package struct AuditIndexObject: Sendable {
-    /// An index is written once it would cover this much.
-    package static let blocksTarget = 1_024
+    /// The most that one index covers, roughly.
     package static let blockBytesTarget = 32 << 20
     private static let label = Bytes("spine-audit-index-1".utf8)
 
@@ -21,6 +20,18 @@ package struct AuditIndexObject: Sendable {
     private var blocks: [Block] = []
 
     package init() {}
+
+    /// A search reads every block that has no index, but also every index. So one is written once it would cover an
+    /// eighth of the chain, within limits.
+    ///
+    /// - Parameter indexed: the blocks from the chain's start that indexes cover, and the size of their entries.
+    package static func isDue(
+        indexed: (blocks: UInt64, bytes: UInt64), copied: (blocks: UInt64, bytes: UInt64)
+    ) -> Bool {
+        let blocks: UInt64 = min(max(copied.blocks / 8, 32), 1_024)
+        let bytes: UInt64 = min(max(copied.bytes / 8, 256 << 10), UInt64(blockBytesTarget))
+        return copied.blocks >= indexed.blocks + blocks || copied.bytes >= indexed.bytes + bytes
+    }
 
     package var sequences: ClosedRange<UInt64>? {
         blocks.first.map { $0.sequence...max($0.sequence, blocks[blocks.count - 1].sequence) }

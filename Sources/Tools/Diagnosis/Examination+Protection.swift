@@ -83,6 +83,7 @@ extension Examination {
             return cannotCheck("no member's metrics are available")
         }
         checkAuditedBases()
+        checkAuditLog()
         checkIssuers()
         if facts.scrapes.contains(where: { $0.value("spine_auth_exposed_signing_keys") ?? 0 > 0 }) {
             report(
@@ -109,6 +110,23 @@ extension Examination {
                             ? "will refuse its tokens in \(Words.duration(left))"
                             : "refuses its tokens"),
                     action: "The member's log has the key set's URL and the cause.", .alerts)
+            }
+        }
+    }
+
+    private mutating func checkAuditLog() {
+        for member in facts.members {
+            guard let metrics = member.metrics.value else { continue }
+            if metrics.value("spine_audit_repaired_records_total") ?? 0 > 0 {
+                report(
+                    .warning, member.name,
+                    "\(member.name) has repaired damaged records of the audit log since it started",
+                    action: "Run `spinectl audit verify` with a kept --checkpoint.", .audit)
+            }
+            if metrics.value("spine_audit_copy_failing") ?? 0 > 0 {
+                report(
+                    .warning, member.name, "\(member.name) fails to copy or trim the audit log",
+                    action: "The member's log has the cause.", .audit)
             }
         }
     }

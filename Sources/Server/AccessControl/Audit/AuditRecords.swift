@@ -18,8 +18,7 @@ package struct AuditRecords: Sendable {
     }
 
     package let chain: AuditChain
-    /// The newest block, as stored; empty if there is none.
-    private(set) var encodedHead: Bytes = []
+    /// The newest block.
     package private(set) var head: AuditCheckpoint?
     /// The newest block that was trimmed.
     package private(set) var floor: AuditCheckpoint?
@@ -27,22 +26,60 @@ package struct AuditRecords: Sendable {
     /// The first block with index terms; 0 if there is none. In an audit group, all have them.
     private(set) var indexedFrom: UInt64 = 0
 
+    /// The records that are damaged. The other properties have the values that replace them.
+    private(set) var repairs: [AuditRepair] = []
+
     init(_ chain: AuditChain, _ reader: RecordReader) throws(RecordReadFailure) {
         self.chain = chain
-        encodedHead = try reader.record(chain.key("head"))?.value ?? []
-        head = try? AuditCheckpoint(prefixOf: encodedHead)
-        floor = try reader.record(chain.key("floor")).flatMap {
-            try? AuditCheckpoint(prefixOf: $0.value)
-        }
         for mark in Mark.allCases {
-            guard let value = try reader.record(chain.key(mark.rawValue))?.value else { continue }
-            var fields = ByteReader(value)
-            marks[mark] = (try? fields.read(UInt64.self, "sequence")).map {
-                (String(decoding: value.dropFirst(8), as: UTF8.self), $0)
-            }
+            marks[mark] = try position(mark.rawValue, reader)
         }
-        var indexed = ByteReader(try reader.record(chain.key("indexed-from"))?.value ?? [])
-        indexedFrom = (try? indexed.read(UInt64.self, "sequence")) ?? 0
+        indexedFrom = try position("indexed-from", reader)?.sequence ?? 0
+        let storedHead: Bytes? = try reader.record(chain.key("head"))?.value
+        let storedFloor: Bytes? = try reader.record(chain.key("floor"))?.value
+        (head, floor) = (storedHead.flatMap(Self.checkpoint), storedFloor.flatMap(Self.checkpoint))
+        // These show that a sequence number is taken, even if its block is gone.
+        let taken: UInt64 = max(floor?.sequence ?? 0, marks[.copied]?.sequence ?? 0)
+        let isHeadSound: Bool
+        if let head {
+            let next = try reader.record(chain.key(ofBlock: head.sequence + 1))
+            isHeadSound = next == nil && head.sequence >= taken
+        } else {
+            isHeadSound = try chain.extent(reader) == nil && storedHead == nil && taken == 0
+        }
+        if !isHeadSound {
+            head = try chain.rebuiltHead(reaching: taken, floor: floor, reader)
+            repairs.append(
+                AuditRepair(key: chain.key("head"), stored: storedHead, value: head?.encoded))
+        }
+        if storedFloor != nil, floor == nil {
+            floor = try chain.rebuiltFloor(head: head, reader)
+            repairs.append(
+                AuditRepair(key: chain.key("floor"), stored: storedFloor, value: floor?.encoded))
+        }
+    }
+
+    /// nil unless the bytes are exactly one checkpoint, which can have a successor.
+    private static func checkpoint(_ bytes: Bytes) -> AuditCheckpoint? {
+        guard let found = try? AuditCheckpoint(prefixOf: bytes), found.encoded == bytes,
+            found.isInRange
+        else { return nil }
+        return found
+    }
+
+    /// A damaged one is deleted, so that its blocks are copied or scanned again.
+    private mutating func position(_ name: String, _ reader: RecordReader)
+        throws(RecordReadFailure) -> (repository: String, sequence: UInt64)?
+    {
+        guard let value = try reader.record(chain.key(name))?.value else { return nil }
+        var fields = ByteReader(value)
+        guard let sequence = try? fields.read(UInt64.self, "sequence"),
+            sequence < AuditCheckpoint.counterMax
+        else {
+            repairs.append(AuditRepair(key: chain.key(name), stored: value, value: nil))
+            return nil
+        }
+        return (String(decoding: value.dropFirst(8), as: UTF8.self), sequence)
     }
 
     package static func read(_ chain: AuditChain, _ mode: ReadMode, from store: any Store)
@@ -104,14 +141,15 @@ package struct AuditRecords: Sendable {
         }
     }
 
-    /// Stores a block if `previous` is the chain's head. After an unknown outcome, repeat the call unchanged.
+    /// Stores a block if `previous` is the chain's head, and never over another block. After an unknown outcome,
+    /// repeat the call unchanged.
     ///
     /// - Parameter conditions: further ones.
-    /// - Returns: nil if the chain has the block; otherwise its head, which is empty if it has none.
+    /// - Returns: nil if the chain has the block; otherwise its records, which may need repairs.
     static func append(
         _ block: AuditBlock, to chain: AuditChain, after previous: Bytes, isIndexed: Bool,
         if conditions: [Compare] = [], in store: any Store
-    ) async throws -> Bytes? {
+    ) async throws -> AuditRecords? {
         let (key, value) = (chain.key(ofBlock: block.checkpoint.sequence), block.encoded)
         let terms: [IndexTerm] = isIndexed ? try AuditIndex(of: try block.entries()).terms : []
         var writes: [Operation] = [
@@ -125,17 +163,24 @@ package struct AuditRecords: Sendable {
             let isFirst = Compare(range: .key(first.key), relation: .equal, target: .version(0))
             writes.append(.txn(TxnRequest(compares: [isFirst], success: [.put(first)])))
         }
-        let follows = Compare(
-            range: .key(chain.key("head")), relation: .equal,
-            target: previous.isEmpty ? .version(0) : .value(previous))
-        let txn = TxnRequest(compares: [follows] + conditions, success: writes)
+        var compares: [Compare] = conditions
+        var absent: [KeyRange] = [.key(key)]
+        if previous.isEmpty {
+            absent = ["head", "floor", Mark.copied.rawValue].map { .key(chain.key($0)) }
+            absent.append(chain.blocks(from: 0))
+        } else {
+            compares.append(
+                Compare(range: .key(chain.key("head")), relation: .equal, target: .value(previous)))
+        }
+        compares += absent.map { Compare(range: $0, relation: .equal, target: .version(0)) }
+        let txn = TxnRequest(compares: compares, success: writes)
         if try await store.commit(txn, to: chain.keyspace) { return nil }
         // This member has applied the failed transaction, and so the block that won.
         return try await store.ownRead(.probe(linearizable: false), of: chain.keyspace) {
-            reader throws(RecordReadFailure) -> Bytes? in
-            let head: Bytes = try reader.record(chain.key("head"))?.value ?? []
-            return try reader.record(key)?.value == value || head == block.checkpoint.encoded
-                ? nil : head
+            reader throws(RecordReadFailure) -> AuditRecords? in
+            let records = try AuditRecords(chain, reader)
+            return try reader.record(key)?.value == value || records.head == block.checkpoint
+                ? nil : records
         }
     }
 
@@ -171,11 +216,15 @@ package struct AuditRecords: Sendable {
 }
 
 extension AuditChain {
-    fileprivate func key(_ name: String) -> Bytes {
+    func key(_ name: String) -> Bytes {
         Bytes((group == 0 ? "audit/\(name)" : "\(name)/\(String(member, radix: 16))").utf8)
     }
 
-    fileprivate func key(ofBlock sequence: UInt64) -> Bytes {
+    func blocks(from sequence: UInt64) -> KeyRange {
+        KeyRange(lower: key(ofBlock: sequence), end: .before(key(ofBlock: .max)))
+    }
+
+    func key(ofBlock sequence: UInt64) -> Bytes {
         key("block") + "/\(Hex.encode(withUnsafeBytes(of: sequence.bigEndian, Bytes.init)))".utf8
     }
 }

@@ -1,6 +1,8 @@
+import AccessModel
 import AuditTrail
 import Cryptography
 import struct Foundation.Data
+import Logging
 import MultiRaft
 import NIOCore
 import Primitives
@@ -26,9 +28,17 @@ package final class AuditReplicas: StoreService {
     package let store: any Store
     private let connections: @Sendable (NodeID) -> RPCClient?
     private let finder = Mutex<PatientFinder?>(nil)
+    private let logger: Logger
+    private let recorder = Mutex<(@Sendable (AuditEntry) -> Void)?>(nil)
+    let repairedRecords = Atomic(0)
 
-    init(store: any Store, connections: @escaping @Sendable (NodeID) -> RPCClient?) {
-        (self.store, self.connections) = (store, connections)
+    init(store: any Store, connections: @escaping @Sendable (NodeID) -> RPCClient?, logger: Logger)
+    {
+        (self.store, self.connections, self.logger) = (store, connections, logger)
+    }
+
+    func recordRepairs(with recorder: @escaping @Sendable (AuditEntry) -> Void) {
+        self.recorder.withLock { $0 = recorder }
     }
 
     package func findPatients(with finder: @escaping PatientFinder) {
@@ -97,6 +107,8 @@ package final class AuditReplicas: StoreService {
     // MARK: Appending
 
     /// As `AuditRecords.append`, to this member's chain in the group.
+    ///
+    /// - Returns: nil if the chain has the block; otherwise its head, which is empty if it has none.
     func append(_ block: AuditBlock, to group: UInt32, after previous: Bytes) async throws -> Bytes?
     {
         let request = Spine_V1_AppendAuditRequest.with {
@@ -113,10 +125,52 @@ package final class AuditReplicas: StoreService {
     {
         guard request.group > 0 else { throw EtcdError.malformed("name an audit group") }
         let block = try AuditBlock(decoding: Bytes(request.block))
-        let head = try await AuditRecords.append(
-            block, to: try served(request.group, block.checkpoint.member),
-            after: Bytes(request.previous), isIndexed: true, in: store)
-        return .with { ($0.stored, $0.head) = (head == nil, Data(head ?? [])) }
+        let chain = try served(request.group, block.checkpoint.member)
+        // The alarm does not stop an audit group's writes, because a trim must write its floor.
+        guard !store.health(.system).alarms.contains(where: { $0.kind == .noSpace }) else {
+            throw EtcdError.noSpace
+        }
+        guard
+            let records = try await AuditRecords.append(
+                block, to: chain, after: Bytes(request.previous), isIndexed: true, in: store)
+        else { return .with { $0.stored = true } }
+        try await repair(records)
+        return .with { $0.head = Data(records.head?.encoded ?? []) }
+    }
+
+    /// Replaces the chain's damaged records, if it has any, and reports that.
+    package func repair(_ records: AuditRecords) async throws(NodeError) {
+        let (repairs, keyspace) = (records.repairs, records.chain.keyspace)
+        guard !repairs.isEmpty else { return }
+        let txn = TxnRequest(compares: repairs.map(\.isNeeded), success: repairs.map(\.operation))
+        // Otherwise another member was first.
+        guard try await store.commit(txn, to: keyspace) else { return }
+        repairedRecords.wrappingAdd(repairs.count, ordering: .relaxed)
+        let names: [String] = repairs.map { String(decoding: $0.key, as: UTF8.self) }
+        logger.error(
+            "repaired damaged records of the audit log; run spinectl audit verify",
+            metadata: ["keyspace": "\(keyspace)", "records": "\(names.joined(separator: " "))"])
+        var entry = AuditEntry(.result, actor: "", operation: "Audit/Repair", keyspace: keyspace)
+        (entry.outcome, entry.keys) = ("ok", repairs.map { KeyRange.key($0.key) })
+        recorder.withLock(\.self)?(entry)
+    }
+
+    /// If a replaced key has signed the head of a member's chain, appends an empty block with the current key. A thief
+    /// of the old key then cannot extend the chain, even if its member never writes again.
+    ///
+    /// - Returns: false if there was no need.
+    package func endReplacedKey(in records: AuditRecords) async throws -> Bool {
+        guard records.chain != .system, let head = records.head,
+            let key = try await ClusterKey.audit.read(.serializable, from: store)?.key(),
+            key.succession.steps.contains(where: { $0.old.description == head.signer })
+        else { return false }
+        let block = try AuditBlock(
+            entries: [], count: 0, after: head, cluster: head.cluster, member: records.chain.member,
+            key: key)
+        // If the member was first, the next call looks at its block.
+        _ = try await AuditRecords.append(
+            block, to: records.chain, after: head.encoded, isIndexed: true, in: store)
+        return true
     }
 
     // MARK: Reading

@@ -37,6 +37,7 @@ package final class AuditWriter: Sendable {
 
     init(replicas: AuditReplicas, cache: PolicyCache, logger: Logger) {
         (self.replicas, self.cache, self.logger) = (replicas, cache, logger)
+        replicas.recordRepairs { [weak self] in self?.append($0) }
     }
 
     var isFull: Bool { queuedBytes >= AuditQueue.bytesMax }
@@ -154,10 +155,13 @@ package final class AuditWriter: Sendable {
         var attempt: AuditBlock?
         while true {
             do {
-                let key = try await ClusterKey.audit.current(.probe(linearizable: false), in: store)
-                let block =
-                    try attempt
-                    ?? block(of: batch, after: try? AuditCheckpoint(prefixOf: previous), key)
+                let block: AuditBlock
+                if let attempt {
+                    block = attempt
+                } else {
+                    let head = previous.isEmpty ? nil : try AuditCheckpoint(prefixOf: previous)
+                    block = try self.block(of: batch, after: head, try await key(toFollow: head))
+                }
                 attempt = block
                 guard let head = try await replicas.append(block, to: group, after: previous)
                 else { return block.checkpoint.encoded }
@@ -170,6 +174,13 @@ package final class AuditWriter: Sendable {
                 try await Task.sleep(for: Self.retryDelay)
             }
         }
+    }
+
+    /// The group's leader may have signed the head with a key that this member has not applied yet.
+    private func key(toFollow head: AuditCheckpoint?) async throws -> SigningKey {
+        let key = try await ClusterKey.audit.current(.probe(linearizable: false), in: store).key()
+        guard let head, head.signer != key.signer.description else { return key }
+        return try await ClusterKey.audit.current(.linearizable, in: store).key()
     }
 
     /// Appends the batch exactly once. An attempt is conditional on the head that it saw, so after an unknown outcome
@@ -185,7 +196,7 @@ package final class AuditWriter: Sendable {
                     // This member may learn of level 3 after another has begun to index.
                     let isIndexed: Bool = base.indexedFrom > 0 || store.clusterLevel >= .three
                     let other = try await AuditRecords.append(
-                        block, to: .system, after: base.encodedHead, isIndexed: isIndexed,
+                        block, to: .system, after: base.head?.encoded ?? [], isIndexed: isIndexed,
                         if: [keyIsCurrent], in: store)
                     if other == nil { return true }
                     attempt = nil
@@ -193,7 +204,10 @@ package final class AuditWriter: Sendable {
                 let key = try await ClusterKey.audit.current(.probe(linearizable: false), in: store)
                 let base = try await AuditRecords.read(
                     .system, .probe(linearizable: false), from: store)
-                attempt = (try block(of: batch, after: base.head, key), base, key.isCurrent)
+                try await replicas.repair(base)
+                attempt = (
+                    try block(of: batch, after: base.head, try key.key()), base, key.isCurrent
+                )
             } catch {
                 failures += 1
                 writeFailures.wrappingAdd(1, ordering: .relaxed)
@@ -207,10 +221,10 @@ package final class AuditWriter: Sendable {
     }
 
     private func block(
-        of batch: AuditQueue.Batch, after previous: AuditCheckpoint?, _ key: ClusterKey.Stored
+        of batch: AuditQueue.Batch, after previous: AuditCheckpoint?, _ key: SigningKey
     ) throws -> AuditBlock {
         try AuditBlock(
             entries: batch.writer.bytes, count: batch.count, after: previous,
-            cluster: store.cluster.rawValue, member: store.member.rawValue, key: try key.key())
+            cluster: store.cluster.rawValue, member: store.member.rawValue, key: key)
     }
 }

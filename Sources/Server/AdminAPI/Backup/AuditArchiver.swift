@@ -24,15 +24,21 @@ package final class AuditArchiver: Sendable {
         var uncopied: UInt64 = 0
         /// The last attempt to copy failed.
         var isFailing = false
+        /// The group refused the last trim, or the note of a copy.
+        var isRefused = false
     }
 
     /// A leader's, for one term.
     private struct Memory {
         var settledAt: [Revision?]?
-        var anchored: AuditRetention.Anchored<AuditAnchor>?
         var pausedUntil = ContinuousClock.now
         /// The repository that the log has been told of.
         var announced: String?
+    }
+
+    private struct AnchorMemory {
+        var settledAt: [Revision?]?
+        var anchored: AuditRetention.Anchored<AuditAnchor>?
     }
 
     private let store: any Store
@@ -55,8 +61,8 @@ package final class AuditArchiver: Sendable {
                 all.reduce(0) { $0 + $1.uncopied }),
             .gauge(
                 "spine_audit_copy_failing",
-                "1 while this member fails to copy audit blocks to the backup repository.",
-                all.contains(where: \.isFailing)),
+                "1 while this member fails to copy audit blocks to the backup repository, or to trim them.",
+                all.contains { $0.isFailing || $0.isRefused }),
         ])
     }
 
@@ -71,6 +77,7 @@ package final class AuditArchiver: Sendable {
                 for group in absent where store.location(of: group) == .here {
                     absent.removeAll { $0 == group }
                     tasks.addTask { await self.run(group) }
+                    tasks.addTask { await self.anchorChains(of: group) }
                 }
             }
         }
@@ -95,12 +102,15 @@ package final class AuditArchiver: Sendable {
         }
     }
 
-    private func run(_ keyspace: KeyspaceID) async {
-        let loop = LeaderLoop(every: Self.pollInterval) { [store] in
+    private func loop(of keyspace: KeyspaceID) -> LeaderLoop<Term> {
+        LeaderLoop(every: Self.pollInterval) { [store] in
             store.location(of: keyspace) == .here ? store.status(of: keyspace)?.ledTerm : nil
         }
+    }
+
+    private func run(_ keyspace: KeyspaceID) async {
         var nextCopy = ContinuousClock.now
-        await loop.run(remembering: Memory()) { memory in
+        await loop(of: keyspace).run(remembering: Memory()) { memory in
             // The settings are in `system`.
             let revisions: [Revision?] = [keyspace, .system].map(store.revision(of:))
             guard revisions != memory.settledAt, memory.pausedUntil <= .now else { return }
@@ -108,7 +118,9 @@ package final class AuditArchiver: Sendable {
                 if try await step(keyspace, &memory, nextCopy: &nextCopy) {
                     memory.settledAt = revisions
                 }
+                health.withLock { $0[keyspace]?.isRefused = false }
             } catch NodeError.refused(let refusal) {
+                health.withLock { $0[keyspace, default: Health()].isRefused = true }
                 logger.error(
                     "failed to trim the audit log or to note its copy; retrying in a minute",
                     metadata: ["keyspace": "\(keyspace)", "cause": "\(refusal)"])
@@ -129,32 +141,53 @@ package final class AuditArchiver: Sendable {
         }
     }
 
-    /// - Returns: true if nothing is left to do.
-    private func step(
-        _ keyspace: KeyspaceID, _ memory: inout Memory, nextCopy: inout ContinuousClock.Instant
-    ) async throws -> Bool {
+    /// Empty if the keyspace is a deleted group.
+    private func chains(of keyspace: KeyspaceID, _ settings: BackupSettings?) async throws
+        -> [AuditCopier]
+    {
         let group: AuditChain? =
             keyspace == .system
             ? .system
             : try await access.auditReplicas.groups(linearizable: false).first {
                 $0.keyspace == keyspace
             }
-        guard let group else { return true }
-        let settings = try await BackupRecords.read(.serializable, store, .system).settings
-        var chains = try await AuditRecords.all(in: group, .serializable, from: store).map {
+        guard let group else { return [] }
+        return try await AuditRecords.all(in: group, .serializable, from: store).map {
             AuditCopier($0, settings, store)
         }
+    }
+
+    /// Repairs the chains, and ends replaced keys in them.
+    ///
+    /// - Returns: true if that has added a block.
+    private func maintain(_ chains: [AuditCopier]) async throws -> Bool {
+        var hasGrown = false
+        for chain in chains {
+            try await access.auditReplicas.repair(chain.records)
+            if try await access.auditReplicas.endReplacedKey(in: chain.records) { hasGrown = true }
+        }
+        return hasGrown
+    }
+
+    /// - Returns: true if nothing is left to do.
+    private func step(
+        _ keyspace: KeyspaceID, _ memory: inout Memory, nextCopy: inout ContinuousClock.Instant
+    ) async throws -> Bool {
+        let settings = try await BackupRecords.read(.serializable, store, .system).settings
+        var chains = try await self.chains(of: keyspace, settings)
+        // Before the copy, which must not end with a replaced key.
+        if try await maintain(chains) { chains = try await self.chains(of: keyspace, settings) }
         func noteHealth() -> Bool {
             let uncopied: UInt64 = chains.reduce(0) { $0 + $1.uncopied }
             health.withLock {
-                $0[keyspace] = Health(
-                    uncopied: uncopied, isFailing: uncopied > 0 && $0[keyspace]?.isFailing == true)
+                $0[keyspace, default: Health()].uncopied = uncopied
+                if uncopied == 0 { $0[keyspace]?.isFailing = false }
             }
             return uncopied == 0
         }
         if !noteHealth(), let settings, nextCopy <= .now {
             nextCopy = .now + .seconds(settings.archiveIntervalSeconds)
-            if group == .system, chains.contains(where: \.hasMoved),
+            if keyspace == .system, chains.contains(where: \.hasMoved),
                 memory.announced != settings.repository,
                 store.clusterLevel >= .three
             {
@@ -166,6 +199,7 @@ package final class AuditArchiver: Sendable {
             for index in chains.indices { try await chains[index].copy() }
         }
         let isCopied: Bool = noteHealth()
+        guard !chains.isEmpty else { return true }
         let shares: [UInt64] = AuditRetention.shares(
             of: access.policy.auditBytesKept, among: chains.map(\.storedBytes))
         var hasTrimmed = false
@@ -173,7 +207,7 @@ package final class AuditArchiver: Sendable {
             while let last = try await chains[index].lastToTrim(keeping: shares[index]) {
                 // Recorded first: a verifier accepts a floor only if the signed log vouches for it.
                 let entry: AuditEntry =
-                    group == .system
+                    keyspace == .system
                     ? AuditEntry(trimmingThrough: last.sequence)
                     : AuditAnchor.entry(
                         of: [try await chains[index].anchor(floor: last.sequence)].compactMap(
@@ -184,8 +218,25 @@ package final class AuditArchiver: Sendable {
             }
         }
         try await eraseHistory(of: keyspace, hasTrimmed: hasTrimmed)
-        guard group != .system else { return isCopied }
-        return try await anchor(chains, &memory.anchored) && isCopied
+        return isCopied
+    }
+
+    /// Has its own loop, so that a slow or failing repository delays no anchor.
+    private func anchorChains(of keyspace: KeyspaceID) async {
+        await loop(of: keyspace).run(remembering: AnchorMemory()) { memory in
+            let revisions: [Revision?] = [keyspace, .system].map(store.revision(of:))
+            guard revisions != memory.settledAt else { return }
+            let settings = try await BackupRecords.read(.serializable, store, .system).settings
+            let chains = try await self.chains(of: keyspace, settings)
+            let isAnchored: Bool = try await anchor(chains, &memory.anchored)
+            if try await !maintain(chains), isAnchored { memory.settledAt = revisions }
+        } whileFollowing: {
+        } logFailure: {
+            logger.warning(
+                "failed to anchor or maintain audit chains; retrying",
+                metadata: ["keyspace": "\(keyspace)", "cause": "\($0)"])
+            return true
+        }
     }
 
     /// - Returns: true if the newest anchors name the chains as they are.
@@ -195,9 +246,9 @@ package final class AuditArchiver: Sendable {
         async throws -> Bool
     {
         var anchors: [AuditAnchor] = []
-        for chain in chains { if let anchor = try await chain.anchor() { anchors.append(anchor) } }
+        for chain in chains { anchors += try await chain.anchors() }
         let now = AuditRetention.Anchored(
-            anchors, copies: anchors.map { [$0.copiedFrom, UInt64($0.repository)] },
+            anchors, copies: chains.map(\.copyIdentity),
             time: store.now,
             systemBytes: try await AuditRecords.read(.system, .serializable, from: store).head?
                 .storedBytes ?? 0)

@@ -12,7 +12,7 @@ import Transfers
 /// Copies one audit chain and its index to the backup repository, and trims it. While backups are enabled, a block is
 /// trimmed only once both are there.
 struct AuditCopier: Sendable {
-    private var records: AuditRecords
+    private(set) var records: AuditRecords
     /// nil while backups are disabled.
     private let settings: BackupSettings?
     private let store: any Store
@@ -24,7 +24,10 @@ struct AuditCopier: Sendable {
     private var head: UInt64 { records.head?.sequence ?? 0 }
     private var copied: UInt64 { position(of: .copied) }
     var uncopied: UInt64 { head - min(copied, head) }
-    var storedBytes: UInt64 { (records.head?.storedBytes ?? 0) - (records.floor?.storedBytes ?? 0) }
+    var storedBytes: UInt64 {
+        let end: UInt64 = records.head?.storedBytes ?? 0
+        return end - min(end, records.floor?.storedBytes ?? 0)
+    }
 
     /// Its last copy went to another repository.
     var hasMoved: Bool {
@@ -83,9 +86,8 @@ struct AuditCopier: Sendable {
         let indexed: UInt64 = position(of: .copiedIndex)
         guard indexed < copied else { return false }
         let (from, through) = (try await checkpoint(indexed), try await checkpoint(copied))
-        return copied - indexed >= AuditIndexObject.blocksTarget
-            || through?.totalBytes ?? 0 >= (from?.totalBytes ?? 0)
-                + UInt64(AuditIndexObject.blockBytesTarget)
+        return AuditIndexObject.isDue(
+            indexed: (indexed, from?.totalBytes ?? 0), copied: (copied, through?.totalBytes ?? 0))
     }
 
     private mutating func copyIndex(_ settings: BackupSettings) async throws {
@@ -138,17 +140,38 @@ struct AuditCopier: Sendable {
 
     // MARK: Anchoring and trimming
 
+    /// Identifies the chain's copy: its first block and its repository.
+    var copyIdentity: [UInt64] { [copiedFrom, UInt64(repository)] }
+
+    private var repository: UInt32 { AuditAnchor.id(ofRepository: settings?.repository ?? "") }
+    private var copiedFrom: UInt64 {
+        let start = records.marks[.copiedFrom]
+        return start?.repository == settings?.repository ? start?.sequence ?? 0 : 0
+    }
+
+    /// Of the newest block, if that is not copied yet, and of the newest copied block. A repository is checked only
+    /// against the second.
+    func anchors() async throws -> [AuditAnchor] {
+        var anchors: [AuditAnchor] = []
+        if uncopied > 0, let head = records.head {
+            anchors.append(
+                AuditAnchor(
+                    records.chain, sequence: head.sequence, hash: try head.hash(),
+                    floor: records.floor?.sequence ?? 0, copiedFrom: 0, repository: repository))
+        }
+        if let anchor = try await anchor() { anchors.append(anchor) }
+        return anchors
+    }
+
     /// With backups, it names the newest copied block, so that the repository has every block that its anchors name.
     ///
     /// - Parameter floor: of a trim that is to follow.
     func anchor(floor: UInt64 = 0) async throws -> AuditAnchor? {
         guard let block = try await checkpoint(copied) else { return nil }
-        let start = records.marks[.copiedFrom]
         return AuditAnchor(
             records.chain, sequence: block.sequence, hash: try block.hash(),
             floor: max(floor, records.floor?.sequence ?? 0),
-            copiedFrom: start?.repository == settings?.repository ? start?.sequence ?? 0 : 0,
-            repository: AuditAnchor.id(ofRepository: settings?.repository ?? ""))
+            copiedFrom: copiedFrom, repository: repository)
     }
 
     /// nil if the chain is small enough, or its oldest block is not copied yet.

@@ -88,8 +88,12 @@ final class AlarmManager: NodeComponent {
         let missing = await withTaskGroup(of: KeyspaceID?.self) { group in
             for keyspace in alarmedKeyspaces
             where (keyspace.isPlaced || !onlyPlaced) && lacks(alarms, keyspace) {
+                // An audit group must write to trim itself. `AuditReplicas` refuses its new blocks instead.
+                let given = ShardAlarms(
+                    revision: alarms.revision,
+                    active: alarms.active.subtracting(keyspace.auditGroup == nil ? [] : .noSpace))
                 group.addTask {
-                    guard case .success = await self.proposer.submit(.alarms(alarms), to: keyspace)
+                    guard case .success = await self.proposer.submit(.alarms(given), to: keyspace)
                     else {
                         return keyspace
                     }
