@@ -102,9 +102,11 @@ import Transfers
             let anchor = AuditAnchor(
                 chain, sequence: 3, hash: try all[2].checkpoint.hash(), floor: floor,
                 copiedFrom: copiedFrom, repository: 0)
-            var verifier = AuditVerifier(signers: [key.signer], mayStartAnywhere: copiedFrom > 0)
-                .forMemberChain(
-                    AuditAnchor.all(in: AuditAnchor.entry(of: [anchor])), floor: UInt64(trimmed))
+            var verifier = try AuditVerifier(
+                signers: [key.signer], mayStartAnywhere: copiedFrom > 0
+            )
+            .forMemberChain(
+                AuditAnchor.all(in: AuditAnchor.entry(of: [anchor])), floor: UInt64(trimmed))
             if trimmed > 0 { try verifier.skip(through: all[trimmed - 1].checkpoint) }
             for block in found { _ = try verifier.add(block.encoded) }
             verifier.finish()
@@ -138,6 +140,20 @@ import Transfers
             state([1], bytes: 51),
         ].map { $0.isDue(after: state([1]), kept: 100) }
         #expect(due == [false, false, true, true, true])
+    }
+
+    @Test func aSmallChainIsIndexedEarlyAndALargeOneRarely() {
+        var (indexed, points) = (UInt64(0), [UInt64]())
+        for blocks: UInt64 in 1...20_000
+        where AuditIndexObject.isDue(
+            indexed: (indexed, indexed * 100), copied: (blocks, blocks * 100))
+        {
+            indexed = blocks
+            points.append(blocks)
+        }
+        #expect(points.prefix(2) == [32, 64] && points.count < 50)
+        #expect(points[points.count - 1] - points[points.count - 2] == 1_024)
+        #expect(AuditIndexObject.isDue(indexed: (0, 0), copied: (1, 256 << 10)))
     }
 
     @Test func aWaiterGetsItsResultOnlyAfterTheWriteOrItsLimit() async throws {

@@ -1,9 +1,9 @@
-"""The libFuzzer target for the parsers of backups, keys, times, etcd snapshots and access control."""
+"""The libFuzzer target for the parsers of backups, keys, times, etcd snapshots, access control and the audit log."""
 
 import json
 from pathlib import Path
 
-INSTRUMENTED = ("Primitives", "RecordModel", "AccessModel", "BoltFile", "Cryptography", "BackupRepository")
+INSTRUMENTED = ("Primitives", "RecordModel", "AccessModel", "BoltFile", "Cryptography", "AuditTrail", "BackupRepository")
 HARNESS = ("Tests/FuzzRecovery/LibFuzzerEntry.swift", "Tests/RecoveryTests/FuzzRecovery.swift")
 
 TIME = "2024-02-29T23:30:00.25+01:00"
@@ -39,6 +39,7 @@ def write_seeds(corpus: Path) -> None:
         b"age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj", json.dumps(MANIFEST).encode(), TIME.encode(),
         bytes.fromhex("01020a010161030901fcffffffffffffff3c"), bytes.fromhex("110161000200140001010000057661" "6c7565"),
         b"s3://bucket/a?endpoint=http://h:1&region=r", bolt_file(),
-        bytes.fromhex("0101000000000000008080808001000000")]
+        bytes.fromhex("0101000000000000008080808001000000"), bytes.fromhex("01050100000001000001080000000001020304"),
+        b"1_9_2:3:" + b"ab" * 32 + b":1:7:2"]
     for selector, seed in enumerate(seeds):
         (corpus / f"seed-{selector}").write_bytes(bytes([selector]) + seed)

@@ -1,4 +1,5 @@
 import AccessModel
+import AuditTrail
 import BackupRepository
 import BoltFile
 import Cryptography
@@ -12,7 +13,7 @@ import RecordModel
 func fuzzRecovery(_ input: [UInt8]) -> Bool {
     let bytes = Array(input.dropFirst())
     let text = String(decoding: bytes, as: UTF8.self)
-    switch (input.first ?? 0) % 9 {
+    switch (input.first ?? 0) % 11 {
     case 0:
         guard let identity = try? AgeIdentity(secret: Bytes(repeating: 1, count: 32)) else {
             return false
@@ -73,9 +74,36 @@ func fuzzRecovery(_ input: [UInt8]) -> Bool {
             _ = Privileges(roles: Set(policy.roles.keys), in: policy)
             return (try? Policy(decoding: policy.encoded)) == policy
         }
+    case 9: return fuzzAuditIndex(bytes)
+    case 10:
+        var entry = AuditAnchor.entry(of: [])
+        entry.keys = [.key(bytes)]
+        if let anchors = try? AuditAnchor.all(in: entry) {
+            return anchors.count == 1
+                && (try? AuditAnchor.all(in: AuditAnchor.entry(of: anchors))) == anchors
+        }
     default:
         let file = try? BoltReader(fileBytes: bytes.count) { Array(bytes[$0..<$0 + $1]) }
         try? file?.forEach(in: "key") { _, _ in }
     }
     return true
+}
+
+/// The parser checks the signature first, so this signs the input, as the list of an index's blocks.
+private func fuzzAuditIndex(_ blocks: Bytes) -> Bool {
+    _ = try? AuditIndexObject.decode(blocks, named: "")
+    guard let key = try? SigningKey(seed: Bytes(repeating: 1, count: 32)),
+        let empty = try? AuditIndexObject().encoded(as: "", signedBy: key)
+    else { return false }
+    // The empty index ends with its count and its signature.
+    let signed = Bytes(empty.dropLast(1 + 64)) + blocks
+    guard let signature = try? key.signature(of: signed) else { return false }
+    guard let index = try? AuditIndexObject.decode(signed + signature, named: "").index else {
+        return true
+    }
+    let selection = AuditSelection(tokens: [Bytes(blocks.suffix(4))], minutes: 0...UInt32.max)
+    _ = (index.sequences, index.verdicts(for: selection))
+    guard let encoded = try? index.encoded(as: "", signedBy: key) else { return false }
+    return (try? AuditIndexObject.decode(encoded, named: "").index.encoded(as: "", signedBy: key))
+        == encoded
 }

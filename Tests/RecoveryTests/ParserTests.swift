@@ -138,7 +138,8 @@ import Testing
             Bytes("2024-02-29T23:30:00.25+01:00".utf8), metadata.encoded,
             try archive.shard.store.makeReader().exportChanges(after: .initial).chunks[0],
             Bytes("s3://bucket/a?endpoint=http://h:1&region=r".utf8), boltFile(keys: 30),
-            Policy().encoded,
+            Policy().encoded, [1, 5, 1, 0, 0, 0, 1, 0, 0, 1, 8, 0, 0, 0, 0, 1, 2, 3, 4],
+            Bytes("1_9_2:3:\(String(repeating: "ab", count: 32)):1:7:2".utf8),
         ]
         var random = SeededGenerator(seed: 3)
         for (selector, seed) in seeds.enumerated() {

@@ -78,19 +78,23 @@ package struct AuditAnchor: Hashable, Sendable {
         return entry
     }
 
-    static func all(in entry: AuditEntry) -> [AuditAnchor] {
-        guard entry.operation == operation else { return [] }
-        return entry.keys.compactMap { key in
-            let parts = String(decoding: key.lower, as: UTF8.self).split(separator: ":")
+    package static func all(in entry: AuditEntry) throws(DecodingFailure) -> [AuditAnchor] {
+        guard entry.kind == .result, entry.operation == operation else { return [] }
+        var anchors: [AuditAnchor] = []
+        for key in entry.keys {
+            let parts = String(decoding: key.lower, as: UTF8.self)
+                .split(separator: ":", omittingEmptySubsequences: false)
             guard parts.count == 6, let chain = AuditChain(name: parts[0]),
                 let sequence = UInt64(parts[1]), let hash = Hex.decode(String(parts[2])),
-                let floor = UInt64(parts[3]), let repository = UInt32(parts[4]),
+                hash.count == 32, let floor = UInt64(parts[3]), let repository = UInt32(parts[4]),
                 let copiedFrom = UInt64(parts[5])
-            else { return nil }
-            return AuditAnchor(
-                chain, sequence: sequence, hash: hash, floor: floor, copiedFrom: copiedFrom,
-                repository: repository)
+            else { throw .invalid(field: "anchor", offset: anchors.count) }
+            anchors.append(
+                AuditAnchor(
+                    chain, sequence: sequence, hash: hash, floor: floor, copiedFrom: copiedFrom,
+                    repository: repository))
         }
+        return anchors
     }
 
     package static func id(ofRepository url: String) -> UInt32 { CRC32C.checksum(Bytes(url.utf8)) }
@@ -102,8 +106,10 @@ package struct AuditAnchor: Hashable, Sendable {
         return entry
     }
 
-    static func newRepository(in entry: AuditEntry) -> UInt32? {
-        entry.operation == move ? UInt32(entry.detail) : nil
+    static func newRepository(in entry: AuditEntry) throws(DecodingFailure) -> UInt32? {
+        guard entry.kind == .result, entry.operation == move else { return nil }
+        guard let id = UInt32(entry.detail) else { throw .invalid(field: "repository", offset: 0) }
+        return id
     }
 
     /// Explains why the cluster lacks the group's chains.
@@ -113,7 +119,11 @@ package struct AuditAnchor: Hashable, Sendable {
         return entry
     }
 
-    static func deletedGroup(in entry: AuditEntry) -> AuditChain? {
-        entry.operation == deletion ? AuditChain(name: entry.detail) : nil
+    static func deletedGroup(in entry: AuditEntry) throws(DecodingFailure) -> AuditChain? {
+        guard entry.kind == .request, entry.operation == deletion else { return nil }
+        guard let group = AuditChain(name: entry.detail) else {
+            throw .invalid(field: "group", offset: 0)
+        }
+        return group
     }
 }

@@ -114,7 +114,7 @@ extension AuditReading {
             while isLive, let page = try await cursor.next(fetch, for: &verifier) {
                 for block in page { try add(Bytes(block), to: &verifier) }
             }
-            finish(chain, verifier)
+            try finish(chain, verifier)
         }
     }
 

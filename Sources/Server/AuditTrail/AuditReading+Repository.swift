@@ -73,7 +73,7 @@ extension AuditReading {
                     try add(block, to: &verifier, stored: object.storedBy)
                 }
             }
-            finish(chain, verifier)
+            try finish(chain, verifier)
         }
     }
 
@@ -104,7 +104,9 @@ extension AuditReading {
         for sequence in selected { passed.remove(contentsOf: sequence..<sequence + 1) }
         var end: UInt64?
         var seen: Set<Bytes> = []
-        for object in copy.objects(.blocks, of: chain) where !isStopped {
+        var links = Links()
+        let objects: [AuditObject] = copy.objects(.blocks, of: chain)
+        for (offset, object) in objects.enumerated() where !isStopped {
             if let range = object.sequences, range.upperBound < .max {
                 if let end, range.lowerBound > end + 1 {
                     system.report(
@@ -119,15 +121,63 @@ extension AuditReading {
             }
             guard isRecent(object) else { continue }
             for block in try await copy.parts(of: object, &system) {
-                // After a change of leader, objects may overlap.
-                if let header = try? AuditCheckpoint(prefixOf: block),
-                    try passed.contains(header.sequence)
-                        || !seen.insert(Crypto.sha256(block)).inserted
-                {
-                    continue
+                // `add` reports a block that does not decode.
+                if let header = try? AuditCheckpoint(prefixOf: block) {
+                    // After a change of leader, objects may overlap.
+                    guard !passed.contains(header.sequence),
+                        try seen.insert(Crypto.sha256(block)).inserted
+                    else { continue }
+                    if system.isKeyReplaced(of: header, at: object.storedBy),
+                        try await !isFollowed(header, in: objects[offset...], &links, &copy)
+                    {
+                        system.report(
+                            .untrusted,
+                            "\(chain): block \(header.sequence) was stored after its key was replaced, and no block of a newer key follows it"
+                        )
+                        continue
+                    }
                 }
                 try add(selected: block, stored: object.storedBy)
             }
         }
+    }
+
+    /// What `isFollowed` has learned of one chain.
+    private struct Links {
+        /// Each block's hash leads to its predecessor's, until the block is followed.
+        var previous: [Bytes: Bytes] = [:]
+        var followed: Set<Bytes> = []
+        /// The offset of the first object that was not read.
+        var next = 0
+    }
+
+    /// Whether hash links lead back to the block from one that was stored while its key was current. The cluster too
+    /// copies blocks after their key is replaced, and only this tells them from a thief's.
+    ///
+    /// - Parameter objects: the block's, and the chain's later ones.
+    private mutating func isFollowed(
+        _ block: AuditCheckpoint, in objects: ArraySlice<AuditObject>, _ links: inout Links,
+        _ copy: inout AuditCopy
+    ) async throws -> Bool {
+        let wanted: Bytes = try block.hash()
+        links.next = max(links.next, objects.startIndex)
+        while !links.followed.contains(wanted), links.next < objects.endIndex {
+            let object: AuditObject = objects[links.next]
+            links.next += 1
+            for part in try await copy.parts(of: object, &system) {
+                // A block that does not decode follows nothing.
+                guard let header = try? AuditCheckpoint(prefixOf: part) else { continue }
+                var hash: Bytes? = try header.hash()
+                links.previous[try header.hash()] = header.previousHash
+                guard let signer = Signer(parsing: header.signer),
+                    system.trusts(signer, at: object.storedBy), header.hasValidSignature
+                else { continue }
+                while let linked = hash {
+                    links.followed.insert(linked)
+                    hash = links.previous.removeValue(forKey: linked)
+                }
+            }
+        }
+        return links.followed.contains(wanted)
     }
 }

@@ -40,14 +40,22 @@ package struct AuditReading {
     mutating func add(_ block: Bytes, stored: UTCTime? = nil) throws {
         guard let (checkpoint, entries) = try system.add(block, stored: stored) else { return }
         for entry in entries where entry.actor.isEmpty {
-            for anchor in AuditAnchor.all(in: entry) {
-                anchors[anchor.chain, default: []].append(anchor)
-                if anchor.copiedFrom > 0 { repository = anchor.repository }
+            do { try learn(from: entry) } catch {
+                system.report(
+                    .altered,
+                    "block \(checkpoint.sequence) has a malformed entry \(entry.operation)")
             }
-            repository = AuditAnchor.newRepository(in: entry) ?? repository
-            if let group = AuditAnchor.deletedGroup(in: entry) { deletedGroups.insert(group) }
         }
         _ = try visit(checkpoint, entries)
+    }
+
+    private mutating func learn(from entry: AuditEntry) throws(DecodingFailure) {
+        for anchor in try AuditAnchor.all(in: entry) {
+            anchors[anchor.chain, default: []].append(anchor)
+            if anchor.copiedFrom > 0 { repository = anchor.repository }
+        }
+        repository = try AuditAnchor.newRepository(in: entry) ?? repository
+        if let group = try AuditAnchor.deletedGroup(in: entry) { deletedGroups.insert(group) }
     }
 
     /// The next block of a member's chain.
@@ -63,15 +71,21 @@ package struct AuditReading {
         isStopped = try !visit(checkpoint, entries)
     }
 
-    mutating func finish(_ chain: AuditChain, _ verifier: consuming AuditVerifier) {
+    mutating func finish(_ chain: AuditChain, _ verifier: consuming AuditVerifier) throws {
         verifier.finish()
         for problem in verifier.problems {
             system.report(problem.kind, "\(chain): \(problem.detail)")
         }
-        if let block = verifier.unanchoredByReplacedKey {
-            warn(
-                "\(chain) ends with block \(block), which a replaced key has signed and no anchor names yet"
-            )
+        if let last = verifier.last, verifier.endsWithReplacedKey,
+            try anchors[chain, default: []].allSatisfy({ try $0.hash != last.hash() })
+        {
+            let text: String =
+                "\(chain) ends with block \(last.sequence), which a replaced key has signed and no anchor names"
+            if verifier.wasStoredAfterItsKeyEnded {
+                system.report(.untrusted, "\(text), and which was stored after the rotation")
+            } else {
+                warn("\(text) yet")
+            }
         }
         memberEntryCount += verifier.entryCount
         chainCount += 1

@@ -35,6 +35,8 @@ package struct AuditVerifier {
     private var anchored: [UInt64: Bytes]?
     /// The block at which the newest anchor says that the repository's copy starts.
     private var copiedFrom: UInt64 = 0
+    /// When the repository stored the last block; nil for the cluster's log.
+    private var lastStored: UTCTime?
 
     /// - Parameter mayStartAnywhere: the oldest blocks may be absent, as in a repository that was enabled later.
     package init(signers: [Signer], distrusted: [Signer: UTCTime] = [:], mayStartAnywhere: Bool) {
@@ -115,7 +117,7 @@ package struct AuditVerifier {
         check(hash, of: checkpoint.sequence)
         hashes[checkpoint.sequence] = hash
         hashes[checkpoint.sequence &- Self.repeatWindow] = nil
-        (first, last) = (first ?? checkpoint, checkpoint)
+        (first, last, lastStored) = (first ?? checkpoint, checkpoint, stored)
         return isIntact ? entries(of: block, stored: stored) : nil
     }
 
@@ -132,7 +134,16 @@ package struct AuditVerifier {
         if trust.signers.isEmpty { trust.signers = [signer] }
         return (trust.current.contains(signer) || trust.former.contains(signer))
             && !trust.isDistrusted(signer, at: time)
-            && trust.current.allSatisfy { trust.end(of: signer, before: $0) ?? time >= time }
+            && !isReplaced(signer, at: time)
+    }
+
+    func isReplaced(_ signer: Signer, at time: UTCTime) -> Bool {
+        trust.current.contains { trust.end(of: signer, before: $0) ?? time < time }
+    }
+
+    /// - Parameter stored: by the repository's clock.
+    func isKeyReplaced(of checkpoint: AuditCheckpoint, at stored: UTCTime) -> Bool {
+        Signer(parsing: checkpoint.signer).map { isReplaced($0, at: stored) } ?? false
     }
 
     /// - Returns: nil unless a trusted key has signed the block's header.
@@ -183,12 +194,15 @@ package struct AuditVerifier {
             besides: [first, last].compactMap { Signer(parsing: $0?.signer ?? "") })
     }
 
-    /// The last block of a member's chain, if only a key that has been replaced vouches for it.
-    var unanchoredByReplacedKey: UInt64? {
-        guard let last, Signer(parsing: last.signer).map(trust.former.contains) == true,
-            anchored?[last.sequence] == nil
-        else { return nil }
-        return last.sequence
+    var endsWithReplacedKey: Bool {
+        let now = UTCTime(microseconds: UTCTime.microsecondsMax)
+        return last.map { isKeyReplaced(of: $0, at: now) } ?? false
+    }
+
+    /// Of the last block.
+    var wasStoredAfterItsKeyEnded: Bool {
+        guard let last, let lastStored else { return false }
+        return isKeyReplaced(of: last, at: lastStored)
     }
 
     /// Call it after the last block.
