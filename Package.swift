@@ -265,9 +265,9 @@ let package = Package(
         api(
             "WebConsole",
             [
-                "AccessControl", "AccessModel", "AdminAPI", "BearerTokens", "CConsoleAssets",
-                "Consensus", "FHIRAPI", "FHIRServer", "JSON", "MultiRaft", "Primitives", "RPC",
-                "RecordModel", "Routing", "WireProtocol", nioCore,
+                "AccessControl", "AccessModel", "AdminAPI", "BackupRepository", "BearerTokens",
+                "CConsoleAssets", "Consensus", "FHIRAPI", "FHIRServer", "JSON", "MultiRaft",
+                "Primitives", "RPC", "RecordModel", "Routing", "WireProtocol", nioCore, protobuf,
             ]),
 
         // Shell ring: threads, clocks, files, sockets.

@@ -64,6 +64,31 @@ package final class FHIRMetrics: Sendable {
         row.microseconds.add(microseconds)
     }
 
+    private var allRequests: [Requests] {
+        Array(requests.values) + [otherRequests] + facadeRequests.withLock { Array($0.values) }
+    }
+
+    /// The upper bounds in seconds, and the requests in each bucket since the start.
+    package var durations: (bounds: [Double], counts: [Int]) {
+        let rows = allRequests
+        let counts = (0...Requests.bounds.count).map { bucket in
+            rows.reduce(0) { $0 + $1.buckets[bucket].value }
+        }
+        return (Requests.bounds.map { Double($0) / 1e6 }, counts)
+    }
+
+    /// The responses with a status of 500 or above since the start.
+    package var failures: Int {
+        var count = 0
+        for row in allRequests {
+            for status in 500...Requests.statuses.upperBound {
+                count += row.byStatus[status - Requests.statuses.lowerBound].load(
+                    ordering: .relaxed)
+            }
+        }
+        return count
+    }
+
     /// The request counter and the histogram. An interaction has no samples before its first request.
     private var requestLines: [MetricLine] {
         let rows =

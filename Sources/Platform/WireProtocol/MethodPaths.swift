@@ -162,6 +162,7 @@ package enum MethodPath {
     package enum Balancing {
         package static let measure = "/spine.v1.Balancing/Measure"
         package static let transferLeader = "/spine.v1.Balancing/TransferLeader"
+        package static let traffic = "/spine.v1.Balancing/Traffic"
     }
 
     package enum Transfer {

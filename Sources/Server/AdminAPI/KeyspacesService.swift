@@ -142,14 +142,7 @@ package struct KeyspacesService: StoreService {
         case .success(let report):
             var response = Spine_V1_KeyspacesResponse()
             response.warning = warning ?? ""
-            let shards = Dictionary(
-                grouping: report.placements.filter(\.keyspace.isShard), by: \.keyspace.whole.name)
-            let created =
-                report.placements.filter { !$0.keyspace.isShard }.map { state(of: $0, report) }
-                + shards.values.map { state(ofShards: $0, report) }
-            let all =
-                KeyspaceID.all.map { state(of: $0, report) } + created.sorted { $0.name < $1.name }
-            response.keyspaces = all.filter {
+            response.keyspaces = states(report).filter {
                 (name.isEmpty || $0.name == name)
                     && (withAuditGroups || KeyspaceID.auditGroup(named: $0.name) == nil)
             }
@@ -158,6 +151,16 @@ package struct KeyspacesService: StoreService {
             }
             call.succeed(response)
         }
+    }
+
+    /// The built-in keyspaces, then the others and the audit log's groups by name.
+    package func states(_ report: KeyspaceReport) -> [Spine_V1_KeyspaceState] {
+        let shards = Dictionary(
+            grouping: report.placements.filter(\.keyspace.isShard), by: \.keyspace.whole.name)
+        let created =
+            report.placements.filter { !$0.keyspace.isShard }.map { state(of: $0, report) }
+            + shards.values.map { state(ofShards: $0, report) }
+        return KeyspaceID.all.map { state(of: $0, report) } + created.sorted { $0.name < $1.name }
     }
 
     private func state(of builtIn: KeyspaceID, _ report: KeyspaceReport) -> Spine_V1_KeyspaceState {

@@ -1,5 +1,6 @@
 import AccessControl
 import AccessModel
+import AdminAPI
 import Consensus
 import JSON
 import MultiRaft
@@ -21,14 +22,20 @@ extension ConsoleService {
             "isOverridden": .bool(zones.rule.isOverridden), "isWaiting": .bool(zones.isWaiting),
             "preferred": .string(zones.preferred),
         ]
-        let created = try? await store.keyspaces(linearizable: false, context).get().placements.map(
-            \.keyspace)
-        let held = (KeyspaceID.all + (created ?? [])).filter { store.location(of: $0) == .here }
+        let keyspaces = try? await store.keyspaces(linearizable: false, context).get()
+        let created = keyspaces?.placements.map(\.keyspace) ?? []
+        let held = (KeyspaceID.all + created).filter { store.location(of: $0) == .here }
+        let groups = sources.capacity.usage.groups
+        let placements = created.compactMap { keyspace in
+            store.availability(of: keyspace).map {
+                placement($0, leader: groups[keyspace.group]?.leader)
+            }
+        }
         // Spares the page requests that would be denied, and the audit log their entries.
+        let mayMonitor = privileges?.duties.contains(.monitor) ?? true
         let permissions: JSONValue = [
-            "backups": .bool(privileges?.duties.contains(.monitor) ?? true),
-            "fhir": .bool(
-                held.contains(.fhir) && privileges?.readable(in: .fhir).isEverything ?? true),
+            "backups": .bool(mayMonitor), "capacity": .bool(mayMonitor),
+            "shards": .bool(privileges?.duties.contains(.listShards) ?? true),
         ]
         return .json([
             "cluster": .string("\(store.cluster)"), "member": .string("\(store.member)"),
@@ -39,7 +46,9 @@ extension ConsoleService {
                     member($0, report, health.progress[$0.member.id])
                 }),
             "keyspaces": .array(held.map(keyspace)), "zoneRule": rule,
-            "placements": .array((created ?? []).compactMap(store.availability).map(placement)),
+            "placements": .array(placements),
+            "bases": .array(bases(keyspaces, privileges)),
+            "hasBackupAlarm": .bool(sources.backups.hasAlarm),
             "alarms": .array(alarms(health)),
             "stateBytes": .integer(health.stateBytes), "quotaBytes": .integer(health.quotaBytes),
         ])
@@ -81,9 +90,26 @@ extension ConsoleService {
         ]
     }
 
+    /// `fhir`, then the created bases by name.
+    private func bases(_ report: KeyspaceReport?, _ privileges: Privileges?) -> [JSONValue] {
+        let plain = report?.placements.filter { !$0.isDeleted && !$0.keyspace.isShard } ?? []
+        let created = plain.map(\.keyspace) + (report?.shardMaps.map(\.keyspace) ?? [])
+        let bases = [KeyspaceID.fhir] + created.filter(\.isFHIR).sorted { $0.name < $1.name }
+        return bases.map { base in
+            [
+                "name": .string(base.name),
+                "partitions": .integer(report?.shardMap(of: base)?.shards.count ?? 0),
+                "mayRead": .bool(privileges?.readable(in: base).isEverything ?? true),
+            ]
+        }
+    }
+
     /// Of every created keyspace and shard, also those without a replica here.
-    private func placement(_ availability: KeyspaceAvailability) -> JSONValue {
+    ///
+    /// - Parameter leader: from the last measurements.
+    private func placement(_ availability: KeyspaceAvailability, leader: NodeID?) -> JSONValue {
         [
+            "leader": leader.map { .string("\($0)") } ?? .null,
             "name": .string(availability.name), "hasMajority": .bool(availability.hasMajority),
             "running": .integer(availability.running), "wanted": .integer(availability.wanted),
             "missing": .array(availability.missing.map { .string("\($0)") }),

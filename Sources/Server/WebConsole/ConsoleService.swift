@@ -15,33 +15,19 @@ import WireProtocol
 package struct ConsoleService: Sendable {
     private static let mount = "/console/"
     private static let api = mount + "api/"
-    private static let fhirMount = api + "fhir"
 
     private let access: AccessController
     let store: SecuredStore
-    let backups: BackupScheduler
+    let sources: ConsoleSources
     /// nil if the console is off.
-    private let enabled: (origins: OriginPolicy, fhir: FHIRReader)?
+    private let enabled: (settings: ConsoleSettings, fhir: FHIRReader)?
 
-    /// - Parameters:
-    ///   - settings: nil turns the console off.
-    ///   - direct: the store without access control, for FHIR's `metadata`.
-    package init(
-        _ settings: ConsoleSettings?, access: AccessController, direct: any Store,
-        backups: BackupScheduler
-    ) {
-        let store = SecuredStore(access)
+    /// - Parameter settings: nil turns the console off.
+    package init(_ settings: ConsoleSettings?, access: AccessController, sources: ConsoleSources) {
         self.access = access
-        self.store = store
-        self.backups = backups
-        enabled = settings.map { settings in
-            let reader = FHIRReader(
-                records: StoreRecordService(store: store, publicStore: direct),
-                settings: settings.fhir,
-                gatekeeper: AccessGatekeeper(access: access, verifier: settings.verifier),
-                base: Self.fhirMount)
-            return (settings.fhir.origins, reader)
-        }
+        store = SecuredStore(access)
+        self.sources = sources
+        enabled = settings.map { ($0, FHIRReader(settings: $0.fhir, mount: Self.api)) }
     }
 
     /// - Parameter next: serves the other paths.
@@ -56,7 +42,7 @@ package struct ConsoleService: Sendable {
     }
 
     private func response(to request: HTTP1Request) async -> HTTP1Response {
-        guard let (origins, fhir) = enabled else {
+        guard let (settings, fhir) = enabled else {
             return .failure(404, "the console is turned off on this member (--disable-console)")
         }
         guard request.method == "GET" || request.method == "HEAD" else {
@@ -70,7 +56,8 @@ package struct ConsoleService: Sendable {
             return Asset.named(String(request.path.dropFirst(Self.mount.count)))?.response
                 ?? .failure(404, "the console has no such file")
         }
-        if let objection = origins.consoleObjection(to: OriginPolicy.Request(request)) {
+        if let objection = settings.fhir.origins.consoleObjection(to: OriginPolicy.Request(request))
+        {
             return .failure(403, objection)
         }
         switch request.path.dropFirst(Self.api.count) {
@@ -80,17 +67,32 @@ package struct ConsoleService: Sendable {
             return await admitted(request, like: MethodPath.Maintenance.status, "metrics", metrics)
         case "backups":
             return await admitted(request, like: MethodPath.Backup.status, "backups", backupStatus)
-        case let path where path.hasPrefix("fhir/"):
-            guard store.location(of: .fhir) == .here else {
-                return .failure(
-                    404,
-                    "this storage member has no replica of keyspace fhir; open a voter's console")
+        case "traffic":
+            return await admitted(request, like: MethodPath.Maintenance.status, "traffic", traffic)
+        case "keyspaces":
+            return await admitted(request, like: MethodPath.Keyspaces.list, "keyspaces", keyspaces)
+        case "capacity":
+            return await admitted(request, like: MethodPath.Capacity.get, "capacity", capacity)
+        case let path where path.hasPrefix("shards/"):
+            return await admitted(request, like: MethodPath.Keyspaces.shards, "shards") {
+                try await shards(of: String(path.dropFirst("shards/".count)), $0)
+            }
+        case let path where path.hasPrefix("fhir") && path.contains("/"):
+            let name = String(path.prefix { $0 != "/" })
+            guard let keyspace = KeyspaceID(name: name), keyspace.isFHIR else {
+                return .failure(404, "a FHIR base is named fhir or fhir-NAME")
+            }
+            guard let bases = sources.bases() else {
+                return .failure(503, "this member is starting or stopping")
             }
             let target =
-                String(path.dropFirst("fhir/".count)) + (request.query.map { "?\($0)" } ?? "")
+                String(path.dropFirst(name.count + 1)) + (request.query.map { "?\($0)" } ?? "")
             return HTTP1Response(
                 await fhir.get(
-                    target, authorization: request.header("authorization"), peer: request.peer))
+                    target, in: name, among: bases,
+                    gatekeeper: AccessGatekeeper(
+                        access: access, verifier: settings.verifier, keyspace: keyspace),
+                    authorization: request.header("authorization"), peer: request.peer))
         default: return .failure(404, "the console has no such route")
         }
     }
@@ -116,22 +118,10 @@ package struct ConsoleService: Sendable {
             return HTTP1Response(denial)
         } catch let error as NodeError {
             return .failure(503, EtcdError(error).message)
+        } catch let error as EtcdError {
+            return HTTP1Response(error)
         } catch {
             return .failure(500, "\(error)")
         }
-    }
-
-    /// The lines of `/metrics` that the page uses.
-    private func metrics(_ context: RequestContext) -> HTTP1Response {
-        let names = [
-            "spine_kv_operation_duration_seconds", "spine_fhir_request_duration_seconds",
-            "spine_backup_alarm",
-        ]
-        let lines = store.metrics(context).split(separator: "\n").filter { line in
-            names.contains { line.hasPrefix($0) }
-        }
-        return HTTP1Response(
-            status: 200, contentType: "text/plain; charset=utf-8",
-            lines.map { "\($0)\n" }.joined())
     }
 }

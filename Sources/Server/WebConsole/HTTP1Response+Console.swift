@@ -3,7 +3,9 @@ import FHIRServer
 import JSON
 import NIOCore
 import RPC
+import Routing
 import StoreAPI
+import SwiftProtobuf
 import WireProtocol
 
 extension HTTP1Response {
@@ -39,6 +41,13 @@ extension HTTP1Response {
             body: ByteBuffer(bytes: value.serialized()))
     }
 
+    static func json(message: some SwiftProtobuf.Message) throws -> HTTP1Response {
+        let bytes: [UInt8] = try message.jsonUTF8Bytes()
+        return HTTP1Response(
+            status: 200, headers: [("content-type", "application/json")],
+            body: ByteBuffer(bytes: bytes))
+    }
+
     static func failure(_ status: Int, _ message: String) -> HTTP1Response {
         json(["error": .string(message)], status: status)
     }
@@ -52,6 +61,17 @@ extension HTTP1Response {
         case .throttled(let limit): self = Self.failure(429, limit).adding("retry-after", "1")
         case .auditUnavailable, .policyUnconfirmed: self = .failure(503, EtcdError(denial).message)
         }
+    }
+
+    init(_ error: EtcdError) {
+        let status =
+            switch RPCStatus(error).code {
+            case .invalidArgument: 400
+            case .notFound: 404
+            case .failedPrecondition: 412
+            default: 503
+            }
+        self = .failure(status, error.message)
     }
 
     init(_ response: FHIRReader.Response) {

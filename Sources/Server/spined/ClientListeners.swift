@@ -30,7 +30,8 @@ struct ClientListeners {
     static func start(
         node: Node, store direct: any Store, access: AccessController, urls: [HostPort],
         security: ServerSecurity?, origins: OriginPolicy, console: ConsoleSettings?,
-        readiness: Readiness, eventLoops: MultiThreadedEventLoopGroup, logger: Logger
+        recorder: TrafficRecorder, readiness: Readiness, eventLoops: MultiThreadedEventLoopGroup,
+        logger: Logger
     ) async throws -> ClientListeners {
         let store = SecuredStore(access)
         let archive = ArchiveClient(store: direct) {
@@ -49,6 +50,12 @@ struct ClientListeners {
         let resharder = Resharder(
             store: direct, connections: { node.forwarding.client(of: $0, isLasting: false) },
             balancing: balancing, backups: scheduler, decisions: node.decisions, logger: logger)
+        let traffic = TrafficService(store: direct, recorder: recorder) {
+            node.forwarding.client(of: $0, isLasting: false)
+        }
+        let capacity = CapacityService(store: store, balancing: balancing)
+        let keyspaces = KeyspacesService(store: store, backups: scheduler)
+        let shards = ShardsService(store: store, resharder: resharder)
         let local = LocalClient(limits: node.configuration.storeLimits)
         let services = [
             AuthService(access).methods, AccessService(access).methods,
@@ -57,11 +64,10 @@ struct ClientListeners {
             ZoneService(store: store).methods, LockService(client: local).methods,
             ElectionService(client: local).methods, UpgradeService(store: store).methods,
             ClockService(store: store).methods, MembersService(store: store).methods,
-            CapacityService(store: store, balancing: balancing).methods,
+            capacity.methods,
             BackupService(store: store, scheduler: scheduler).methods,
             RevertService(store: store, patients: RecordPatients.ids).methods,
-            KeyspacesService(store: store, backups: scheduler).methods,
-            ShardsService(store: store, resharder: resharder).methods,
+            keyspaces.methods, shards.methods,
             TransferService(store: store).methods,
         ]
         let own = try access.guarded(
@@ -89,6 +95,7 @@ struct ClientListeners {
         forwardedSettings.concurrentStreamsMax = ForwardingLinks.callsMax
         let trusted = KeyspaceRouter.trustedMethods(of: RecordsService(store: direct))
             .merging(TransferService(store: direct).trustedMethods) { $1 }
+        let measurements = balancing.methods.merging(traffic.methods) { $1 }
         let forwarded = RPCServer(
             settings: forwardedSettings,
             methods: KeyspaceRouter(store: direct, connections: nil).routing(
@@ -96,13 +103,16 @@ struct ClientListeners {
             ).merging(
                 exports.archiveMethods(of: scheduler)
             ) { $1 }.merging(FHIRListeners.forwarded.methods) { $1 }
-                .merging(balancing.methods) { $1 }.merging(access.auditReplicas.methods) { $1 },
+                .merging(measurements) { $1 }.merging(access.auditReplicas.methods) { $1 },
             gates: store.gates, group: eventLoops, logger: logger)
         node.forwarding.serve(with: forwarded)
         let status = HTTPStatusService(
             store: direct, gateway: JSONGateway(client: local, origins: origins),
             servesClients: { !readiness.isStarting }, isShuttingDown: { readiness.isShuttingDown })
-        let http1 = ConsoleService(console, access: access, direct: direct, backups: scheduler)
+        let sources = ConsoleSources(
+            keyspaces: keyspaces, shards: shards, capacity: capacity, traffic: traffic,
+            backups: scheduler, bases: { FHIRListeners.forwarded.bases })
+        let http1 = ConsoleService(console, access: access, sources: sources)
             .handler(before: status.handler)
         var servers: [RPCServer] = []
         for url in urls {
@@ -121,9 +131,10 @@ struct ClientListeners {
             backups: Task {
                 async let audit: Void = auditArchiver.run()
                 async let polls: Void = balancing.run()
-                async let shards: Void = resharder.run()
+                async let splits: Void = resharder.run()
+                async let recording: Void = recorder.run()
                 await scheduler.run()
-                _ = await (audit, polls, shards)
+                _ = await (audit, polls, splits, recording)
             }, node: node)
     }
 

@@ -1,4 +1,5 @@
 import AccessControl
+import AdminAPI
 import ArgumentParser
 import EtcdAPI
 import FHIRCore
@@ -252,11 +253,16 @@ struct Spined: AsyncParsableCommand {
             node, access: access, fhirBaseURL: fhirSettings.baseURL)
         fhirSettings.memory = node.configuration.processLimits.memory
         fhirSettings.isShuttingDown = { readiness.isShuttingDown }
+        let recorder = TrafficRecorder(store: store) { [metrics = fhirSettings.metrics] in
+            TrafficRecorder.Totals(
+                keyValue: store.keyValueDurations, fhir: metrics.durations,
+                fhirFailures: metrics.failures)
+        }
         let clients = try await ClientListeners.start(
             node: node, store: store, access: access, urls: configuration.clientListeners,
             security: clientPort, origins: fhirSettings.origins,
             console: console.settings(fhir: fhirSettings, verifier: verifier),
-            readiness: readiness, eventLoops: eventLoops, logger: logger)
+            recorder: recorder, readiness: readiness, eventLoops: eventLoops, logger: logger)
         let fhir = try await FHIRListeners.start(
             node: node, store: store, access: access, verifier: verifier, urls: fhirURLs,
             settings: fhirSettings,

@@ -72,7 +72,7 @@ package struct CatalogueListing: Sendable {
             }
             periods.append(span.start...end)
         }
-        restorable = Chain.union(periods)
+        restorable = UTCTime.union(periods)
     }
 
     /// Adds the manifests after the catalogue.

@@ -77,18 +77,7 @@ extension Chain {
     }
 
     /// The periods that can be restored, in order and apart.
-    package var restorable: [ClosedRange<UTCTime>] { Self.union(spans.map { $0.start...$0.end }) }
-
-    static func union(_ ranges: [ClosedRange<UTCTime>]) -> [ClosedRange<UTCTime>] {
-        var periods: [ClosedRange<UTCTime>] = []
-        for range in ranges.sorted(by: { $0.lowerBound < $1.lowerBound }) {
-            if let last = periods.last, range.lowerBound <= last.upperBound {
-                periods[periods.count - 1] =
-                    last.lowerBound...max(last.upperBound, range.upperBound)
-            } else {
-                periods.append(range)
-            }
-        }
-        return periods
+    package var restorable: [ClosedRange<UTCTime>] {
+        UTCTime.union(spans.map { $0.start...$0.end })
     }
 }

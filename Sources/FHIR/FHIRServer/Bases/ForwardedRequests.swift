@@ -30,6 +30,9 @@ package final class ForwardedRequests: Sendable {
         server.withLock { $0 = Server(responder: responder, bases: bases, logger: logger) }
     }
 
+    /// nil while it is not open.
+    package var bases: (any FHIRBaseDirectory)? { server.withLock { $0?.bases } }
+
     /// Requests in flight continue.
     package func close() { server.withLock { $0 = nil } }
 

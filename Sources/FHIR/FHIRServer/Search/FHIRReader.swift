@@ -17,77 +17,115 @@ package struct FHIRReader: Sendable {
     private static let concurrentRequestsMax = 4
     private static let waitersMax = 64
 
-    private let service: FHIRService
-    private let gatekeeper: any FHIRGatekeeper
-    private let base: String
+    let settings: FHIRServerSettings
+    private let mount: String
     private let gate = AdmissionGate(capacity: concurrentRequestsMax, waitersMax: waitersMax)
 
-    /// - Parameter base: what links start with, unless the settings have a base URL.
-    package init(
-        records: any RecordService, settings: FHIRServerSettings, gatekeeper: any FHIRGatekeeper,
-        base: String
-    ) {
+    /// - Parameter mount: what links have before the base's name, unless the settings have a base URL.
+    package init(settings: FHIRServerSettings, mount: String) {
         var settings = settings
         // Parsed JSON takes several times the bytes of its text, so all pages in flight get a quarter of the budget.
         settings.limits.pageBytesMax = min(
             settings.limits.pageBytesMax,
             settings.memory.limitBytes / 4 / Self.concurrentRequestsMax)
-        service = FHIRService(records: records, settings: settings, newID: randomResourceID)
-        self.gatekeeper = gatekeeper
-        self.base = settings.baseURL ?? base
+        self.settings = settings
+        self.mount = mount
     }
 
     /// Every request needs credentials, even for `metadata`. Cancelling the task ends a search.
     ///
-    /// - Parameter target: the path below the base and the query, percent-encoded: `Patient?name=ada`.
-    package func get(_ target: String, authorization: String?, peer: SocketAddress?) async
-        -> Response
-    {
+    /// - Parameters:
+    ///   - target: the path below the base and the query, percent-encoded: `Patient?name=ada`.
+    ///   - gatekeeper: of the base `name`.
+    package func get(
+        _ target: String, in name: String, among bases: any FHIRBaseDirectory,
+        gatekeeper: any FHIRGatekeeper, authorization: String?, peer: SocketAddress?
+    ) async -> Response {
         let requestID = randomResourceID()
-        do {
-            let service = try await service.admitting(
-                FHIRAdmissionRequest(
-                    authorization: authorization, peer: peer, requestID: requestID, method: "GET",
-                    path: String(target.prefix { $0 != "?" }), declaredBodyBytes: 0),
-                through: gatekeeper, findsPatient: true)
-            let caller = FHIRCaller(
-                peer: peer, requestID: requestID, admission: service.audit?.admission)
-            return await FHIRCaller.$current.withValue(caller) { await audited(target, service) }
+        let asked = FHIRAdmissionRequest(
+            authorization: authorization, peer: peer, requestID: requestID, method: "GET",
+            path: String(target.prefix { $0 != "?" }), declaredBodyBytes: 0)
+        do throws(FHIRFailure) {
+            // If no member takes the request, the replicas may have moved, or the keyspace may be gone.
+            for confirming in [false, true] {
+                switch await bases.locate(name, confirming: confirming) {
+                case .here(let base):
+                    let service = try await FHIRService(
+                        records: base.records, settings: settings.of(base), newID: randomResourceID
+                    ).admitting(asked, through: gatekeeper, findsPatient: true)
+                    let caller = FHIRCaller(
+                        peer: peer, requestID: requestID, admission: service.audit?.admission)
+                    return await FHIRCaller.$current.withValue(caller) {
+                        await audited(
+                            target, service, base: service.settings.baseURL ?? mount + name)
+                    }
+                case .elsewhere(let members):
+                    // The other member would serve `metadata` to anyone.
+                    if case .metadata = try parse(target, base: mount + name).route,
+                        case .failure(let denial) = await gatekeeper.admit(asked)
+                    {
+                        throw FHIRFailure(denial)
+                    }
+                    let response = try await limited { () async throws(FHIRFailure) -> Response? in
+                        try await forward(
+                            "/\(name)/\(target)", authorization: authorization, peer: peer,
+                            to: members)
+                    }
+                    if let response { return response }
+                case .unknown: throw FHIRFailure(404, .notFound, "There is no FHIR base \(name)")
+                case .unavailable(let reason): throw FHIRFailure(.unavailable(reason: reason))
+                }
+            }
+            throw FHIRFailure(.unavailable(reason: "no member serves the base /\(name)"))
         } catch {
             return Response(error)
         }
     }
 
-    private func audited(_ target: String, _ service: FHIRService) async -> Response {
+    private func audited(_ target: String, _ service: FHIRService, base: String) async -> Response {
         let request: FHIRRequest
-        do { request = try parse(target) } catch { return Response(error) }
-        var response = Response(
-            FHIRFailure(
-                503, .throttled, "Not done: more than \(Self.waitersMax) requests are waiting",
-                retryAfterSeconds: 1))
-        _ = await gate.withAdmission(weight: 1) {
-            // The HTTP server reserves the response once it has it.
-            let memory = service.settings.memory
-            let page = MemoryReservation(.processing, in: memory)
-            defer { page.forceResize(to: 0) }
-            do throws(FHIRFailure) {
-                guard page.resize(to: service.limits.pageBytesMax) else {
-                    throw FHIRFailure(
-                        503, .throttled, "Not done: \(memory.exhaustedMessage)",
-                        retryAfterSeconds: 1)
-                }
+        do { request = try parse(target, base: base) } catch { return Response(error) }
+        let response: Response
+        do throws(FHIRFailure) {
+            response = try await limited { () async throws(FHIRFailure) -> Response in
                 let answer = try await service.perform(request)
-                response = Response(status: answer.status, body: answer.body?.serialized() ?? [])
-            } catch {
-                service.audit?.noteFailure(error, of: request)
-                response = Response(error)
+                return Response(status: answer.status, body: answer.body?.serialized() ?? [])
             }
+        } catch {
+            service.audit?.noteFailure(error, of: request)
+            response = Response(error)
         }
         let withheld = await service.audit?.flush(request, status: response.status)
         return withheld.map { Response($0) } ?? response
     }
 
-    private func parse(_ text: String) throws(FHIRFailure) -> FHIRRequest {
+    /// Runs `body` in its turn, with the memory of one page reserved.
+    private func limited<Value>(_ body: () async throws(FHIRFailure) -> Value)
+        async throws(FHIRFailure) -> Value
+    {
+        var result = Result<Value, FHIRFailure>.failure(
+            FHIRFailure(
+                503, .throttled, "Not done: more than \(Self.waitersMax) requests are waiting",
+                retryAfterSeconds: 1))
+        _ = await gate.withAdmission(weight: 1) {
+            // The HTTP server reserves the response once it has it.
+            let page = MemoryReservation(.processing, in: settings.memory)
+            defer { page.forceResize(to: 0) }
+            do throws(FHIRFailure) {
+                guard page.resize(to: settings.limits.pageBytesMax) else {
+                    throw FHIRFailure(
+                        503, .throttled, "Not done: \(settings.memory.exhaustedMessage)",
+                        retryAfterSeconds: 1)
+                }
+                result = .success(try await body())
+            } catch {
+                result = .failure(error)
+            }
+        }
+        return try result.get()
+    }
+
+    private func parse(_ text: String, base: String) throws(FHIRFailure) -> FHIRRequest {
         let target = try RequestTarget(text)
         let route = try FHIRRoute(target.path)
         switch route {

@@ -333,6 +333,64 @@ package nonisolated struct Spine_V1_BalanceLeaderResponse: Sendable {
   package init() {}
 }
 
+package nonisolated struct Spine_V1_TrafficRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Leave out the intervals with lower numbers.
+  package var firstInterval: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// The requests that ended in 10 seconds.
+package nonisolated struct Spine_V1_TrafficInterval: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Its end, in tens of seconds since 1970 by the cluster's clock.
+  package var number: UInt64 = 0
+
+  /// Requests by duration: one count for each bound, and one for the rest. They are not cumulative.
+  package var keyValue: [UInt64] = []
+
+  package var fhir: [UInt64] = []
+
+  /// Responses with a status of 500 or above.
+  package var fhirFailures: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Spine_V1_MemberTraffic: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var memberID: UInt64 = 0
+
+  /// When the process began to record, in microseconds since 1970.
+  package var startedUs: UInt64 = 0
+
+  /// The upper bounds of the buckets, in seconds.
+  package var keyValueBounds: [Double] = []
+
+  package var fhirBounds: [Double] = []
+
+  /// In any order.
+  package var intervals: [Spine_V1_TrafficInterval] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
 
 fileprivate nonisolated let _protobuf_package = "spine.v1"
@@ -979,6 +1037,131 @@ nonisolated extension Spine_V1_BalanceLeaderResponse: SwiftProtobuf.Message, Swi
 
   package static func ==(lhs: Spine_V1_BalanceLeaderResponse, rhs: Spine_V1_BalanceLeaderResponse) -> Bool {
     if lhs.begun != rhs.begun {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_TrafficRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".TrafficRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}first_interval\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.firstInterval) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.firstInterval != 0 {
+      try visitor.visitSingularUInt64Field(value: self.firstInterval, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_TrafficRequest, rhs: Spine_V1_TrafficRequest) -> Bool {
+    if lhs.firstInterval != rhs.firstInterval {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_TrafficInterval: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".TrafficInterval"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}number\0\u{3}key_value\0\u{1}fhir\0\u{3}fhir_failures\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.number) }()
+      case 2: try { try decoder.decodeRepeatedUInt64Field(value: &self.keyValue) }()
+      case 3: try { try decoder.decodeRepeatedUInt64Field(value: &self.fhir) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.fhirFailures) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.number != 0 {
+      try visitor.visitSingularUInt64Field(value: self.number, fieldNumber: 1)
+    }
+    if !self.keyValue.isEmpty {
+      try visitor.visitPackedUInt64Field(value: self.keyValue, fieldNumber: 2)
+    }
+    if !self.fhir.isEmpty {
+      try visitor.visitPackedUInt64Field(value: self.fhir, fieldNumber: 3)
+    }
+    if self.fhirFailures != 0 {
+      try visitor.visitSingularUInt64Field(value: self.fhirFailures, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_TrafficInterval, rhs: Spine_V1_TrafficInterval) -> Bool {
+    if lhs.number != rhs.number {return false}
+    if lhs.keyValue != rhs.keyValue {return false}
+    if lhs.fhir != rhs.fhir {return false}
+    if lhs.fhirFailures != rhs.fhirFailures {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Spine_V1_MemberTraffic: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".MemberTraffic"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}member_id\0\u{3}started_us\0\u{3}key_value_bounds\0\u{3}fhir_bounds\0\u{1}intervals\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.memberID) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.startedUs) }()
+      case 3: try { try decoder.decodeRepeatedDoubleField(value: &self.keyValueBounds) }()
+      case 4: try { try decoder.decodeRepeatedDoubleField(value: &self.fhirBounds) }()
+      case 5: try { try decoder.decodeRepeatedMessageField(value: &self.intervals) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.memberID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.memberID, fieldNumber: 1)
+    }
+    if self.startedUs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.startedUs, fieldNumber: 2)
+    }
+    if !self.keyValueBounds.isEmpty {
+      try visitor.visitPackedDoubleField(value: self.keyValueBounds, fieldNumber: 3)
+    }
+    if !self.fhirBounds.isEmpty {
+      try visitor.visitPackedDoubleField(value: self.fhirBounds, fieldNumber: 4)
+    }
+    if !self.intervals.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.intervals, fieldNumber: 5)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Spine_V1_MemberTraffic, rhs: Spine_V1_MemberTraffic) -> Bool {
+    if lhs.memberID != rhs.memberID {return false}
+    if lhs.startedUs != rhs.startedUs {return false}
+    if lhs.keyValueBounds != rhs.keyValueBounds {return false}
+    if lhs.fhirBounds != rhs.fhirBounds {return false}
+    if lhs.intervals != rhs.intervals {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

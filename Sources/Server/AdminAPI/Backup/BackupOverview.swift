@@ -21,6 +21,7 @@ package struct BackupOverview: Sendable {
     package var status: Spine_V1_BackupStatus
     /// Newest first.
     package var points: [Point]
+    package var survey = RepositorySurvey()
 }
 
 /// What a recovery point's manifest says.
@@ -36,7 +37,7 @@ extension BackupScheduler {
     /// The record is also written when the alarm changes.
     private static let progressVersionsMax = 200
 
-    /// The points come from the history of the progress record, so the repository is never listed.
+    /// The points come from the history of the progress record, and the rest is read in the background.
     package func overview(_ context: RequestContext) async throws -> BackupOverview {
         let (records, status) = try await status(.linearizable, context)
         guard let repository = records.settings?.repository, let signers = records.key?.signers
@@ -56,7 +57,8 @@ extension BackupScheduler {
             points.append(BackupOverview.Point(sequence: point.sequence, covered: point.covered))
         }
         return BackupOverview(
-            status: status, points: pointSizes.filled(points, in: repository, signers: signers))
+            status: status, points: pointSizes.filled(points, in: repository, signers: signers),
+            survey: surveyor.survey(of: repository, signers: signers, now: store.now))
     }
 }
 

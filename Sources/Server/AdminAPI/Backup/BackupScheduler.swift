@@ -31,6 +31,7 @@ package final class BackupScheduler: Sendable {
     let wokenAt = Mutex(ContinuousClock.now)
     let uploader: GroupUploader
     let pointSizes = PointSizes()
+    let surveyor = RepositorySurveyor()
     let logger: Logger
     private let state = Mutex(State())
 
@@ -131,6 +132,11 @@ package final class BackupScheduler: Sendable {
     }
 
     // MARK: Status
+
+    /// As of this member's last look at the status. A storage member cannot tell the archive's age.
+    package var hasAlarm: Bool {
+        store.location(of: .fhir) == .here && state.withLock { !$0.status.alarm.isEmpty }
+    }
 
     func status(_ mode: ReadMode, _ context: RequestContext) async throws -> (
         BackupRecords, Spine_V1_BackupStatus

@@ -24,23 +24,28 @@ package struct CapacityService: StoreService {
             let target =
                 wire.targetPercent == 0
                 ? CapacityEstimate.targetPercentDefault : Int(wire.targetPercent)
-            Task { await respond(to: call, targetPercent: target) }
+            Task {
+                do throws(EtcdError) {
+                    call.succeed(try await capacity(targetPercent: target, call.context(.system)))
+                } catch {
+                    call.fail(error)
+                }
+            }
         }
         return [MethodPath.Capacity.get: get]
     }
 
-    private func respond(to call: ServiceCall, targetPercent: Int) async {
-        let context = call.context(.system)
+    /// From the last poll of the members, which may be some seconds old.
+    package var usage: ClusterUsage { balancing.usage.cluster }
+
+    package func capacity(
+        targetPercent: Int = CapacityEstimate.targetPercentDefault, _ context: RequestContext
+    ) async throws(EtcdError) -> Spine_V1_CapacityResponse {
         guard await store.awaitLevel(.two, context) else {
-            return call.fail(
-                .precondition("capacity needs cluster level 2; see spinectl upgrade status")
-                    as EtcdError)
+            throw .precondition("capacity needs cluster level 2; see spinectl upgrade status")
         }
-        let report: KeyspaceReport
-        switch await store.keyspaces(linearizable: false, context) {
-        case .failure(let error): return call.fail(error)
-        case .success(let found): report = found
-        }
+        let report = try await store.keyspaces(linearizable: false, context)
+            .mapError { EtcdError($0) }.get()
         _ = await balancing.poll(sharing: [])
         let (usage, estimate) = (
             balancing.usage.cluster, balancing.usage.estimate(targetPercent: targetPercent)
@@ -54,7 +59,7 @@ package struct CapacityService: StoreService {
         (response.cpu, response.apply) = (Self.wire(estimate.cpu), Self.wire(estimate.apply))
         response.members = report.membership.members.map { Self.member($0.node, usage, report) }
         response.groups = estimate.groups.compactMap { Self.wire($0, report) }
-        call.succeed(response)
+        return response
     }
 
     private static func member(_ node: NodeID, _ usage: ClusterUsage, _ report: KeyspaceReport)

@@ -22,7 +22,8 @@ package struct ShardsService: StoreService {
             MethodPath.Keyspaces.shards: unary(Spine_V1_ShardsRequest.self) { request, call in
                 respond(to: call) {
                     await describe(
-                        try await map(named: request.name, call), withSizes: request.withSizes)
+                        try await map(named: request.name, call.context(.system)),
+                        withSizes: request.withSizes)
                 }
             },
             MethodPath.Keyspaces.reshard: unary(Spine_V1_ReshardRequest.self) { request, call in
@@ -45,8 +46,15 @@ package struct ShardsService: StoreService {
         }
     }
 
-    private func map(named name: String, _ call: ServiceCall) async throws -> ShardMap {
-        let report = try await store.keyspaces(linearizable: true, call.context(.system)).get()
+    /// The response of `Shards`, without sizes.
+    package func shards(of name: String, _ context: RequestContext) async throws
+        -> Spine_V1_ShardsResponse
+    {
+        await describe(try await map(named: name, context), withSizes: false)
+    }
+
+    private func map(named name: String, _ context: RequestContext) async throws -> ShardMap {
+        let report = try await store.keyspaces(linearizable: true, context).get()
         guard let keyspace = KeyspaceID(name: name) else { throw EtcdError.unknownKeyspace(name) }
         if let map = report.shardMap(of: keyspace) { return map }
         guard store.location(of: keyspace) != .unknown else {
@@ -60,7 +68,7 @@ package struct ShardsService: StoreService {
         -> ShardMap
     {
         for _ in 0..<5 {
-            let old = try await map(named: request.name, call)
+            let old = try await map(named: request.name, call.context(.system))
             let new = try await changing(old, request)
             if new.targets != old.targets, !new.targets.isEmpty { await resharder.measure() }
             switch await store.change(.replace(old, with: new), call.context(.system)) {

@@ -4,7 +4,7 @@ import Threading
 
 /// Times the reads and writes that the key-value APIs make: from the call of the store until its completion returns.
 final class KeyValueTimer: Sendable {
-    private let histogram = Histogram()
+    fileprivate let histogram = Histogram()
 
     /// - Returns: `completion` itself for FHIR, background work and keyspace `system`.
     func timing<Outcome>(
@@ -25,5 +25,12 @@ final class KeyValueTimer: Sendable {
             help: "Seconds that the store took for a read or write of the key-value APIs.",
             into: &text)
         return text
+    }
+}
+
+extension NodeStore {
+    /// The upper bounds in seconds, and the operations in each bucket since the start.
+    package var keyValueDurations: (bounds: [Double], counts: [Int]) {
+        (Histogram.bounds, keyValueTimer.histogram.counts)
     }
 }

@@ -37,6 +37,9 @@ final class Histogram: Sendable {
         }
     }
 
+    /// By bucket, not cumulative.
+    var counts: [Int] { state.withLock { $0.buckets } }
+
     /// The sum of all observations.
     var seconds: Double { state.withLock { $0.sum } }
 
