@@ -174,6 +174,14 @@ extension PlacementManager {
         {
             throw Self.tooFewMembers(found, for: count)
         }
+        // A group does not remove a voter that its zone rule needs, so the change would never end.
+        if let zones = (records.cluster.membership ?? membership.founding).zonePolicy.zonesMin,
+            count < before, count < Int(zones)
+        {
+            throw .precondition(
+                "writes must reach \(zones) zones, so keyspace \(keyspace) needs at least as many replicas; see spinectl zones require"
+            )
+        }
         for index in own.indices {
             if count < before { try checkMayShrink(own[index], to: count) }
             own[index].replicasWanted = count
