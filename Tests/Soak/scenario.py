@@ -1,4 +1,4 @@
-"""One run: set up, mix administration with faults, heal, check the history, restore."""
+"""One run: set up, mix administration with faults, lose a member, check the history, restore."""
 
 import itertools
 import time
@@ -8,6 +8,7 @@ from random import Random
 
 from .administration import ADMINISTRATION
 from .check_history import check_histories
+from .death import lose_member
 from .faults import FAULTS
 from .model import NEVER, Outcome, now
 from .restoring import check_restores
@@ -50,6 +51,7 @@ class Scenario:
         self._take_steps()
         if world.problems:
             return
+        lose_member(world, self._chance("death"))
         last = self._settle()
         world.deployment.shut_down()
         world.problems += check_histories(world.histories)

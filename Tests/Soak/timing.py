@@ -16,5 +16,7 @@ COMMAND_SECONDS = 30 * SLOWDOWN
 # Between two attempts of a request, and of a `spinectl` command.
 RETRY_SECONDS = 0.3 * SLOWDOWN
 POLL_SECONDS = 1 * SLOWDOWN
+# Autopilot's delay.
+DEAD_AFTER_SECONDS = 5 * SLOWDOWN
 # A cluster that needs longer for anything is stuck.
 PATIENCE_SECONDS = 90 * SLOWDOWN

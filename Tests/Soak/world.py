@@ -13,6 +13,7 @@ from lib import s3
 from lib.backups import make_identity
 
 from .apis import BASE_PARTITIONS, PARTITIONED, is_partitioned
+from .client import PARTITIONS
 from .connections import Connections, Unavailable
 from .deployment import Deployment
 from .model import History, format_time, now, parse_time
@@ -106,7 +107,8 @@ class World:
         self._start_workload(self._create(name, is_sharded))
 
     def _create(self, name: str, is_sharded: bool) -> History:
-        spread = ["--partitions", BASE_PARTITIONS] if is_partitioned(name) else ["--sharded", "--partition-segments", 1]
+        sharding = ["--sharded", "--partition-segments", 1, *(["--split-at", f"{PARTITIONS[2]}/"] if name == SHARDED else [])]
+        spread = ["--partitions", BASE_PARTITIONS] if is_partitioned(name) else sharding
 
         def attempt() -> None:
             try:
