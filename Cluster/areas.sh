@@ -101,6 +101,8 @@ fhir-partitions           -       apart  Tests/Keyspaces/partitions_test.py
 keyspace-access           -       apart  Tests/Keyspaces/access_test.py
 capacity                  -       apart  Tests/Keyspaces/capacity_test.py
 fhir-bases                -       apart  Tests/Keyspaces/fhir_bases_test.py
+healing                   -       apart  Tests/Keyspaces/healing_test.py
+replica-count             -       apart  Tests/Keyspaces/replica_count_test.py
 mirror                    -       apart  Tests/Keyspaces/mirror_test.py
 outages                   -       apart  Tests/Keyspaces/outages_test.py
 keyspaces                 -       apart  Tests/Keyspaces/placement_test.py

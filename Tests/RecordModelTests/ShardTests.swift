@@ -19,6 +19,17 @@ import Testing
                 }))
     }
 
+    @Test func aPresplitMapIsTheSameAsOneSplitKeyByKey() throws {
+        var random = SeededGenerator(seed: 39)
+        for count in 0..<ShardMap.shardsMax {
+            let keys = (0..<200).shuffled(using: &random).prefix(count).map { key("\($0)") }
+            let presplit = try map().presplit(at: keys)
+            let stepwise = try keys.reduce(map()) { completed(try $0.splitting(at: $1)) }
+            #expect(presplit.shards.map(\.keys) == stepwise.shards.map(\.keys))
+            #expect(try ShardMap(decoding: presplit.encoded) == presplit)
+        }
+    }
+
     @Test func onlyAShardsOwnNameNamesIt() throws {
         let shard = try #require(KeyspaceID(nameOrShard: "people.12"))
         #expect(
