@@ -17,7 +17,8 @@ func pure(_ name: String, _ dependencies: [Target.Dependency] = []) -> Target {
 }
 
 func api(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
-    .target(name: name, dependencies: ["StoreAPI"] + dependencies, swiftSettings: strict)
+    .target(
+        name: name, dependencies: ["StoreAPI", "Telemetry"] + dependencies, swiftSettings: strict)
 }
 
 func test(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
@@ -193,14 +194,15 @@ let package = Package(
             ], swiftSettings: strict),
         .target(name: "Threading", swiftSettings: strict),
         .target(
+            name: "Telemetry", dependencies: ["Primitives", nioCore, log], swiftSettings: strict),
+        .target(
             name: "TransportSecurity", dependencies: [asn1, nioCore, nioPosix, nioSSL, log],
             swiftSettings: strict),
         .target(
             name: "RPC",
             dependencies: [
                 "Primitives", "TransportSecurity", "ResourceLimits", nioCore, nioPosix, nioHTTP1,
-                nioHTTP2,
-                nioHPACK, log,
+                nioHTTP2, nioHPACK, log, "Telemetry",
             ],
             swiftSettings: strict),
 
@@ -209,7 +211,7 @@ let package = Package(
             name: "StoreAPI",
             dependencies: [
                 "AccessModel", "Primitives", "Consensus", "MultiRaft", "RecordModel",
-                "RecordStore", "WireProtocol", "ResourceLimits", nioCore,
+                "RecordStore", "WireProtocol", "ResourceLimits", "Telemetry", nioCore,
             ],
             swiftSettings: strict),
         api(
@@ -277,7 +279,7 @@ let package = Package(
                 "Primitives", "Consensus", "MultiRaft", "ReplicatedLog", "RecordModel",
                 "StorageEngine", "RecordStore", "RocksDBEngine", "WireProtocol", "RPC",
                 "TransportSecurity", "ResourceLimits", "Gzip", "PeerProtocol", "StoreAPI",
-                "Threading", "Cryptography", "YAMLReading", nioCore, nioPosix, log,
+                "Threading", "Cryptography", "YAMLReading", "Telemetry", nioCore, nioPosix, log,
             ],
             swiftSettings: strict),
         .target(
@@ -317,8 +319,7 @@ let package = Package(
                 "FHIRTerminology", "FHIRValidation", "Gzip", "JSON", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "Threading", "TransportSecurity",
                 "OutgoingHTTP", "RPC", "WireProtocol", httpClient, hummingbird, lifecycle, nioCore,
-                nioHTTP1,
-                log, protobuf,
+                nioHTTP1, log, protobuf, "Telemetry",
             ],
             swiftSettings: strict),
 
@@ -369,7 +370,7 @@ let package = Package(
                 "Routing", "EtcdAPI", "RecordsAPI", "AdminAPI", "FHIRAPI", "AccessControl",
                 "AccessModel", "AuditTrail", "BearerTokens", "WebConsole", nioCore, nioPosix,
                 arguments, log, unixSignals, "Threading", "JSON", "NHSAPI", "WireProtocol",
-                "OutgoingHTTP", "DispatchShim",
+                "OutgoingHTTP", "DispatchShim", "Telemetry", nioHTTP1,
             ],
             swiftSettings: strict),
         .executableTarget(
@@ -501,7 +502,7 @@ let package = Package(
             "RPCTests",
             [
                 "RPC", "ResourceLimits", "Gzip", "CZlib", nioCore, nioPosix, nioEmbedded, nioHTTP1,
-                nioHTTP2, nioHPACK, log, "TransportSecurity",
+                nioHTTP2, nioHPACK, log, "TransportSecurity", "Telemetry",
             ]),
         test("ResourceLimitsTests", ["ResourceLimits", nioCore, nioEmbedded, log]),
         test(
@@ -535,7 +536,7 @@ let folders: [String: Set<String>] = [
         "BearerTokens", "CExpat", "CJemalloc", "COpenSSL", "CRocksDB", "CZlib", "CZstd",
         "Cryptography", "Gzip", "RPC", "ResourceLimits", "RocksDBEngine", "RocksDBShim",
         "Threading", "TransportSecurity", "WireProtocol", "XMLReading", "YAMLReading",
-        "OutgoingHTTP", "DispatchShim",
+        "OutgoingHTTP", "DispatchShim", "Telemetry",
     ],
     "Server": [
         "AccessControl", "AdminAPI", "AuditTrail", "CConsoleAssets", "EtcdAPI", "NodeRuntime",

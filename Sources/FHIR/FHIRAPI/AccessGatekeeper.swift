@@ -6,6 +6,7 @@ import NIOCore
 import Primitives
 import RecordModel
 import StoreAPI
+import Telemetry
 import WireProtocol
 
 /// Puts one FHIR base behind the cluster's access control. A caller has either a JWT from the identity provider, or a
@@ -46,8 +47,14 @@ package struct AccessGatekeeper: FHIRGatekeeper {
             access.countDenial(AccessController.issuerUnavailable)
             return .failure(FHIRDenial(.unavailable, error.description))
         }
+        let trace = RequestTrace.current
+        if case .success(let claims) = verified {
+            // The subject of such a token can be the patient.
+            trace?.note { $0.caller = claims.grant.patient == nil ? claims.actor : "patient-token" }
+        }
         let context = RequestContext(
-            HTTPRequestOrigin(peer: request.peer, requestID: request.requestID), keyspace: keyspace)
+            HTTPRequestOrigin(peer: request.peer, requestID: request.requestID, trace: trace),
+            keyspace: keyspace)
         let bytes =
             request.declaredBodyBytes ?? (request.method == "GET" ? 0 : Self.chunkedBodyBytes)
         let admitted: Admission?

@@ -5,6 +5,7 @@ import Primitives
 import RecordModel
 import RecordStore
 import ResourceLimits
+import Telemetry
 
 /// The FHIR layer's records, served by a `Store`.
 package struct StoreRecordService: RecordService {
@@ -33,7 +34,8 @@ package struct StoreRecordService: RecordService {
     private var origin: HTTPRequestOrigin {
         let caller = FHIRCaller.current
         return HTTPRequestOrigin(
-            peer: caller?.peer, requestID: caller?.requestID, ticket: caller?.ticket)
+            peer: caller?.peer, requestID: caller?.requestID, ticket: caller?.ticket,
+            trace: RequestTrace.current)
     }
 
     package var status: RecordServiceStatus {

@@ -3,6 +3,7 @@ import FHIRSearch
 import FHIRValidation
 import RPC
 import ResourceLimits
+import Telemetry
 import TransportSecurity
 
 /// Where the FHIR server listens and what it takes.
@@ -47,6 +48,8 @@ package struct FHIRServerSettings: Sendable {
     package var memory = MemoryBudget()
     /// Nil: a limiter for `limits.connectionsMax`.
     package var limiter: ConnectionLimiter?
+    /// nil if requests are neither logged nor traced.
+    package var monitor: RequestMonitor?
     package var subscriptions = SubscriptionSettings()
     package var validation = ValidationMode.strict
     package var zone = LocalZone.utc

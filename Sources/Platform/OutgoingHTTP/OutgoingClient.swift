@@ -22,7 +22,7 @@ package struct OutgoingError: Error, CustomStringConvertible {
 package final class OutgoingClient: Sendable {
     /// The label of the metrics.
     package enum Service: String, CaseIterable, Sendable {
-        case s3, credentials, subscription
+        case s3, credentials, subscription, otlp
         case keySet = "key-set"
     }
 

@@ -3,6 +3,7 @@ import Cryptography
 import Primitives
 import RecordModel
 import StoreAPI
+import Telemetry
 
 extension AccessController {
     /// The policy for a request that arrives now; nil if the request must wait for `confirm`.
@@ -25,6 +26,7 @@ extension AccessController {
             if snapshot.isEnabled {
                 let known = try identify(credentials, under: snapshot)
                 principal = known
+                context.trace?.note { $0.caller = known.name }
                 if case .forwarded = credentials {
                     // The request that it is part of has been counted.
                 } else {

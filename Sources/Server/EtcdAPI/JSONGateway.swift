@@ -6,6 +6,7 @@ import Routing
 import StoreAPI
 import SwiftProtobuf
 import Synchronization
+import Telemetry
 import Threading
 import TransportSecurity
 import WireProtocol
@@ -125,7 +126,8 @@ package struct JSONGateway: Sendable {
             bytes.allSatisfy({ $0 > 0x20 && $0 < 0x7F })
         else { return nil }
         return RPCMetadata(
-            forwarding: request.origin, keyspace: name, credentials: request.credentials)
+            forwarding: request.origin, keyspace: name, credentials: request.credentials,
+            parent: request.header(TraceContext.headerName).flatMap(TraceContext.init))
     }
 
     private static func response(

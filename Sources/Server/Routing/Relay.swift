@@ -3,6 +3,7 @@ import RPC
 import RecordModel
 import StoreAPI
 import Synchronization
+import Telemetry
 import WireProtocol
 
 /// One call that this member passes to another, with the client's credentials, address and deadline.
@@ -22,6 +23,7 @@ struct Relay: Sendable {
     }
 
     static func metadata(of call: RPCCallContext, _ keyspace: KeyspaceID) -> RPCMetadata {
+        call.trace?.note { $0.isForwarded = true }
         var credentials = call.credentials
         // It names an admission in this process.
         if case .forwarded = credentials { credentials = .missing }

@@ -1,6 +1,7 @@
 import NIOCore
 import RecordModel
 import Synchronization
+import Telemetry
 
 /// Passed with every call of `Store`: the caller, the keyspace, the deadline, cancellation and the request ID.
 package struct RequestContext: Sendable {
@@ -31,6 +32,7 @@ package struct RequestContext: Sendable {
     /// The client's `x-request-id`, unchecked; nil if it sent none.
     package var requestID: String? { origin.requestID }
     package var ticket: (any AnyObject & Sendable)? { origin.ticket }
+    package var trace: RequestTrace? { origin.trace }
     /// A gRPC call, which includes the JSON gateway's. False for FHIR, probes and background work.
     package var isRPC: Bool { type(of: origin) != HTTPRequestOrigin.self }
 
@@ -66,6 +68,8 @@ package protocol RequestOrigin: AnyObject, Sendable {
     var requestID: String? { get }
     /// Access control's record of having admitted the request; nil if it has not.
     var ticket: (any AnyObject & Sendable)? { get }
+    /// nil for background work, and if requests are neither logged nor traced.
+    var trace: RequestTrace? { get }
     /// The shard that a member has chosen for the request. A client cannot set it.
     var shard: UInt32? { get }
 }
@@ -78,12 +82,15 @@ extension RequestOrigin {
 package final class HTTPRequestOrigin: RequestOrigin {
     package let requestID: String?
     package let ticket: (any AnyObject & Sendable)?
+    package let trace: RequestTrace?
     private let peer: SocketAddress?
     private let cancelled = Atomic(false)
 
     package init(
-        peer: SocketAddress?, requestID: String?, ticket: (any AnyObject & Sendable)? = nil
+        peer: SocketAddress?, requestID: String?, ticket: (any AnyObject & Sendable)? = nil,
+        trace: RequestTrace? = nil
     ) {
+        self.trace = trace
         self.ticket = ticket
         self.peer = peer
         self.requestID = requestID

@@ -10,6 +10,7 @@ import RecordsAPI
 import ResourceLimits
 import Routing
 import StoreAPI
+import Telemetry
 import TransportSecurity
 import WebConsole
 
@@ -30,7 +31,8 @@ struct ClientListeners {
     static func start(
         node: Node, store direct: any Store, access: AccessController, urls: [HostPort],
         security: ServerSecurity?, origins: OriginPolicy, console: ConsoleSettings?,
-        recorder: TrafficRecorder, readiness: Readiness, eventLoops: MultiThreadedEventLoopGroup,
+        recorder: TrafficRecorder, readiness: Readiness, monitor: RequestMonitor?,
+        eventLoops: MultiThreadedEventLoopGroup,
         logger: Logger
     ) async throws -> ClientListeners {
         let store = SecuredStore(access)
@@ -80,7 +82,9 @@ struct ClientListeners {
         settings.requestBytesMax = RequestLimits.requestBytes
         // A request of the largest size in base64, and what is around it.
         settings.http1BodyBytesMax = node.configuration.requestBytesMax * 3 / 2 + (2 << 20)
+        settings.monitor = monitor.map { CallMonitor($0, startsTraces: true) }
         var innerSettings = LocalClient.serverSettings
+        innerSettings.monitor = settings.monitor
         innerSettings.memory = settings.memory
         innerSettings.enforcesMemoryBudget = false
         let inner = RPCServer(
@@ -93,6 +97,7 @@ struct ClientListeners {
             settings.memory, settings.requestBytesMax
         )
         forwardedSettings.concurrentStreamsMax = ForwardingLinks.callsMax
+        forwardedSettings.monitor = monitor.map { CallMonitor($0, startsTraces: false) }
         let trusted = KeyspaceRouter.trustedMethods(of: RecordsService(store: direct))
             .merging(TransferService(store: direct).trustedMethods) { $1 }
         let measurements = balancing.methods.merging(traffic.methods) { $1 }

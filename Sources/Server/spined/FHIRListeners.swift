@@ -54,7 +54,7 @@ struct FHIRListeners {
             try SocketFile.allowGroup(url, flag: "--listen-fhir-urls")
             servers.append(server)
         }
-        forwarded.open(records: records, settings: common, bases: bases, logger: logger)
+        forwarded.open(records: records, settings: common, bases: bases)
         let directory = OriginDirectory(
             store: store, own: origins(of: urls, node.configuration), updating: given.memberOrigins,
             logger: logger)

@@ -11,9 +11,11 @@ import NIOCore
 import NIOPosix
 import NodeRuntime
 import OutgoingHTTP
+import Primitives
 import RPC
 import RecordModel
 import ResourceLimits
+import Telemetry
 import TransportSecurity
 
 /// The daemon: reads the flags, opens the node, puts the services on it, and stops in order on
@@ -112,6 +114,7 @@ struct Spined: AsyncParsableCommand {
     )
     var shutdownDelay = "0s"
     @OptionGroup var log: LogOptions
+    @OptionGroup var telemetry: TelemetryOptions
     @OptionGroup var accessOptions: AccessOptions
     @OptionGroup var console: ConsoleOptions
     @OptionGroup var origins: OriginOptions
@@ -196,6 +199,11 @@ struct Spined: AsyncParsableCommand {
         let clientPort = try security(["http/1.1", "h2"])
         let fhirPort = try security(["http/1.1"])
         let verifier = try fhirOptions.makeVerifier(logger: logger)
+        let (monitor, requestLog, exporter) = try telemetry.make(
+            resource: [
+                "service.name": "spined", "service.instance.id": name,
+                "cloud.availability_zone": zone,
+            ].filter { !$0.value.isEmpty }, logger: logger)
 
         let eventLoopCount = 2
         let eventLoops = MultiThreadedEventLoopGroup(numberOfThreads: eventLoopCount)
@@ -234,6 +242,10 @@ struct Spined: AsyncParsableCommand {
         defer { reloading?.cancel() }
         node.addCertificateMetrics(client: clientPort)
         node.addMetrics { OutgoingClient.metrics() }
+        node.addMetrics {
+            MetricLine.text([requestLog.metric, exporter?.metric].compactMap(\.self))
+        }
+        let exporting = Task { await exporter?.run() }
         let stop = signals.first { signal in
             // A member that was removed cannot serve, so it stops without the delay.
             if signal != 0 {
@@ -252,6 +264,7 @@ struct Spined: AsyncParsableCommand {
         fhirSettings.origins = origins.policy(
             node, access: access, fhirBaseURL: fhirSettings.baseURL)
         fhirSettings.memory = node.configuration.processLimits.memory
+        fhirSettings.monitor = monitor
         fhirSettings.isShuttingDown = { readiness.isShuttingDown }
         let recorder = TrafficRecorder(store: store) { [metrics = fhirSettings.metrics] in
             TrafficRecorder.Totals(
@@ -262,7 +275,8 @@ struct Spined: AsyncParsableCommand {
             node: node, store: store, access: access, urls: configuration.clientListeners,
             security: clientPort, origins: fhirSettings.origins,
             console: console.settings(fhir: fhirSettings, verifier: verifier),
-            recorder: recorder, readiness: readiness, eventLoops: eventLoops, logger: logger)
+            recorder: recorder, readiness: readiness, monitor: monitor, eventLoops: eventLoops,
+            logger: logger)
         let fhir = try await FHIRListeners.start(
             node: node, store: store, access: access, verifier: verifier, urls: fhirURLs,
             settings: fhirSettings,
@@ -286,6 +300,9 @@ struct Spined: AsyncParsableCommand {
         await access.stop()
         await status.stop()
         await node.stop()
+        exporting.cancel()
+        await exporting.value
+        await exporter?.flush()
         try await eventLoops.shutdownGracefully()
         return signal == 0 && RejoinMark.exists(in: directory)
     }

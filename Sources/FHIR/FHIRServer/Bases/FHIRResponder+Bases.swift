@@ -1,6 +1,6 @@
 import HTTPTypes
 import Hummingbird
-import Logging
+import Telemetry
 
 extension FHIRResponder {
     /// A responder for the same listener and another base.
@@ -13,8 +13,7 @@ extension FHIRResponder {
 
     /// Serves the request from this member's replica of its base, or forwards it.
     func route(
-        _ request: Request, among bases: any FHIRBaseDirectory, from client: any FHIRConnection,
-        logger: Logger
+        _ request: Request, among bases: any FHIRBaseDirectory, from client: any FHIRConnection
     ) async -> Response {
         let (head, start) = (RequestHead(request.head), ContinuousClock.now)
         var upload = Upload(request, from: client)
@@ -25,9 +24,14 @@ extension FHIRResponder {
             for confirming in [false, true] {
                 switch await bases.locate(name, confirming: confirming) {
                 case .here(let base):
-                    return await serving(base).respond(to: request, from: client, logger: logger)
+                    return await serving(base).respond(to: request, from: client)
                 case .elsewhere(let members):
-                    let forwarder = RequestForwarder(request.head, limits: limits, memory: memory)
+                    var forwarded = request.head
+                    if let trace = RequestTrace.current {
+                        trace.note { ($0.keyspace, $0.isForwarded) = (name, true) }
+                        forwarded.headerFields[.traceparent] = trace.context.header
+                    }
+                    let forwarder = RequestForwarder(forwarded, limits: limits, memory: memory)
                     if var response = try await forwarder.send(&upload, toOneOf: members) {
                         upload.conclude(&response, to: head)
                         return response

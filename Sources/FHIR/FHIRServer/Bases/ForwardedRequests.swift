@@ -1,11 +1,11 @@
 import struct Foundation.Data
 import HTTPTypes
 import Hummingbird
-import Logging
 import NIOCore
 import RPC
 import SwiftProtobuf
 import Synchronization
+import Telemetry
 import WireProtocol
 
 /// `spine.v1.FHIRForwarding`: serves the FHIR requests that other members forward. It never forwards them again.
@@ -13,7 +13,6 @@ package final class ForwardedRequests: Sendable {
     private struct Server {
         var responder: FHIRResponder
         var bases: any FHIRBaseDirectory
-        var logger: Logger
     }
 
     private let server = Mutex<Server?>(nil)
@@ -23,11 +22,10 @@ package final class ForwardedRequests: Sendable {
 
     /// - Parameter records: of the built-in base.
     package func open(
-        records: any RecordService, settings: FHIRServerSettings, bases: any FHIRBaseDirectory,
-        logger: Logger
+        records: any RecordService, settings: FHIRServerSettings, bases: any FHIRBaseDirectory
     ) {
         let responder = FHIRResponder(records, settings: settings, newID: randomResourceID)
-        server.withLock { $0 = Server(responder: responder, bases: bases, logger: logger) }
+        server.withLock { $0 = Server(responder: responder, bases: bases) }
     }
 
     /// nil while it is not open.
@@ -44,7 +42,11 @@ package final class ForwardedRequests: Sendable {
                 ForwardedCall(writer) { request, call in Task { await self.serve(request, call) } }
             },
             MethodPath.FHIRForwarding.partition: .unary { [self] message, call, reply in
-                let task = Task { await serve(partitionCall: message, reply) }
+                let task = Task {
+                    await RequestTrace.$current.withValue(call.trace) {
+                        await serve(partitionCall: message, reply)
+                    }
+                }
                 call.onCancel { task.cancel() }
             },
         ]
@@ -53,9 +55,13 @@ package final class ForwardedRequests: Sendable {
     /// The calling end of `Partition`.
     package static func connection(to member: RPCClient) -> PartitionedBase.Connection {
         { bytes throws(RPCClientError) in
+            var metadata = RPCMetadata()
+            if let trace = RequestTrace.current {
+                metadata.add(TraceContext.headerName, trace.context.header)
+            }
             let reply = try await member.unary(
                 MethodPath.FHIRForwarding.partition,
-                RequestPart.with { $0.body = Data(bytes) }.encodedPart)
+                RequestPart.with { $0.body = Data(bytes) }.encodedPart, metadata: metadata)
             return Array(ResponsePart(part: reply)?.body ?? Data())
         }
     }
@@ -81,8 +87,10 @@ package final class ForwardedRequests: Sendable {
                 server.responder.service.settings.baseName(of: RequestHead(request.head)),
                 confirming: true)
         else { return call.refuse() }
+        let responder = server.responder.serving(base)
         await call.send(
-            await server.responder.serving(base).respond(
-                to: request, from: call, logger: server.logger))
+            await responder.monitoring(request, from: call) {
+                await responder.respond(to: request, from: call)
+            })
     }
 }

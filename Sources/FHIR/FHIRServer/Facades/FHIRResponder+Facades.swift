@@ -124,6 +124,7 @@ extension FHIRResponder {
     static func response(of facade: any FHIRFacade, for error: any Error) -> FacadeResponse {
         var response = facade.response(for: error)
         let failure = error as? FHIRFailure
+        if let failure { failure.noteAsCause() } else { response.noteAsCause() }
         if let seconds = failure?.retryAfterSeconds {
             response.headers["Retry-After"] = "\(seconds)"
         }

@@ -4,9 +4,9 @@ import FHIRSearch
 import FHIRValidation
 import HTTPTypes
 import Hummingbird
-import Logging
 import NIOCore
 import ResourceLimits
+import Telemetry
 
 /// HTTP's side of the FHIR service: content negotiation, bodies, headers and status codes (FHIR R4
 /// "RESTful API"). Paths outside the bases and the facades are 404.
@@ -52,23 +52,23 @@ struct FHIRResponder: HTTPResponder {
             peer: service.settings.proxies.client(
                 behind: context.channel.remoteAddress, forwardedFor: request.headers[.forwardedFor])
         )
-        if let rejection = rejectionByOrigin(of: request, from: client) { return rejection }
-        guard let bases = service.settings.bases else {
-            return await respond(to: request, from: client, logger: context.logger)
+        return await monitoring(request, from: client) {
+            if let rejection = rejectionByOrigin(of: request, from: client) { return rejection }
+            guard let bases = service.settings.bases else {
+                return await respond(to: request, from: client)
+            }
+            return await route(request, among: bases, from: client)
         }
-        return await route(request, among: bases, from: client, logger: context.logger)
     }
 
     /// Serves a request for this responder's base.
-    func respond(to request: Request, from client: any FHIRConnection, logger: Logger) async
-        -> Response
-    {
+    func respond(to request: Request, from client: any FHIRConnection) async -> Response {
         let head = RequestHead(request.head)
         let requestID = head.requestID ?? randomResourceID()
         var metered = self
         metered.service.validationBudget = ValidationBudget(limit: limits.validationStepsMax)
         metered.service.impliedRulesBudget = ValidationBudget(limit: limits.validationStepsMax)
-        var response = await metered.serve(request, head, requestID: requestID, client, logger)
+        var response = await metered.serve(request, head, requestID: requestID, client)
         addCommonHeaders(to: &response, head, requestID: requestID)
         return response
     }
@@ -80,11 +80,8 @@ struct FHIRResponder: HTTPResponder {
     }
 
     private func serve(
-        _ request: Request, _ head: RequestHead, requestID: String, _ client: any FHIRConnection,
-        _ logger: Logger
-    )
-        async -> Response
-    {
+        _ request: Request, _ head: RequestHead, requestID: String, _ client: any FHIRConnection
+    ) async -> Response {
         var encoder = ResponseEncoder(head)
         var upload = Upload(request, from: client)
         var response: Response
@@ -130,12 +127,10 @@ struct FHIRResponder: HTTPResponder {
         } else {
             metrics.record(interaction, status: status, duration: duration)
         }
-        logger.debug(
-            "fhir request",
-            metadata: [
-                "method": "\(request.method.rawValue)", "type": "\(head.typeName)",
-                "status": "\(response.status.code)",
-            ])
+        RequestTrace.current?.note {
+            $0.operation = facadeOperation ?? interaction?.rawValue ?? $0.operation
+            $0.keyspace = service.settings.mount
+        }
         return response
     }
 

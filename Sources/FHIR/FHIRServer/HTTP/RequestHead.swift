@@ -57,9 +57,9 @@ struct RequestHead: Sendable {
     }
 
     /// For logs: nothing of the path but a resource type.
-    var typeName: String {
+    var typeName: String? {
         let segments = path.prefix { $0 != "?" }.split(separator: "/")
-        guard segments.count > 1, ResourceType.exists(segments[1]) else { return "-" }
+        guard segments.count > 1, ResourceType.exists(segments[1]) else { return nil }
         return String(segments[1])
     }
 

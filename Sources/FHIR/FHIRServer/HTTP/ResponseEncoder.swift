@@ -107,6 +107,7 @@ struct ResponseEncoder {
     }
 
     func response(_ failure: FHIRFailure) -> Response {
+        failure.noteAsCause()
         var headers = HTTPFields()
         if let version = failure.version { headers[.eTag] = EntityTag.text(version) }
         if let seconds = failure.retryAfterSeconds { headers[.retryAfter] = String(seconds) }

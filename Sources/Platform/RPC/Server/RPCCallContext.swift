@@ -1,5 +1,6 @@
 import NIOCore
 import Synchronization
+import Telemetry
 
 /// One call on the server. What a method may use, besides the messages, is `package`; the rest
 /// belongs to the connection and is touched on its event loop only, which is what makes the class
@@ -77,6 +78,8 @@ package final class RPCCallContext: @unchecked Sendable {
     // Any thread.
     /// Set once, on the event loop, before the method runs.
     package var observer: (any RPCCallObserver)?
+    /// The same, by `RPCServerSettings.monitor`.
+    package internal(set) var trace: RequestTrace?
     private let cancelled = Atomic(false)
     private let answered = Atomic(false)
     private let cancelBody = Mutex<(@Sendable () -> Void)?>(nil)

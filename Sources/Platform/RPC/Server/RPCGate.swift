@@ -5,11 +5,13 @@
 /// its request; but clients count resets, and some leave a connection that has many.
 package final class RPCGate: Sendable {
     let isOpen: @Sendable () -> Bool
+    let status: RPCStatus
     /// The only headers of the answer.
     let refusal: [UInt8]
 
     /// - Parameter isOpen: called for each call, on its connection's event loop: must not block.
     package init(refusal: RPCStatus, isOpen: @escaping @Sendable () -> Bool) {
+        status = refusal
         self.refusal = AnswerHeaders.trailersOnly(refusal)
         self.isOpen = isOpen
     }

@@ -88,6 +88,7 @@ package struct RPCServerSettings: Sendable {
     /// The server has no listener, only clients from `makeLocalClient`. Its methods may therefore trust
     /// metadata that names the original caller.
     package var isInProcess = false
+    package var monitor: (any RPCCallMonitor)?
 
     package init() {}
 }

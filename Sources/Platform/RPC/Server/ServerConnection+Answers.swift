@@ -23,6 +23,7 @@ extension ServerConnection {
                 return end(call, responseExceedsBudget(message))
             }
             write(message, of: call)
+            report(call, .ok)
             finish(call, AnswerHeaders.okTrailers)
         case .write(let call, let message):
             guard !call.finished else { return }
@@ -81,6 +82,7 @@ extension ServerConnection {
     /// Ends a call with a status, wherever it stands.
     func end(_ call: RPCCallContext, _ status: RPCStatus) {
         guard !call.finished else { return }
+        report(call, status)
         finish(call, (call.sentHeaders ? [] : opening(of: call)) + AnswerHeaders.trailers(status))
     }
 

@@ -30,14 +30,16 @@ extension ServerConnection {
             return reject(
                 streamID, methods.unknown(head.path.value), requestEnded: requestEnded)
         }
-        if let gate, !gate.isOpen() {
-            return write(headers: gate.refusal, on: streamID, endsStream: true)
-        }
         let deadline = head.timeout.map { NIODeadline.now() + $0 }
         let call = RPCCallContext(
             path: head.path.value, metadata: head.metadata, deadline: deadline,
             streamID: streamID, method: method, outbox: outbox,
             requestBytesMax: settings.requestBytesMax)
+        call.trace = settings.monitor?.began(call)
+        if let gate, !gate.isOpen() {
+            report(call, gate.status)
+            return write(headers: gate.refusal, on: streamID, endsStream: true)
+        }
         calls[streamID] = call
         call.sendWindow = client.streamWindow
         call.contentLeft = head.contentLength

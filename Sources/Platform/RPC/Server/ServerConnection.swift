@@ -166,6 +166,7 @@ final class ServerConnection: ChannelInboundHandler {
             call.writer?.callEnded()
             call.releaseHandlers()
         } else {
+            report(call, RPCStatus(.cancelled))
             call.finished = true
             call.cancel()
         }

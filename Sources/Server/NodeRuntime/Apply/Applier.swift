@@ -275,6 +275,7 @@ final class Applier: Sendable {
                 return true
             }
             metrics.engineCommit.observe(nanoseconds: monotonicNanoseconds() - start)
+            completions.applyStart = start
             answer(applied, of: group, store)
             rest = rest.drop { $0.index <= store.appliedIndex }
         }

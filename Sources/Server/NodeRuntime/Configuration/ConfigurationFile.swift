@@ -64,10 +64,12 @@ struct ConfigurationFile {
     }
 
     /// Blocks. The path may be a pipe.
-    static func read(_ path: String) throws(ConfigurationError) -> YAMLValue {
+    static func read(_ path: String, flag: String = "--config-file") throws(ConfigurationError)
+        -> YAMLValue
+    {
         func failure() -> ConfigurationError {
             let reason = String(cString: strerror(errno))
-            return ConfigurationError("--config-file: cannot read \(path): \(reason)")
+            return ConfigurationError("\(flag): cannot read \(path): \(reason)")
         }
         guard let file = fopen(path, "re") else { throw failure() }
         defer { fclose(file) }

@@ -103,30 +103,3 @@ final class NodeMetrics: Sendable {
 
     init() {}
 }
-
-/// What the kernel says of this process: the standard process metrics of Prometheus clients.
-enum ProcessStatistics {
-    static var cpuSeconds: Double {
-        var usage = rusage()
-        getrusage(__rusage_who_t(RUSAGE_SELF.rawValue), &usage)
-        return Double(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec)
-            + Double(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) / 1e6
-    }
-
-    static func lines() -> [MetricLine] {
-        var lines: [MetricLine] = []
-        lines.append(
-            MetricLine(
-                name: "process_cpu_seconds_total", help: "User and system CPU time in seconds.",
-                type: "counter", samples: [("", "\(cpuSeconds)")]))
-        if let pages = kernelNumber(in: "/proc/self/statm", at: 1) {
-            lines.append(
-                MetricLine(
-                    name: "process_resident_memory_bytes", help: "Resident memory in bytes.",
-                    type: "gauge",
-                    samples: [("", "\(pages * UInt64(sysconf(Int32(_SC_PAGESIZE))))")]
-                ))
-        }
-        return lines
-    }
-}

@@ -10,6 +10,14 @@ final class CompletionTable: Sendable {
         var backlog = Backlog()
     }
     private let state = Mutex(State())
+    private let batchStart = Atomic<UInt64>(0)
+
+    /// For a completion that is called with a result: when the apply thread began the batch of its command, in
+    /// nanoseconds of CLOCK_MONOTONIC.
+    var applyStart: UInt64 {
+        get { batchStart.load(ordering: .relaxed) }
+        set { batchStart.store(newValue, ordering: .relaxed) }
+    }
 
     /// False at a limit of `NodeLimits`.
     func insert(

@@ -48,7 +48,7 @@ package final class NodeStore: Store {
         if let refusal = refusal(of: body) { return completion(.failure(.refused(refusal))) }
         node.proposer.submit(
             body, to: context.located, by: actor(of: context),
-            completion: keyValueTimer.timing(completion, context))
+            completion: keyValueTimer.timing(tracing(proposal: completion, context), context))
     }
 
     package func submit(
@@ -60,7 +60,10 @@ package final class NodeStore: Store {
             return
         }
         let timed = commands.map {
-            (body: $0.body, completion: keyValueTimer.timing($0.completion, context))
+            (
+                body: $0.body,
+                completion: keyValueTimer.timing(tracing(proposal: $0.completion, context), context)
+            )
         }
         node.proposer.submit(together: timed, to: context.located, by: actor(of: context))
     }
@@ -92,7 +95,7 @@ package final class NodeStore: Store {
     // MARK: Reads
 
     package func read(_ mode: ReadMode, _ context: RequestContext, run: @escaping ReadCompletion) {
-        let keyspace = context.located
+        let (keyspace, run) = (context.located, tracing(read: run, context))
         switch mode {
         case .linearizable:
             node.reads.read(keyspace, linearizable: true, run: keyValueTimer.timing(run, context))
@@ -110,6 +113,7 @@ package final class NodeStore: Store {
         consistency: ReadConsistency, _ context: RequestContext,
         run: @escaping @Sendable (Result<(RecordReader, staleness: Duration?), NodeError>) -> Void
     ) {
+        let run = tracing(read: run, context)
         node.reads.read(context.located, consistency, run: keyValueTimer.timing(run, context))
     }
 

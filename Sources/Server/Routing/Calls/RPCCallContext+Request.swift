@@ -1,6 +1,7 @@
 import RPC
 import RecordModel
 import StoreAPI
+import Telemetry
 import WireProtocol
 
 extension RPCCallContext: RequestOrigin {
@@ -91,8 +92,11 @@ extension RPCMetadata {
     /// The metadata of an in-process call that is made on behalf of `origin`.
     ///
     /// - Parameter keyspace: printable ASCII, of at most `forwardedBytesMax` bytes.
-    package init(forwarding origin: any RequestOrigin, keyspace: String?, credentials: Credentials)
-    {
+    /// - Parameter parent: the client's trace, for an origin that has none of its own.
+    package init(
+        forwarding origin: any RequestOrigin, keyspace: String?, credentials: Credentials,
+        parent: TraceContext? = nil
+    ) {
         self.init()
         switch credentials {
         case .missing: break
@@ -110,6 +114,9 @@ extension RPCMetadata {
         if let address = origin.caller.address { addIfSendable(Self.callerName, address) }
         if let id = origin.requestID, id.utf8.count <= Self.forwardedBytesMax {
             addIfSendable(Self.requestIDName, id)
+        }
+        if let parent = origin.trace?.context ?? parent {
+            add(TraceContext.headerName, parent.header)
         }
     }
 
