@@ -115,6 +115,7 @@ move-zone-loss            -       apart  Tests/Keyspaces/zone_loss_test.py
 alert-rules               -       apart  Tests/Monitoring/rules_test.py
 alert-runbook             -       apart  Tests/Monitoring/runbook_test.py
 monitoring                -       apart  Tests/Monitoring/scrape_test.py
+requests                  -       apart  Tests/Monitoring/requests_test.py
 nhs-access                -       apart  Tests/NHS/access_test.py
 nhs-failover              -       apart  Tests/NHS/failover_test.py
 nrl                       -       apart  Tests/NHS/nrl_test.py

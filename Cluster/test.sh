@@ -103,6 +103,7 @@ tools() {
     ! wanted s3 s3-faults differential-points drill kubernetes soak || install_minio
     ! wanted console || install_packages "${CONSOLE_PACKAGES[@]}"
     ! wanted alert-rules monitoring alert-runbook || install_prometheus
+    ! wanted requests || install_conda otel-tui otel-tui=0.7.1
     ! wanted lint || single "lint" 600 bash Cluster/lint.sh
 }
 

@@ -5,6 +5,7 @@ import json
 import secrets
 import shutil
 import statistics
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -28,7 +29,7 @@ TENANT_RATE = 200
 class Cluster(stores.Store):
     """Three nodes, with or without the protections."""
 
-    def __init__(self, folder: Path, binaries: Path, is_secured: bool) -> None:
+    def __init__(self, folder: Path, binaries: Path, is_secured: bool, extra: Sequence[str] = ()) -> None:
         self.binaries, self.is_secured = binaries, is_secured
         self.users: auth.Users | None = None
         self.token: str | None = None
@@ -43,7 +44,7 @@ class Cluster(stores.Store):
                                  "--scope", "system/*.cruds").stdout.strip()
             flags = ["--encryption-key-file", folder / "key", "--auth-token-ttl", "43200", "--fhir-jwks",
                      folder / "fhir" / "jwks.json", "--fhir-issuer", "urn:spine:local", "--fhir-audience", "urn:spine:fhir"]
-        super().__init__(folder, binaries / "spined", flags=flags)
+        super().__init__(folder, binaries / "spined", flags=[*flags, *extra])
 
     def prepare(self) -> None:
         self.start()

@@ -4,7 +4,7 @@ import Testing
 @Suite struct FuzzPropertyTests {
     @Test(arguments: FuzzTarget.allCases)
     func propertiesHoldForSeededInputs(target: FuzzTarget) {
-        for seed in UInt64(1)...40 {
+        for seed in UInt64(1)...(target == .traceparent ? 2_000 : 40) {
             var generator = SplitMix(state: seed)
             var input = FuzzInput(
                 (0..<400).map { _ in UInt8(truncatingIfNeeded: generator.next()) })

@@ -38,13 +38,14 @@ struct FuzzInput {
 
 /// The fuzz targets. `Cluster/run fuzz` drives them with libFuzzer, `FuzzPropertyTests` from seeds.
 enum FuzzTarget: CaseIterable {
-    case headerBytes, headerModel, connection
+    case headerBytes, headerModel, connection, traceparent
 
     func run(_ input: inout FuzzInput) throws {
         switch self {
         case .headerBytes: try HeaderFuzzer.decodeArbitraryBlocks(&input)
         case .headerModel: try HeaderFuzzer.compareWithEncoder(&input)
         case .connection: try ConnectionFuzzer().run(&input)
+        case .traceparent: try TraceContextFuzzer.run(&input)
         }
     }
 }
