@@ -65,6 +65,7 @@ stored-data               -       apart  Tests/Compatibility/stored_data_test.py
 swift-api                 -       apart  Tests/Compatibility/swift_api_test.py
 console                   browser apart  Tests/Console/browser_test.py
 console-routes            -       apart  Tests/Console/routes_test.py
+console-cluster           -       apart  Tests/Console/cluster_test.py
 load-balancer             -       apart  Tests/Deployment/balancer_test.py
 charts                    -       apart  Tests/Deployment/charts_test.py
 terraform                 -       online Tests/Deployment/terraform_test.py

@@ -1,13 +1,15 @@
 """The console in headless Chromium, against three members, in a network namespace that holds nothing else."""
 
+import dataclasses
 import os
+import re
 import shutil
 import signal
 from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
-from Console.harness import patient, request, write
+from Console.harness import patient, put_keys, request, write
 from Deployment.namespaces import isolated
 from Harness.checks import check
 from lib import auth, backups, processes
@@ -15,6 +17,7 @@ from lib.backups import endpoints, wait_archived
 
 pytest.importorskip("selenium", reason="install chromium, chromium-driver and python3-selenium")
 from Console.browser import Browser, Keys
+from selenium.webdriver.support.select import Select
 
 MARKUP = '<img src=x onerror="document.title=1"><script>document.title=1</script>'
 NAME = "<b>n2</b><script>alert(1)</script>"
@@ -25,13 +28,8 @@ OBSERVATION = ('{"resourceType":"Observation","id":"o","status":"final","code":{
 INJECTED = "return document.querySelectorAll(':is(main, #session) :is(img, script, b)').length"
 
 
-def put_keys(node, count):
-    for _ in range(count):
-        assert request(node.client_port, "/v3/kv/put", method="POST", body='{"key":"YQ=="}').status == 200
-
-
-def overview(browser, cluster, spinectl):
-    first, second, _ = cluster.nodes
+def overview(browser, cluster):
+    first, second, third = cluster.nodes
     with check("every member shows all zones and members, their lag and the leaders, with names as text"):
         for node in reversed(cluster.nodes):
             browser.open(node)
@@ -40,18 +38,18 @@ def overview(browser, cluster, spinectl):
                 browser.wait(".zone", f"Zone {member.zone}", member.name, "Up", "Lag, system 0 Lag, default 0 Lag, fhir 0")
             assert browser.script(INJECTED) == 0
         leader = next(node for node in cluster.nodes if b'etcd_server_is_leader{keyspace="fhir"} 1' in request(node.client_port, "/metrics").body)
-        browser.wait("#keyspaces tr", f"fhir {leader.name}")
+        browser.wait("#groups tr", f"fhir {leader.name}")
         browser.wait("#overview", "Healthy", "3 of 3")
     with check("the parser, the diff and the quantiles pass their property tests"):
         failures = browser.script(f"return (async () => {{{Path(__file__).with_name('modules.js').read_text()}}})()")
         assert failures == [], failures
-    with check("the plots show this member's key-value and FHIR traffic"):
-        browser.wait("#traffic-scope", "Only the requests that n1 serves")
+    with check("the plots show another member's key-value and FHIR traffic"):
+        browser.wait("#traffic-notes", "Started or restarted", "n1 at", f"{NAME} at")
         browser.wait("#traffic figure", "Key-value operations 0 per second")
 
         def is_plotted():
-            put_keys(first, 1)
-            assert request(first.fhir_port, "/fhir/Patient?_count=1").status == 200
+            put_keys(third, 1)
+            assert request(third.fhir_port, "/fhir/Patient?_count=1").status == 200
             legends = browser.texts("#traffic .legend")
             return all("–" not in legend and not legend.startswith("0 ") for legend in legends) and browser.script(
                 "return [...document.querySelectorAll('#traffic path')].every(path => path.getTotalLength() > 0)")
@@ -65,18 +63,93 @@ def overview(browser, cluster, spinectl):
         for action, text in (("ACTIVATE", "NOSPACE Raised by an operator. Writes are refused."), ("DEACTIVATE", "No alarms")):
             assert request(first.client_port, "/v3/maintenance/alarm", method="POST", body=f'{{"action":"{action}","alarm":"NOSPACE"}}').status == 200
             browser.wait("#alarms", text)
+
+
+def backup_page(browser, cluster, spinectl):
+    first = cluster.nodes[0]
     with check("recovery points have the times and sizes that `backup list` gives"):
+        browser.click("Backups")
         browser.wait("#backups", "Backups are off")
         repository = cluster.folder / "repository"
         cluster.ok("backup", "enable", "--repository", repository, "--recipient", backups.make_identity(cluster.folder / "identity"))
         signer = wait_archived(spinectl, cluster)["signer"]
         put_keys(first, 3)
         cluster.ok("backup", "now")
-        processes.wait_until("two sizes", lambda: sum(row.endswith("B") for row in browser.texts("#backups tbody tr")) == 2, 90)
+        processes.wait_until("two sizes", lambda: sum(row.endswith("B") for row in browser.texts("#points tbody tr")) == 2, 90)
         points = spinectl.json("backup", "list", "--repository", repository, "--signer", signer)["points"]
         for point in points:
-            browser.wait("#backups tr", f"{point['sequence']} {point['covered'][:19].replace('T', ' ')}", f"{point['versions']} {point['bytes'] / 1024:.3g} KiB")
+            browser.wait("#points tr", f"{point['sequence']} {point['covered'][:19].replace('T', ' ')}", f"{point['versions']} {point['bytes'] / 1024:.3g} KiB")
         assert [point["bytes"] for point in request(first.client_port, "/console/api/backups").json["points"]] == [point["bytes"] for point in points[::-1]]
+    with check("the restorable span and the changes are drawn"):
+        put_keys(first, 4)
+        browser.wait("#changes p", "7 versions since")
+        assert len(browser.texts("#restorable tbody tr")) == 1
+        assert browser.script("return ['rect.span', 'rect.changed'].map(shape => [...document.querySelectorAll(shape)]"
+                              ".some(e => e.getBBox().width * e.getBBox().height > 0))") == [True, True]
+
+
+def keyspaces(browser, cluster):
+    first = cluster.nodes[0]
+    cluster.ok("keyspace", "create", "people", "--sharded", "--split-at", MARKUP)
+    cluster.ok("keyspace", "create", "fhir-gp", "--partitions", 2)
+    holder = cluster.json("keyspace", "create", "fhir-eps", "--replicas", 1)["replicas"][0]["name"]
+    with check("keyspaces are listed by zone, and lead to their shards by keyboard"):
+        browser.open(first, "/#/keyspaces")
+        browser.wait("#keyspaces thead", "Zone z1", f"Zone {MARKUP}", "Size")
+        browser.wait("#keyspaces tr", "fhir-gp", "2 partitions", "Healthy", "n1 × 2", f"{NAME} × 2")
+        browser.wait("#keyspaces tr", "fhir-eps", f"{holder} Leader")
+        browser.tab_to("Filter by keyspace or member")
+        browser.press("peo")
+        assert len(browser.texts("#keyspaces tbody tr")) == 1 and browser.script(INJECTED) == 0
+        browser.tab_to("people")
+        browser.press(Keys.ENTER)
+        browser.wait("#shards tr", f"people.1 start {MARKUP}", "Healthy", "Leader")
+        browser.wait("#shards tr", f"people.2 {MARKUP} end")
+        assert browser.focused() == "Keyspace people" and browser.script(INJECTED) == 0
+    with check("the capacity has every member and resource"):
+        browser.click("Capacity")
+        browser.wait("#capacity .tiles", "Nodes 3", "Needed at 70%")
+        browser.wait("#capacity tr", NAME, f"Zone {MARKUP}", "% ·")
+        assert len(browser.texts("#capacity .meter")) == 12 and browser.script(INJECTED) == 0
+    with check("the explorer stays within the chosen base, at a member without its replica too"):
+        for base in ("fhir-eps", "fhir-gp"):
+            writer = dataclasses.replace(first, base=base)
+            processes.wait_until(base, lambda base=base: request(first.fhir_port, f"/{base}/Patient").status == 200, 60)
+            write(writer, "Patient/markup", patient("markup", f"Of {base}"))
+            write(writer, "Observation/o", OBSERVATION % 1)
+            browser.open(next(node for node in cluster.nodes if node.name != holder), "/#/fhir")
+            browser.wait("#base", "fhir-eps", "fhir-gp (2 partitions)")
+            Select(browser.driver.find_element("id", "base")).select_by_value(base)
+            browser.tab_to("Resource type")
+            browser.press("Observation", Keys.ENTER)
+            browser.wait("#result tr", "Observation/o")
+            browser.click("Observation/o")
+            browser.wait("#content", "Potassium")
+            browser.click('"Patient/markup"')
+            browser.wait("#content", f"Of {base}")
+    cluster.ok("keyspace", "delete", "fhir-eps", "--confirm", "fhir-eps")
+
+
+def many_groups(browser, cluster):
+    with check("with 2,000 groups, lists are paged and the one in trouble comes first"):
+        browser.open(cluster.nodes[0], "/#/capacity")
+        browser.wait("#capacity .meter")
+        browser.script(Path(__file__).with_name("many_groups.js").read_text())
+        browser.click("Keyspaces")
+        browser.wait("#keyspaces .pages", "1 to 50 of 1,001")
+        assert browser.texts("#keyspaces tbody tr")[0].startswith("large 1,000 shards ✕ No majority: 1 of 1,000")
+        browser.tab_to("Next page")
+        browser.press(Keys.ENTER)
+        browser.wait("#keyspaces .pages", "51 to 100")
+        assert browser.focused() == "Next page"
+        browser.driver.back()
+        browser.wait("#keyspaces .pages", "1 to 50")
+        browser.click("large")
+        browser.wait("#shards .pages", "1 to 50 of 1,000")
+        assert browser.texts("#shards tbody tr")[0].startswith("large.777")
+        browser.click("Cluster")
+        browser.wait("#groups", "large.777", "All 2,0")
+        assert len(browser.texts("#groups tbody tr")) == 10
 
 
 def explorer(browser, node, versions):
@@ -134,7 +207,8 @@ def explorer(browser, node, versions):
         browser.wait("#result h2", "Patient/markup")
     with check("no view is wider than a phone"):
         browser.resize(340, 700)
-        for fragment, selector in (("", ".zone"), ("fhir/Patient", "#result tr"), ("fhir/Patient/markup", "#content"),
+        for fragment, selector in (("", "#traffic figure"), ("keyspaces", "#keyspaces tr"), ("keyspaces/people", ".key"), ("capacity", ".meter"),
+                                   ("backups", "#changes"), ("fhir/Patient", "#result tr"), ("fhir/Patient/markup", "#content"),
                                    (f"fhir/Patient/markup?from={versions['plain']}&to={versions['markup']}", "ins")):
             browser.open(node, f"/#/{fragment}")
             browser.wait(selector)
@@ -160,6 +234,11 @@ def losses(browser, cluster):
         cluster.kill([third])
         browser.wait(".member", "n3", "Lost", "Last contact")
         browser.wait("#overview", "Degraded", "2 of 3")
+        browser.wait("#traffic-notes li", "Not responding n3")
+        browser.wait("#traffic .legend", "≥")
+        browser.click("Keyspaces")
+        browser.wait("#keyspaces tr", "people", "Degraded: 2 of 2", "2 lost")
+        browser.click("Cluster")
         cluster.wait_serving([first])
         put_keys(first, 30)
         processes.wait_until("its lag", lambda: int(browser.wait(".member", "n3").split("Lag, default ")[1].split()[0]) >= 30, 60)
@@ -168,7 +247,7 @@ def losses(browser, cluster):
     with check("a keyspace without a majority is shown by a member that has no replica of it"):
         name = cluster.json("keyspace", "create", "notes", "--replicas", 1)["replicas"][0]["name"]
         browser.open(next(node for node in (first, third) if node.name != name))
-        browser.wait("#keyspaces tr", "notes", "No replica here")
+        browser.wait("#groups tr", "notes", "No replica here")
         cluster.kill([node for node in cluster.nodes if node.name == name])
         browser.wait("#banner", "No majority in notes", name)
         browser.wait("#overview", "Keyspace unavailable")
@@ -178,12 +257,14 @@ def losses(browser, cluster):
         browser.open(first)
         browser.wait("#overview", "Healthy")
     with check("a member without a quorum says so, and links to the others"):
-        # The page loads the backups after the overview, and only while there is a quorum.
-        processes.wait_until("the backups", lambda: len(browser.texts("#backups tbody tr")) == 2, 60)
+        browser.click("Backups")
+        processes.wait_until("the backups", lambda: len(browser.texts("#points tbody tr")) == 2, 60)
         cluster.kill([second, third])
         browser.wait("#banner", "n1 has no quorum", "1 of 3 voters", NAME)
+        browser.wait("#backups", "Stale since")
+        assert len(browser.texts("#points tbody tr")) == 2 and browser.script(INJECTED) == 0
+        browser.click("Cluster")
         browser.wait("#freshness", "Stale")
-        assert len(browser.texts("#backups tbody tr")) == 2 and browser.script(INJECTED) == 0
         cluster.start()
         browser.wait("#overview", "Healthy")
         assert browser.texts("#banner *") == []
@@ -228,14 +309,24 @@ def logins(browser, cluster):
         browser.wait("#session", "Signed in as root")
         browser.wait("#content", "Ní Bhriain")
         assert browser.driver.get_cookies() == [] and browser.script("return [localStorage.length, sessionStorage.length]") == [0, 1]
+        browser.script("location.hash = '#/keyspaces/people'")
+        browser.wait("#shards", MARKUP)
+        browser.driver.back()
+        browser.wait("#content", "Ní Bhriain")
         browser.click("Sign out")
         browser.wait("#login", "Sign in")
-        assert browser.script("return sessionStorage.length") == 0 and "Bhriain" not in browser.script("return document.body.textContent")
-    with check("a user without roles sees the cluster, but no records or backups"):
+        assert browser.script("return sessionStorage.length") == 0 and not re.search("Bhriain|onerror", browser.script("return document.body.textContent"))
+    with check("a user without roles sees the cluster, but no records, shard keys, capacity or backups"):
         sign_in("nobody", users.passwords["nobody"])
         browser.wait("#result", "Permission denied")
-        browser.click("Cluster")
+        browser.script("location.hash = '#/keyspaces/people'")
+        browser.wait("#shards", "You may not see the shards' keys", "people.2")
+        assert browser.texts(".key") == []
+        browser.click("Capacity")
+        browser.wait("#capacity", "You may not see the capacity")
+        browser.click("Backups")
         browser.wait("#backups", "You may not see backups")
+        browser.click("Cluster")
         browser.wait("#overview", "3 of 3")
     with check("deleting the user ends the session"):
         users.ctl("root").ok("user", "delete", *endpoints(cluster), "nobody")
@@ -258,7 +349,10 @@ def test_console_in_a_browser(clusters, spinectl, folder):
         write(node, f"Patient/p{number:02}", patient(f"p{number:02}", "Ní Bhriain", birthDate=str(year)))
     browser = Browser(folder)
     try:
-        overview(browser, cluster, spinectl)
+        overview(browser, cluster)
+        backup_page(browser, cluster, spinectl)
+        keyspaces(browser, cluster)
+        many_groups(browser, cluster)
         explorer(browser, node, versions)
         losses(browser, cluster)
         logins(browser, cluster)

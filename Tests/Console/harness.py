@@ -38,5 +38,10 @@ def write(node, path, resource, token=None):
     return version.strip('W/"')
 
 
+def put_keys(node, count):
+    for _ in range(count):
+        assert request(node.client_port, "/v3/kv/put", method="POST", body='{"key":"YQ=="}').status == 200
+
+
 def patient(identifier, family, /, **elements):
     return {"resourceType": "Patient", "id": identifier, "name": [{"family": family}]} | elements

@@ -3,7 +3,8 @@
 
 const { parse, stringify } = await import("./json.js");
 const { differences } = await import("./diff.js");
-const { Traffic } = await import("./traffic.js");
+const { keyText } = await import("./format.js");
+const { points } = await import("./traffic.js");
 const { readableQuery, searchTarget } = await import("./search.js");
 
 const failures = [];
@@ -46,10 +47,18 @@ for (const typed of ["phone=+44 20", "name=Siân&identifier=https://a/b|1", "nam
   expect(readableQuery(searchTarget("Patient", typed).replace("Patient?", "")), typed, "a typed query");
 }
 
-const traffic = new Traffic();
-const reading = (...counts) => ["0.001", "0.002", "+Inf"].flatMap((bound, index) => ["read", "create"].map((interaction) =>
-  `spine_fhir_request_duration_seconds_bucket{interaction="${interaction}",le="${bound}"} ${counts[index]}\n`)).join("");
-[reading(7, 7, 7), reading(7, 57, 57), reading(7, 57, 57), reading(1, 1, 1)].forEach((text, index) => traffic.add(text, 2000 * index));
-expect(traffic.points[1].map(({ rate, p50, p99 }) => [rate, p50?.toFixed(2), p99?.toFixed(2)]),
-  [[50, "1.50", "1.99"], [0, null, null], [null, null, null]], "busy, idle and restarted");
+const interval = (members, ...fhir) => ({ end: 0, members, fhir, fhirFailures: 0 });
+const traffic = { intervalSeconds: 10, bounds: { fhir: [0.001, 0.002] }, members: [{}, {}],
+  intervals: [interval(2, 0, 500), interval(2), interval(1, 0, 0, 10), interval(0)] };
+expect(points(traffic, "fhir").map(({ rate, p50, p99, isPartial }) => [rate, p50?.toFixed(2), p99?.toFixed(2), isPartial]),
+  [[50, "1.50", "1.99", false], [0, null, null, false], [1, "2.00", "2.00", true], [null, null, null, true]], "busy, idle, partial and missing");
+
+// A key's text has only visible characters, and gives back its bytes.
+const PIECES = [[0], [0x20], [0x5c], [0x78], [0x34, 0x31], [0xff], [0xc3], [0xc3, 0xa2], [0xe2, 0x80, 0xae], [0xef, 0xbb, 0xbf], [0xef, 0xbf, 0xbd]];
+for (let round = 0; round < 3000; round++) {
+  const key = some(() => pick(PIECES)).flat();
+  const text = keyText(btoa(String.fromCharCode(...key)));
+  const read = [...text.matchAll(/\\x(..)|\\?(.)/gu)].flatMap(([, hex, plain]) => (hex ? [parseInt(hex, 16)] : [...new TextEncoder().encode(plain)]));
+  expect([read, /\p{C}/u.test(text)], [key, false], `the key ${text}`);
+}
 return failures.slice(0, 10);

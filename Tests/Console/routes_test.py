@@ -16,8 +16,10 @@ API = "/console/api/"
 METRICS_OFFSET = 10
 FHIR_READS = ["fhir/Patient?family=ada", "fhir/Patient/p", "fhir/Patient/p/_history", "fhir/Patient/p/Observation", "fhir/_history"]
 BROWSER = {"user-agent": "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/126.0 Safari/537.36"}
-USERS = {"nobody", "clinician", "operator", "root"}
-ALLOWED = {"cluster": USERS, "metrics": USERS, "backups": {"operator", "root"}, "fhir/metadata": USERS,
+USERS = {"nobody", "clinician", "operator", "auditor", "root"}
+MONITORS = {"operator", "auditor", "root"}
+ALLOWED = {"cluster": USERS, "metrics": USERS, "traffic": USERS, "keyspaces": USERS, "backups": MONITORS, "capacity": MONITORS,
+           "shards/people": {"operator", "root"}, "fhir/metadata": USERS,
            **{route: {"clinician", "root"} for route in FHIR_READS}}
 WHITELIST = ["--host-whitelist", "balancer.example", "--request-memory-bytes", 64 << 20, "--fhir-validation", "off"]
 
@@ -43,9 +45,10 @@ def node(module_clusters):
 def users(module_clusters):
     """Of a second cluster, which has authentication and audits FHIR."""
     cluster = with_records(module_clusters, WHITELIST)
+    cluster.ok("keyspace", "create", "people", "--sharded", "--replicas", 1)
     users = auth.Users(cluster, cluster.binaries)
     users.add_role("fhir-reader", auth.READ, b"", "fhir")
-    for name, roles in (("nobody", []), ("clinician", ["fhir-reader"]), ("operator", ["operator"])):
+    for name, roles in (("nobody", []), ("clinician", ["fhir-reader"]), ("operator", ["operator"]), ("auditor", ["auditor"])):
         users.add(name, *roles)
     users.ctl("root").ok("audit", "set", *endpoints(cluster), "all", "--keyspace", "fhir")
     return users

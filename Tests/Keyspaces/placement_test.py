@@ -230,7 +230,7 @@ def test_probes_metrics_and_console(site, index):
         assert sorted(member["name"] for member in cluster["members"] if member["isReachable"]) == ["n1", "n2", "n3", "n4"], cluster
         assert all(keyspace["isTrusted"] and keyspace["leader"] for keyspace in cluster["keyspaces"]), cluster["keyspaces"]
         status, body = http("GET", f"{node.client}/console/api/fhir/Patient")
-        assert status == 200 or (node is storage and status != 500 and "replica" in body), (status, body)
+        assert status == 200, (status, body)
 
 
 @pytest.mark.parametrize("has_replica", [True, False])

@@ -43,6 +43,27 @@ static const unsigned char plot_js[] = {
 static const unsigned char backups_js[] = {
 #embed "page/backups.js"
 };
+static const unsigned char members_js[] = {
+#embed "page/members.js"
+};
+static const unsigned char lists_js[] = {
+#embed "page/lists.js"
+};
+static const unsigned char placement_js[] = {
+#embed "page/placement.js"
+};
+static const unsigned char keyspaces_js[] = {
+#embed "page/keyspaces.js"
+};
+static const unsigned char shards_js[] = {
+#embed "page/shards.js"
+};
+static const unsigned char capacity_js[] = {
+#embed "page/capacity.js"
+};
+static const unsigned char timeline_js[] = {
+#embed "page/timeline.js"
+};
 static const unsigned char explorer_js[] = {
 #embed "page/explorer.js"
 };
@@ -82,6 +103,13 @@ static const console_asset assets[] = {
     ASSET("traffic.js", SCRIPT, traffic_js),
     ASSET("plot.js", SCRIPT, plot_js),
     ASSET("backups.js", SCRIPT, backups_js),
+    ASSET("members.js", SCRIPT, members_js),
+    ASSET("lists.js", SCRIPT, lists_js),
+    ASSET("placement.js", SCRIPT, placement_js),
+    ASSET("keyspaces.js", SCRIPT, keyspaces_js),
+    ASSET("shards.js", SCRIPT, shards_js),
+    ASSET("capacity.js", SCRIPT, capacity_js),
+    ASSET("timeline.js", SCRIPT, timeline_js),
     ASSET("explorer.js", SCRIPT, explorer_js),
     ASSET("search.js", SCRIPT, search_js),
     ASSET("resource.js", SCRIPT, resource_js),

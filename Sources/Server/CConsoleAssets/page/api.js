@@ -71,8 +71,8 @@ export async function getText(route, seconds = TIMEOUT_SECONDS) {
 
 export const getJSON = async (route) => JSON.parse(await getText(route));
 
-/** A resource as json.js represents it, with its numbers as they were stored. */
-export const getResource = async (path) => parse(await getText(`fhir/${path}`, SLOW_TIMEOUT_SECONDS));
+/** A resource as json.js represents it, with its numbers as they were stored. `path` starts with the base. */
+export const getResource = async (path) => parse(await getText(path, SLOW_TIMEOUT_SECONDS));
 
 // Logins use the JSON gateway's public methods, with their throttling and audit.
 const gateway = async (method, body, seconds) =>

@@ -1,10 +1,15 @@
-// The banner, the overview, zones and members, keyspaces and alarms.
+// The banner of every view, and the cluster's overview, zones and members, keyspaces and alarms.
 
-import { badge, byId, facts, h, muted, name, notice, status, table, update } from "./dom.js";
-import { bytes, clock, count, duration, plural } from "./format.js";
+import { badge, byId, facts, h, muted, name, notice, status, table, tiles, update } from "./dom.js";
+import { approximate, bytes, clock, count, duration, plural } from "./format.js";
+import { keyspaceLink } from "./keyspaces.js";
+import { some } from "./lists.js";
+import { byName, memberName, nameOf, zoneName, zonesOf } from "./members.js";
 
 /** A busy member is always a few entries behind. */
 const LAG_NOTABLE = 1000;
+/** The view of keyspaces has the rest. */
+const GROUPS_SHOWN = 10;
 const ALARM_CAUSES = {
   request: "Raised by an operator.",
   quota: "The data exceeds --quota-backend-bytes.",
@@ -16,43 +21,47 @@ const ALARM_CAUSES = {
   backup: "Backups fail or are overdue.",
 };
 
-/** A member has no name until its first start. */
-export const memberName = (member) => name(member.name || member.id);
-
-const nameOf = (data, id) => memberName(data.members.find((member) => member.id === id) ?? { id });
-const byName = (a, b) => a.name.localeCompare(b.name, "en", { numeric: true });
 const isDegraded = (placement) => !placement.hasMajority || placement.running < placement.wanted;
 const isLagging = (member) => Object.values(member.lag).some((lag) => lag >= LAG_NOTABLE);
 
-export function showCluster(monitor) {
-  const { data, at, error } = monitor.cluster;
-  const isStale = Boolean(data) && (Boolean(error) || !monitor.hasQuorum);
-  update(byId("banner"), banner(monitor));
-  byId("cluster").classList.toggle("stale", isStale);
-  if (!data) return update(byId("freshness"), error ? "No data" : "Loading…");
+const isStale = ({ cluster, hasQuorum }) => Boolean(cluster.data) && (Boolean(cluster.error) || !hasQuorum);
 
-  const alarms = [...data.alarms, ...(monitor.traffic.hasBackupAlarm ? [{ kind: "BACKUP", cause: "backup", member: "0" }] : [])];
-  update(byId("session"), "Served by ", nameOf(data, data.member), " · ",
-    data.user === null ? badge("warn", "Authentication is off") : ["Signed in as ", name(data.user)]);
-  update(byId("freshness"), isStale && [badge("warn", "Stale"), " "], `Cluster ${data.cluster} · level ${data.level} · updated ${clock(at)}`);
-  update(byId("overview"), overview(monitor, alarms).map(([term, value]) =>
-    h("div", { class: "panel" }, h("dt", {}, term), h("dd", {}, value))));
-  update(byId("zones"), [...new Set(data.members.map((member) => member.zone))].sort().map((zone) => zoneCard(data, zone, error)));
-  update(byId("alarms"), alarms.length ? h("ul", {}, alarms.map((alarm) => alarmItem(data, alarm))) : h("p", {}, status("good", "No alarms")));
-  update(byId("keyspaces"), table("Keyspaces", ["Keyspace", "Leader", "#Term", "#Revision"], keyspaceRows(data)));
+export function showFrame(monitor) {
+  const { data } = monitor.cluster;
+  update(byId("banner"), banner(monitor));
+  for (const id of ["cluster", "keyspaces", "keyspace", "capacity", "backups"]) byId(id).classList.toggle("stale", isStale(monitor));
+  update(byId("session"), data && ["Served by ", nameOf(data, data.member), " · ",
+    data.user === null ? badge("warn", "Authentication is off") : ["Signed in as ", name(data.user)]]);
 }
 
-/** The keyspaces with a replica on this member, then the others. */
-function keyspaceRows(data) {
-  const placementOf = (keyspace) => data.placements.find((placement) => placement.name === keyspace.name);
-  const elsewhere = data.placements.filter((placement) => !data.keyspaces.some((keyspace) => keyspace.name === placement.name));
-  return [
-    ...data.keyspaces.map((keyspace) => [
-      [keyspace.name, !keyspace.isTrusted && [" ", badge("bad", "Damaged here")], availabilityBadge(placementOf(keyspace))],
-      keyspace.leader && placementOf(keyspace)?.hasMajority !== false ? nameOf(data, keyspace.leader) : badge("bad", "No leader"),
-      count(keyspace.term), count(BigInt(keyspace.revision))]),
-    ...elsewhere.map((placement) => [[placement.name, availabilityBadge(placement)], "No replica here", "", ""]),
-  ];
+export function showCluster(monitor) {
+  const { data, at, error } = monitor.cluster;
+  if (!data) return update(byId("freshness"), error ? "No data" : "Loading…");
+
+  const alarms = [...data.alarms, ...(data.hasBackupAlarm ? [{ kind: "BACKUP", cause: "backup", member: "0" }] : [])];
+  update(byId("freshness"), isStale(monitor) && [badge("warn", "Stale"), " "], `Cluster ${data.cluster} · level ${data.level} · updated ${clock(at)}`);
+  update(byId("overview"), tiles(overview(monitor, alarms)));
+  update(byId("zones"), zonesOf(data.members).map((zone) => zoneCard(monitor, zone)));
+  update(byId("alarms"), alarms.length ? h("ul", { class: "notes" }, alarms.map((alarm) => alarmItem(data, alarm))) : h("p", {}, status("good", "No alarms")));
+  const all = groups(data);
+  update(byId("groups"), table("Keyspaces", ["Keyspace", "Leader", "#Term", "#Revision"], all.slice(0, GROUPS_SHOWN).map((group) => groupRow(data, group))),
+    all.length > GROUPS_SHOWN && h("p", {}, h("a", { href: "#/keyspaces", "data-key": "all" }, `All ${count(all.length)} keyspaces and shards`)));
+}
+
+/** Those in trouble, then those with a replica on this member, then the others. */
+function groups(data) {
+  const all = new Map(data.keyspaces.map((replica) => [replica.name, { name: replica.name, replica }]));
+  for (const placement of data.placements) all.set(placement.name, { name: placement.name, ...all.get(placement.name), placement });
+  const rank = ({ replica, placement }) =>
+    (placement?.hasMajority === false || (replica && !(replica.isTrusted && replica.leader)) ? 0 : placement && isDegraded(placement) ? 1 : 2);
+  return [...all.values()].sort((a, b) => rank(a) - rank(b));
+}
+
+function groupRow(data, { name: group, replica, placement }) {
+  const title = [keyspaceLink(group.split(".")[0], group), replica?.isTrusted === false && [" ", badge("bad", "Damaged here")], availabilityBadge(placement)];
+  if (!replica) return [title, "No replica here", "", ""];
+  return [title, replica.leader && placement?.hasMajority !== false ? nameOf(data, replica.leader) : badge("bad", "No leader"),
+    count(replica.term), count(BigInt(replica.revision))];
 }
 
 function availabilityBadge(placement) {
@@ -64,9 +73,9 @@ function lostKeyspaces(data) {
   const lost = data.placements.filter((placement) => !placement.hasMajority);
   if (!lost.length) return null;
   const missing = [...new Set(lost.flatMap((placement) => placement.missing))];
-  return notice("bad", `No majority in ${lost.map((placement) => placement.name).join(", ")}`,
+  return notice("bad", ["No majority in ", some(lost.map((placement) => placement.name))],
     "Their writes and linearizable reads fail.",
-    ["Unreachable or quarantined: ", missing.map((id, index) => [index > 0 && ", ", nameOf(data, id)])]);
+    ["Unreachable or quarantined: ", some(missing.map((id) => nameOf(data, id)))]);
 }
 
 function banner(monitor) {
@@ -115,11 +124,12 @@ function overview(monitor, alarms) {
   ];
 }
 
-function zoneCard(data, zone, error) {
+function zoneCard(monitor, zone) {
+  const { data } = monitor.cluster;
   const members = data.members.filter((member) => member.zone === zone).sort(byName);
   return h("div", { class: "panel zone" },
-    h("h3", {}, zone ? ["Zone ", name(zone)] : "No zone", zone !== "" && zone === data.zoneRule.preferred && " · preferred for leaders"),
-    members.map((member) => memberCard(data, member, error)));
+    h("h3", {}, zoneName(zone), zone !== "" && zone === data.zoneRule.preferred && " · preferred for leaders"),
+    members.map((member) => memberCard(monitor, member)));
 }
 
 /** `error` is that of the latest request for the cluster's status. */
@@ -134,11 +144,19 @@ function memberBadges(data, member, error) {
   ];
 }
 
-function memberCard(data, member, error) {
-  const led = data.keyspaces.filter((keyspace) => keyspace.leader === member.id).map((keyspace) => keyspace.name);
+/** Of the last interval of the plots. */
+function requestRate(traffic, id) {
+  const member = traffic?.members.find((member) => member.id === id);
+  return member && member.keyValue !== null ? approximate((member.keyValue + member.fhir) / traffic.intervalSeconds) : "unknown";
+}
+
+function memberCard(monitor, member) {
+  const { data, error } = monitor.cluster;
+  const leaders = new Map([...data.keyspaces, ...data.placements, ...data.keyspaces].map((group) => [group.name, group.leader]));
+  const led = [...leaders].filter(([, leader]) => leader === member.id).map(([group]) => group);
   const url = member.id !== data.member && consoleURL(member);
   const role = member.isReachable
-    ? (led.length ? h("strong", {}, `Leader of ${led.join(", ")}`) : member.isLearner ? "Does not vote" : "Follower")
+    ? (led.length ? h("strong", {}, "Leader of ", some(led, 3)) : member.isLearner ? "Does not vote" : "Follower")
     : (member.silentSeconds === null ? "No contact" : `Last contact ${duration(member.silentSeconds)} ago`);
   return h("div", { class: "member" },
     h("div", { class: "heading" },
@@ -146,7 +164,8 @@ function memberCard(data, member, error) {
       h("span", { class: "badges" }, memberBadges(data, member, error))),
     h("p", {}, role),
     muted(`ID ${member.id}`, member.id === data.member && " · serves this page"),
-    facts(Object.entries(member.lag).map(([keyspace, lag]) => [`Lag, ${keyspace}`, lag === null ? "unknown" : count(lag)])));
+    facts([...Object.entries(member.lag).map(([keyspace, lag]) => [`Lag, ${keyspace}`, lag === null ? "unknown" : count(lag)]),
+      ["Requests/s", requestRate(monitor.traffic.data, member.id)]]));
 }
 
 const alarmItem = (data, alarm) =>

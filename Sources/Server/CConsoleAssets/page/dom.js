@@ -66,12 +66,15 @@ export const muted = (...text) => h("p", { class: "muted" }, text);
 export const facts = (pairs) =>
   h("dl", { class: "facts" }, pairs.map(([term, value]) => h("div", {}, h("dt", {}, term), h("dd", {}, value))));
 
-/** A heading that starts with # marks a column of numbers. */
+export const tiles = (pairs) =>
+  h("dl", { class: "tiles" }, pairs.map(([term, value]) => h("div", { class: "panel" }, h("dt", {}, term), h("dd", {}, value))));
+
+/** A heading is a node or a string. A string that starts with # marks a column of numbers. */
 export function table(caption, headings, rows, kind) {
-  const classes = headings.map((heading) => (heading.startsWith("#") ? "number" : null));
+  const classes = headings.map((heading) => (heading.startsWith?.("#") ? "number" : null));
   return h("div", { class: "scroll" },
     h("table", { class: kind },
       h("caption", { class: "hidden-text" }, caption),
-      h("thead", {}, h("tr", {}, headings.map((text, at) => h("th", { scope: "col", class: classes[at] }, text.replace(/^#/, ""))))),
+      h("thead", {}, h("tr", {}, headings.map((text, at) => h("th", { scope: "col", class: classes[at] }, classes[at] ? text.slice(1) : text)))),
       h("tbody", {}, rows.map((cells) => h("tr", {}, cells.map((cell, at) => h("td", { class: classes[at] }, cell)))))));
 }

@@ -1,4 +1,4 @@
-// The FHIR explorer: its search form, and the choice of a view for the part of the URL after "#/fhir/".
+// The FHIR explorer: its search form, and the choice of a view for the part of the URL after "#/BASE/".
 //
 //   Type?parameters             a page of a search
 //   Type/id                     the latest version, with the history
@@ -6,7 +6,7 @@
 //   Type/id?from=A&to=B         the differences between two versions
 
 import { getText } from "./api.js";
-import { byId, h, muted, notice } from "./dom.js";
+import { byId, h, muted, notice, update } from "./dom.js";
 import { resourceView } from "./resource.js";
 import { readableQuery, searchTarget, searchView } from "./search.js";
 
@@ -20,8 +20,21 @@ const TITLES = {
 let navigation = 0;
 /** A promise of the search parameters' names by resource type, once the form has been used. */
 let capabilities = null;
+/** The base in the URL. */
+let base = "fhir";
 
-export async function showExplorer(target, movesFocus) {
+/** Offers the cluster's bases, and the one in the URL even if it does not exist. */
+export function showBases({ cluster, place }) {
+  const bases = cluster.data?.bases ?? [];
+  const label = ({ name, partitions, mayRead }) => name + (mayRead === false ? " (no permission)" : partitions ? ` (${partitions} partitions)` : "");
+  const all = bases.some(({ name }) => name === place.base) ? bases : [{ name: place.base }, ...bases];
+  update(byId("base"), all.map((offered) => h("option", { value: offered.name }, label(offered))));
+  if (byId("base").value !== place.base) byId("base").value = place.base;
+}
+
+export async function showExplorer(wanted, target, movesFocus) {
+  if (wanted !== base) forgetCapabilities();
+  base = wanted;
   const own = ++navigation;
   const result = byId("result");
   if (target === "") return result.replaceChildren(muted("Search for resources, or enter _id=… to open one. Leave the parameters empty to list a type."));
@@ -31,7 +44,7 @@ export async function showExplorer(target, movesFocus) {
   let view;
   try {
     if (!type) throw Object.assign(new Error("The address names no resource type or resource"), { status: 404 });
-    view = await (id ? resourceView(type, id, version, new URLSearchParams(query)) : searchView(type, query));
+    view = await (id ? resourceView(base, type, id, version, new URLSearchParams(query)) : searchView(base, type, query));
   } catch (error) {
     view = [h("h2", { tabindex: -1 }, TITLES[error.status] ?? "The request failed"),
       h("div", { role: "alert" }, notice("bad", error.status ? `HTTP ${error.status}` : "Error", error.message))];
@@ -42,22 +55,29 @@ export async function showExplorer(target, movesFocus) {
   if (movesFocus && !byId("search").contains(document.activeElement)) result.querySelector("h2").focus();
 }
 
+function forgetCapabilities() {
+  capabilities = null;
+  byId("parameters").hidden = true;
+}
+
 export function closeExplorer() {
   navigation++;
-  capabilities = null;
+  forgetCapabilities();
   byId("result").replaceChildren();
   byId("search").reset();
 }
 
 /** Offers the resource types, and lists the parameters of the chosen one. A search works without them. */
 async function suggest() {
-  capabilities ??= getText("fhir/metadata").then((text) => {
+  capabilities ??= getText(`${base}/metadata`).then((text) => {
     const types = new Map(JSON.parse(text).rest[0].resource.map((resource) =>
       [resource.type, (resource.searchParam ?? []).map((parameter) => parameter.name).sort()]));
     byId("types").replaceChildren(...[...types.keys()].map((type) => h("option", { value: type })));
     return types;
   }).catch(() => (capabilities = null));
+  const asked = base;
   const types = await capabilities;
+  if (asked !== base) return;
   const type = byId("type").value.trim();
   const details = byId("parameters");
   details.hidden = !types?.has(type);
@@ -67,9 +87,10 @@ async function suggest() {
 
 byId("search").addEventListener("focusin", suggest);
 byId("type").addEventListener("change", suggest);
+byId("base").addEventListener("change", () => (location.hash = `#/${byId("base").value}`));
 byId("search").addEventListener("submit", (event) => {
   event.preventDefault();
   const target = searchTarget(byId("type").value, byId("query").value);
-  if (location.hash === `#/fhir/${target}`) showExplorer(target, false);
-  else location.hash = `#/fhir/${target}`;
+  if (location.hash === `#/${base}/${target}`) showExplorer(base, target, false);
+  else location.hash = `#/${base}/${target}`;
 });

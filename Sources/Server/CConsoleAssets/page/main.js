@@ -2,43 +2,63 @@
 
 import * as api from "./api.js";
 import { showBackups } from "./backups.js";
-import { showCluster } from "./cluster.js";
+import { showCapacity } from "./capacity.js";
+import { showCluster, showFrame } from "./cluster.js";
 import { byId } from "./dom.js";
-import { closeExplorer, showExplorer } from "./explorer.js";
+import { closeExplorer, showBases, showExplorer } from "./explorer.js";
+import { showKeyspaces } from "./keyspaces.js";
 import { showLogin } from "./login.js";
 import { Monitor } from "./monitor.js";
+import { showShards } from "./shards.js";
 import { showTraffic } from "./traffic.js";
+
+/** By the id of their element: the link that leads to each, its title, and what draws it. */
+const VIEWS = {
+  cluster: { nav: "cluster", title: "Cluster", parts: [showCluster, showTraffic] },
+  keyspaces: { nav: "keyspaces", title: "Keyspaces", parts: [showKeyspaces] },
+  keyspace: { nav: "keyspaces", title: "Keyspace", parts: [showShards] },
+  capacity: { nav: "capacity", title: "Capacity", parts: [showCapacity] },
+  backups: { nav: "backups", title: "Backups", parts: [showBackups] },
+  fhir: { nav: "fhir", title: "FHIR explorer", parts: [showBases] },
+  login: { title: "Sign in" },
+};
 
 /** null while nobody is signed in. */
 let monitor = null;
 
 function show(view) {
-  for (const id of ["login", "cluster", "fhir"]) byId(id).hidden = id !== view;
+  for (const id of Object.keys(VIEWS)) byId(id).hidden = id !== view;
   byId("nav").hidden = view === "login";
   byId("sign-out").hidden = !api.hasToken();
-  for (const id of ["cluster", "fhir"]) byId(`nav-${id}`).ariaCurrent = id === view ? "page" : null;
+  for (const link of byId("nav").children) link.ariaCurrent = link.id === `nav-${VIEWS[view].nav}` ? "page" : null;
   // Never a patient's name: browsers keep titles in their history.
-  document.title = `${byId(view).querySelector("h1").textContent} · Spine console`;
+  document.title = `${VIEWS[view].title} · Spine console`;
+}
+
+function place(fragment) {
+  const [, base, target = ""] = /^#\/(fhir(?:-[a-z0-9-]+)?)(?:\/(.*))?$/.exec(fragment) ?? [];
+  if (base) return { view: "fhir", base, target };
+  const [, view = "cluster", keyspace, page = 1] = /^#\/(keyspaces|capacity|backups)(?:\/([^?]+))?(?:\?page=(\d+))?$/.exec(fragment) ?? [];
+  return view === "keyspaces" && keyspace ? { view: "keyspace", keyspace, page: Number(page) } : { view, page: Number(page) };
 }
 
 function route(movesFocus) {
   if (!monitor) return;
-  const target = /^#\/fhir(?:\/(.*))?$/.exec(location.hash);
-  const view = target ? "fhir" : "cluster";
+  const { view, base, target } = (monitor.place = place(location.hash));
   show(view);
-  if (movesFocus && (!target?.[1] || !byId(view).contains(document.activeElement))) byId(view).querySelector("h1").focus();
-  if (target) showExplorer(target[1] ?? "", movesFocus);
+  render(monitor);
+  // The links to a list's pages, and the explorer's form and results, keep the focus.
+  if (movesFocus && !byId(view).contains(document.activeElement)) byId(view).querySelector("h1").focus();
+  if (base) showExplorer(base, target, movesFocus);
 }
 
 function render(state) {
-  showCluster(state);
-  showTraffic(state);
-  showBackups(state);
+  showFrame(state);
+  for (const part of VIEWS[state.place.view].parts) part(state);
 }
 
 function start(movesFocus) {
   monitor = new Monitor(render);
-  render(monitor);
   route(movesFocus);
 }
 
@@ -48,9 +68,8 @@ function signOut(message) {
   monitor = null;
   api.forgetToken();
   closeExplorer();
-  for (const id of ["session", "banner", "freshness", "overview", "zones", "traffic-scope", "traffic", "alarms", "keyspaces", "backups"]) {
-    byId(id).replaceChildren();
-  }
+  for (const element of document.querySelectorAll("[data-filled]")) element.replaceChildren();
+  byId("filter").value = "";
   show("login");
   showLogin(message, () => start(true));
 }
@@ -60,6 +79,10 @@ byId("sign-out").addEventListener("click", () => signOut(""));
 byId("skip").addEventListener("click", (event) => {
   event.preventDefault();
   byId("main").focus();
+});
+byId("filter").addEventListener("input", () => {
+  history.replaceState(null, "", "#/keyspaces");
+  route(false);
 });
 addEventListener("hashchange", () => route(true));
 

@@ -1,27 +1,34 @@
-// Polls the serving member, and keeps the last good response of each route.
+// Polls the serving member for the data of the open view, and keeps the last good response of each route.
 
-import { getJSON, getText } from "./api.js";
-import { Traffic } from "./traffic.js";
+import { getJSON } from "./api.js";
 
-const INTERVAL_MS = 2000;
-const BACKUP_INTERVAL_MS = 5000;
+const TICK_MS = 200;
 
 export class Monitor {
   /** Each has the last `data`, the time `at` which it came, and the `error` of the latest request. */
   cluster = {};
+  traffic = {};
+  keyspaces = {};
+  shards = {};
+  capacity = {};
   backups = {};
-  metrics = {};
-  traffic = new Traffic();
+  /** The open view, the keyspace that it shows if it is only one, and the page of its list. */
+  place = {};
   #isStopped = false;
   #changed;
 
   /** `changed(monitor)` is called after each request. */
   constructor(changed) {
     this.#changed = changed;
-    this.#poll(this.cluster, INTERVAL_MS, () => getJSON("cluster"));
-    this.#poll(this.metrics, INTERVAL_MS, async () => this.traffic.add(await getText("metrics"), performance.now()));
+    const on = (...views) => views.includes(this.place.view);
     // A denied request would be audited each time.
-    this.#poll(this.backups, BACKUP_INTERVAL_MS, () => getJSON("backups"), () => this.cluster.data?.may.backups && this.hasQuorum);
+    const may = (route) => this.cluster.data?.may[route];
+    this.#poll(this.cluster, 2000, () => "cluster");
+    this.#poll(this.traffic, 5000, () => on("cluster") && "traffic");
+    this.#poll(this.keyspaces, 5000, () => on("keyspaces", "keyspace") && "keyspaces");
+    this.#poll(this.shards, 5000, () => may("shards") && this.hasQuorum && this.#showsKeyRanges && `shards/${this.place.keyspace}`);
+    this.#poll(this.capacity, 10_000, () => on("keyspaces", "keyspace", "capacity") && may("capacity") && "capacity");
+    this.#poll(this.backups, 3000, () => on("backups") && may("backups") && this.hasQuorum && "backups");
   }
 
   stop() {
@@ -36,25 +43,37 @@ export class Monitor {
     return 2 * this.voters.filter((member) => member.isReachable).length > this.voters.length;
   }
 
-  /** The member that serves the page. */
-  get own() {
-    return this.cluster.data?.members.find((member) => member.id === this.cluster.data.member);
+  /** The keyspace that the view shows, if it exists. */
+  get keyspace() {
+    return this.keyspaces.data?.keyspaces.find((keyspace) => keyspace.name === this.place.keyspace);
   }
 
-  async #poll(source, interval, request, isWanted = () => true) {
+  /** The partitions of a FHIR base are chosen by a hash, and have no ranges. */
+  get #showsKeyRanges() {
+    const { keyspace } = this;
+    return keyspace?.shards && !keyspace.deleting && !keyspace.name.startsWith("fhir-");
+  }
+
+  /** `wanted()` gives the route, or nothing while its data is not needed. A source records its `route`. */
+  async #poll(source, interval, wanted) {
+    let due = 0;
     while (!this.#isStopped) {
-      let pause = 200;
-      if (isWanted()) {
+      const route = wanted();
+      if (route && route !== source.route) {
+        Object.assign(source, { route, data: undefined, error: null });
+        due = 0;
+      }
+      if (route && performance.now() >= due) {
         try {
-          Object.assign(source, { data: await request(), at: Date.now(), error: null });
+          Object.assign(source, { data: await getJSON(route), at: Date.now(), error: null });
         } catch (error) {
           source.error = error;
         }
         if (!this.#isStopped) this.#changed(this);
         // After a 429, the routes must not keep colliding.
-        pause = interval * (source.error?.status === 429 ? 0.5 + Math.random() : 1);
+        due = performance.now() + interval * (source.error?.status === 429 ? 0.5 + Math.random() : 1);
       }
-      await new Promise((resolve) => setTimeout(resolve, pause));
+      await new Promise((resolve) => setTimeout(resolve, TICK_MS));
     }
   }
 }

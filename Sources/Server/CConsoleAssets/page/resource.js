@@ -19,12 +19,13 @@ class History {
   /** The query of the next page; undefined after the last. */
   next = `_elements=id&_count=${HISTORY_PAGE}`;
 
-  constructor(path) {
+  constructor(base, path) {
+    this.base = base;
     this.path = path;
   }
 
   async loadPage() {
-    const bundle = await getResource(`${this.path}/_history?${this.next}`);
+    const bundle = await getResource(`${this.base}/${this.path}/_history?${this.next}`);
     this.versions.push(...list(bundle, "entry").map((entry) => ({
       id: /\d+/.exec(get(entry, "response", "etag"))[0],
       written: get(entry, "response", "lastModified"),
@@ -39,15 +40,15 @@ class History {
       await this.loadPage();
     }
     if (this.versions.find((version) => version.id === id)?.change === "Deleted") return null;
-    return getResource(`${this.path}/_history/${encodeURIComponent(id)}`).catch((error) => {
+    return getResource(`${this.base}/${this.path}/_history/${encodeURIComponent(id)}`).catch((error) => {
       if (error.status === 410 && /was deleted|counts as a deletion/.test(error.message)) return null;
       throw error;
     });
   }
 }
 
-export async function resourceView(type, id, version, query) {
-  const history = new History(`${type}/${id}`);
+export async function resourceView(base, type, id, version, query) {
+  const history = new History(base, `${type}/${id}`);
   await history.loadPage();
   const isComparison = query.has("from") && query.has("to");
   const shown = isComparison ? query.get("to") : version ?? history.versions[0].id;
@@ -65,17 +66,17 @@ function versionContent(history, id, resource) {
   const isLatest = id === history.versions[0].id;
   return [
     h("h3", {}, `Version ${id} `, isLatest ? badge("info", "Latest") : badge("warn", "Not the latest")),
-    resource ? source(resource) : notice("warn", "Deleted", "This version is a deletion. Any earlier versions are in the history."),
+    resource ? source(history.base, resource) : notice("warn", "Deleted", "This version is a deletion. Any earlier versions are in the history."),
   ];
 }
 
 /** The resource as JSON text. Its narrative is a string like any other. */
-function source(resource) {
+function source(base, resource) {
   const pieces = [];
   write(resource, (...piece) => pieces.push(piece));
   if (pieces.length > TOKENS_MAX) return h("pre", {}, pieces.map(([text]) => text).join(""));
   return h("pre", {}, pieces.map(([text, kind, member, value]) => {
-    if (member === "reference" && LOCAL_REFERENCE.test(value)) return h("a", { href: `#/fhir/${value}` }, text);
+    if (member === "reference" && LOCAL_REFERENCE.test(value)) return h("a", { href: `#/${base}/${value}` }, text);
     return kind === "name" || kind === "literal" ? h("span", { class: kind }, text) : text;
   }));
 }
@@ -102,7 +103,7 @@ function comparison(from, before, to, after) {
 
 /** `from` is null unless versions are being compared. */
 function historyPanel(history, from, shown) {
-  const base = `#/fhir/${history.path}`;
+  const base = `#/${history.base}/${history.path}`;
   const [rows, problem] = [h("div"), h("div", { role: "alert" })];
   const older = h("button", { type: "button" }, "Load older versions");
   const selects = { from: h("select", { id: "from" }), to: h("select", { id: "to" }) };

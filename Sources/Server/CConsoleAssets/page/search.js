@@ -29,15 +29,15 @@ export const readableQuery = (query) =>
   withoutPage(query).split("&").map((item) =>
     decoded(item.replaceAll("+", " ")).replace(/&|%(?=[0-9a-f]{2})/gi, encodeURIComponent)).join("&");
 
-export async function searchView(type, query) {
-  const bundle = await getResource(`${type}?${query}`);
+export async function searchView(base, type, query) {
+  const bundle = await getResource(`${base}/${type}?${query}`);
   const entries = (...modes) => list(bundle, "entry").filter((entry) => modes.includes(get(entry, "search", "mode")));
   const matches = entries("match").length;
   const total = get(bundle, "total");
   // The link starts with the FHIR port's base URL, if one is configured, so only its query is used.
   const next = get(list(bundle, "link").find((link) => get(link, "relation") === "next"), "url")?.replace(/^[^?]*\?/, "");
   const isFirst = query === withoutPage(query);
-  const rows = entries("match", "include").map(row);
+  const rows = entries("match", "include").map((entry) => row(base, entry));
   const extent = total !== undefined ? `${plural(Number(total), "match", "matches")}${Number(total) === matches ? "" : `, ${matches} on this page`}`
     : `${plural(matches, "match", "matches")} on this page`;
   return [
@@ -47,16 +47,16 @@ export async function searchView(type, query) {
       rows.length ? table("Search results", ["Resource", "Summary", "#Version", "#Last updated (UTC)"], rows, "wide")
         : muted(next ? "This page ended before a match was found. The search continues on the next page." : "No resources to show.")),
     (next || !isFirst) && h("nav", { class: "pages", "aria-label": "Pages" },
-      !isFirst && h("a", { href: `#/fhir/${type}?${withoutPage(query)}` }, "First page"),
-      next && h("a", { href: `#/fhir/${type}?${next}`, rel: "next" }, "Next page")),
+      !isFirst && h("a", { href: `#/${base}/${type}?${withoutPage(query)}` }, "First page"),
+      next && h("a", { href: `#/${base}/${type}?${next}`, rel: "next" }, "Next page")),
   ];
 }
 
-function row(entry) {
+function row(base, entry) {
   const resource = get(entry, "resource");
   const path = `${get(resource, "resourceType")}/${get(resource, "id")}`;
   return [
-    [h("a", { href: `#/fhir/${path}` }, path), get(entry, "search", "mode") === "include" && [" ", badge("info", "Included")]],
+    [h("a", { href: `#/${base}/${path}` }, path), get(entry, "search", "mode") === "include" && [" ", badge("info", "Included")]],
     name(summary(resource)), get(resource, "meta", "versionId"), time(get(resource, "meta", "lastUpdated")),
   ];
 }

@@ -1,68 +1,60 @@
-// Rates and latencies, from the differences between successive readings of the member's histograms.
+// The whole cluster's rates and latencies over the last hour, and which members they lack.
 
-import { memberName } from "./cluster.js";
-import { badge, byId, update } from "./dom.js";
+import { badge, byId, h, update } from "./dom.js";
+import { clock } from "./format.js";
+import { loaded, some } from "./lists.js";
+import { nameOf } from "./members.js";
 import { plot } from "./plot.js";
 
-const WINDOW_MIN_MS = 60_000;
-const WINDOW_MAX_MS = 300_000;
-const APIS = [
-  { title: "Key-value", unit: "operations", metric: "spine_kv_operation_duration_seconds" },
-  { title: "FHIR", unit: "requests", metric: "spine_fhir_request_duration_seconds" },
-];
+const ABSENCES = {
+  silent: ["bad", "Not responding", "Traffic that this page's member had not collected is missing."],
+  otherVersion: ["warn", "Other version", "That version's traffic cannot be collected."],
+  belowLevel: ["warn", "Upgrade not finished", "Other members report their traffic from cluster level 3."],
+};
 
-/** [upper bound, cumulative count] in ascending order, summed over all other labels. */
-function buckets(text, metric) {
-  const sums = new Map();
-  for (const [, bound, count] of text.matchAll(new RegExp(`^${metric}_bucket\\{(?:.*,)?le="([^"]+)".*\\} (\\S+)$`, "gm"))) {
-    const upper = bound === "+Inf" ? Infinity : Number(bound);
-    sums.set(upper, (sums.get(upper) ?? 0) + Number(count));
-  }
-  return [...sums].sort(([a], [b]) => a - b);
-}
+const sum = (counts) => counts.reduce((total, count) => total + count, 0);
 
 /** Interpolates within a bucket, as Prometheus's histogram_quantile does. null without observations. */
-export function quantile(fraction, counts) {
-  const rank = fraction * (counts.at(-1)?.[1] ?? 0);
-  if (rank === 0) return null;
-  const index = counts.findIndex(([, count]) => count >= rank);
-  const [[lower, below], [upper, count]] = [counts[index - 1] ?? [0, 0], counts[index]];
-  return upper === Infinity ? lower : lower + ((upper - lower) * (rank - below)) / (count - below);
+function quantile(fraction, counts, bounds) {
+  let rank = fraction * sum(counts);
+  for (const [index, count] of counts.entries()) {
+    const lower = bounds[index - 1] ?? 0;
+    if (count > 0 && rank <= count) return lower + (((bounds[index] ?? lower) - lower) * rank) / count;
+    rank -= count;
+  }
+  return null;
 }
 
-export class Traffic {
-  /** For each of APIS, points {at, rate, p50, p99}, with latencies in milliseconds. */
-  points = APIS.map(() => []);
-  hasBackupAlarm = false;
-  #last = null;
-
-  /** `text` is in Prometheus's format, and `at` in milliseconds. */
-  add(text, at) {
-    this.hasBackupAlarm = /^spine_backup_alarm 1$/m.test(text);
-    const readings = APIS.map((api) => buckets(text, api.metric));
-    this.#last?.readings.forEach((earlier, api) => {
-      const before = new Map(earlier);
-      const counts = readings[api].map(([bound, count]) => [bound, count - (before.get(bound) ?? 0)]);
-      const hasRestarted = counts.length < earlier.length || counts.some(([, count]) => count < 0);
-      const [p50, p99] = [0.5, 0.99].map((fraction) => quantile(fraction, counts)).map((seconds) => seconds && seconds * 1000);
-      const rate = ((counts.at(-1)?.[1] ?? 0) * 1000) / (at - this.#last.at);
-      this.points[api] = this.points[api].filter((point) => at - point.at <= WINDOW_MAX_MS);
-      this.points[api].push(hasRestarted ? { at, rate: null, p50: null, p99: null } : { at, rate, p50, p99 });
-    });
-    this.#last = { at, readings };
-  }
+/** For `api` keyValue or fhir, points {at, isPartial, rate, failures, p50, p99}, with latencies in milliseconds. */
+export function points(data, api) {
+  return data.intervals.map((interval) => {
+    const rate = (count) => (interval.members ? count / data.intervalSeconds : null);
+    const [p50, p99] = [0.5, 0.99].map((fraction) => quantile(fraction, interval[api], data.bounds[api])).map((seconds) => seconds && seconds * 1000);
+    return { at: interval.end, isPartial: interval.members < data.members.length, rate: rate(sum(interval[api])), failures: rate(interval.fhirFailures), p50, p99 };
+  });
 }
 
 export function showTraffic(monitor) {
-  update(byId("traffic-scope"), monitor.metrics.error && [badge("warn", "Stale"), " "],
-    "Only the requests that ", monitor.own ? memberName(monitor.own) : "this member", " serves, since this page was opened.");
-  update(byId("traffic"), APIS.map((api, index) => {
-    const points = monitor.traffic.points[index];
-    const age = points.length ? points.at(-1).at - points[0].at : 0;
-    const span = Math.max(WINDOW_MIN_MS, Math.ceil(age / 60_000) * 60_000);
+  update(byId("traffic"), loaded(monitor.traffic, (data) => {
+    const [keyValue, fhir] = [points(data, "keyValue"), points(data, "fhir")];
+    const latencies = [{ field: "p50", label: "p50 " }, { field: "p99", label: "p99 " }];
     return [
-      plot(`${api.title} ${api.unit}`, "per second", points, span, [{ field: "rate", label: "" }]),
-      plot(`${api.title} latency`, "ms", points, span, [{ field: "p50", label: "p50 " }, { field: "p99", label: "p99 " }]),
+      h("div", { class: "plots" },
+        plot("Key-value operations", "per second", keyValue, [{ field: "rate", label: "", isSum: true }]),
+        plot("Key-value latency", "ms", keyValue, latencies),
+        plot("FHIR requests", "per second", fhir, [{ field: "rate", label: "", isSum: true }, { field: "failures", label: "5xx ", isSum: true }]),
+        plot("FHIR latency", "ms", fhir, latencies)),
+      monitor.cluster.data && notes(monitor.cluster.data, data),
     ];
   }));
+}
+
+function notes(cluster, data) {
+  const note = (tone, title, members, text) => members.length > 0 && h("li", {}, badge(tone, title), " ", some(members), `. ${text}`);
+  const started = data.members.filter((member) => member.started > data.intervals[0].end).sort((a, b) => b.started - a.started);
+  return h("ul", { id: "traffic-notes", class: "notes" },
+    Object.entries(ABSENCES).map(([status, [tone, title, text]]) =>
+      note(tone, title, data.members.filter((member) => member.status === status).map((member) => nameOf(cluster, member.id)), text)),
+    note("info", "Started or restarted", started.map((member) => [nameOf(cluster, member.id), ` at ${clock(member.started)}`]),
+      "A member forgets its traffic when it stops."));
 }

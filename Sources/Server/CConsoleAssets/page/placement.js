@@ -1,0 +1,98 @@
+// Where the replicas of a keyspace or shard are, and whether enough of them run.
+
+import { badge, h } from "./dom.js";
+import { bytes, approximate, count, plural } from "./format.js";
+import { some } from "./lists.js";
+import { memberName, zoneName, zonesOf } from "./members.js";
+
+const STATES = { JOINING: "Joining", LEAVING: "Leaving", RETIRED: "Retired", LEARNER: "Learner" };
+const REBUILDS = { EXPECTED: "Lost, to be rebuilt", NO_MEMBER_IN_ZONE: "Lost, no spare member" };
+/** Worst first. */
+const CONDITIONS = [["bad", "No majority"], ["warn", "Degraded"], ["info", "Deleting"], ["info", "Restoring"], ["info", "Moving"], ["good", "Healthy"]];
+
+/** The Raft groups of a keyspace: its shards, or itself. */
+export const groupsOf = (keyspace) => keyspace.shards ?? [keyspace];
+
+export function kindOf(keyspace) {
+  const isBase = /^fhir(-|$)/.test(keyspace.name);
+  if (keyspace.shards) return isBase ? `FHIR base, ${plural(keyspace.shards.length, "partition")}` : plural(keyspace.shards.length, "shard");
+  return isBase ? "FHIR base" : keyspace.builtIn ? "Built in" : keyspace.name.startsWith("audit_") ? "Audit log" : "Key-value";
+}
+
+const replicasOf = (group) => group.replicas ?? [];
+const isRunning = (replica) => replica.reachable && !replica.quarantined;
+
+/** An index of CONDITIONS. */
+function groupRank(group) {
+  const voters = replicasOf(group).filter((replica) => replica.state === "SERVING");
+  const running = voters.filter(isRunning).length;
+  if (group.deleting) return 2;
+  return [2 * running <= voters.length, running < group.replicasWanted, false, group.restoring,
+    replicasOf(group).some((replica) => ["JOINING", "LEAVING"].includes(replica.state)), true].findIndex(Boolean);
+}
+
+const rank = (keyspace) => Math.min(...groupsOf(keyspace).map(groupRank));
+
+/** Those without a majority, then the degraded ones, then the others in their order. */
+export const troubledFirst = (keyspaces) =>
+  keyspaces.map((keyspace) => [Math.min(rank(keyspace), 2), keyspace]).sort(([a], [b]) => a - b).map(([, keyspace]) => keyspace);
+
+export function condition(keyspace) {
+  const worst = rank(keyspace);
+  const [tone, text] = CONDITIONS[worst];
+  const affected = keyspace.shards?.filter((shard) => groupRank(shard) === worst).length;
+  return badge(tone, keyspace.shards && tone !== "good" ? `${text}: ${count(affected)} of ${count(keyspace.shards.length)}` : text);
+}
+
+/** The columns that the lists of keyspaces and of shards share: one for each zone, then size and load. */
+export class Columns {
+  constructor(monitor) {
+    const { members, placements, keyspaces } = monitor.cluster.data;
+    this.zones = zonesOf(members);
+    this.members = new Map(members.map((member) => [member.id, member]));
+    // A replica on the serving member knows its leader sooner than the measurements do.
+    this.leaders = new Map([...placements, ...keyspaces].map((group) => [group.name, group.leader]));
+    this.loads = monitor.capacity.data && new Map(monitor.capacity.data.groups?.map((group) => [group.name, group]));
+  }
+
+  get headings() {
+    return [...this.zones.map((zone) => h("span", {}, zoneName(zone))), ...(this.loads ? ["#Size", "#Requests/s"] : [])];
+  }
+
+  /** The replicas of these groups in one zone. */
+  replicas(groups, zone) {
+    return groups.flatMap(replicasOf).filter((replica) => this.#member(replica).zone === zone);
+  }
+
+  cells(keyspace) {
+    const groups = groupsOf(keyspace);
+    const places = this.zones.map((zone) => this.replicas(groups, zone))
+      .map((replicas) => (replicas.length === 0 ? "–" : keyspace.shards ? this.#spread(replicas) : replicas.map((replica) => this.#replica(keyspace, replica))));
+    if (!this.loads) return places;
+    const loads = groups.map((group) => this.loads.get(group.name)).filter(Boolean);
+    const total = (field, show) => (loads.length ? (loads.length < groups.length ? "≥ " : "") + show(loads.reduce((sum, load) => sum + Number(load[field] ?? 0), 0)) : "–");
+    return [...places, total("bytes", bytes), total("requestsPerSecond", (rate) => approximate(Math.round(rate * 10) / 10))];
+  }
+
+  holds(keyspace, text) {
+    return groupsOf(keyspace).flatMap(replicasOf).some((replica) => this.#member(replica).name?.toLowerCase() === text);
+  }
+
+  #member = (replica) => this.members.get(replica.memberId) ?? { id: replica.memberId, zone: replica.zone ?? "" };
+
+  #replica(group, replica) {
+    const leads = this.leaders.get(group.name) === replica.memberId && isRunning(replica) && groupRank(group) > 0;
+    return h("div", {}, memberName(this.#member(replica)), [
+      leads && badge("info", "Leader"), STATES[replica.state] && badge("info", STATES[replica.state]),
+      replica.quarantined && badge("bad", "Quarantined"), !replica.reachable && badge("bad", REBUILDS[replica.rebuild] ?? "Lost"),
+    ].map((mark) => mark && [" ", mark]));
+  }
+
+  #spread(replicas) {
+    const counts = new Map();
+    for (const replica of replicas) counts.set(replica.memberId, (counts.get(replica.memberId) ?? 0) + 1);
+    const lost = replicas.filter((replica) => !isRunning(replica)).length;
+    return [some([...counts].map(([memberId, number]) => [memberName(this.#member({ memberId })), `\u00a0×\u00a0${count(number)}`]), 3),
+      lost > 0 && [" ", badge("bad", `${count(lost)} lost`)]];
+  }
+}
