@@ -102,7 +102,7 @@ def test_restorable_span_and_changes(site, spinectl):
     found = processes.wait_until("the survey", survey, 60, pause=0.3)
     with check("the span is within that of `backup list`, and the changes are counted"):
         (period,), (listed,) = found["restorable"], spinectl.json("backup", "list", "--repository", repository, "--signer", signer)["restorable"]
-        assert milliseconds(listed["from"]) <= period["from"] < period["through"] <= milliseconds(listed["through"]), (period, listed)
+        assert milliseconds(listed["from"]) <= period["from"] < period["through"] <= milliseconds(listed["to"]), (period, listed)
         assert sum(found["changes"]["versions"]) == 25 and [point["isFull"] for point in found["points"]] == [True]
     with check("the span ends before a segment that has vanished"):
         manifests = {path: json.loads(path.read_text())["content"] for path in sorted((repository / "manifests").glob("*.json"))}

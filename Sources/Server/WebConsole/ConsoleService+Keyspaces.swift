@@ -1,3 +1,4 @@
+import AccessControl
 import AdminAPI
 import RPC
 import StoreAPI
