@@ -109,7 +109,7 @@ def keyspaces(browser, cluster):
     with check("the capacity has every member and resource"):
         browser.click("Capacity")
         browser.wait("#capacity .tiles", "Nodes 3", "Needed at 70%")
-        browser.wait("#capacity tr", NAME, f"Zone {MARKUP}", "% ·")
+        browser.wait("#capacity tr", NAME, MARKUP, "% ·")
         assert len(browser.texts("#capacity .meter")) == 12 and browser.script(INJECTED) == 0
     with check("the explorer stays within the chosen base, at a member without its replica too"):
         for base in ("fhir-eps", "fhir-gp"):

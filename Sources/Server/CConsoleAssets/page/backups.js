@@ -51,7 +51,7 @@ function surveyed(survey) {
       survey.isBehind && notice("info", "Later manifests are still being read"),
       // What has not been read yet is not drawn as a gap.
       restorable(survey.restorable, survey.points, survey.isBehind ? 0 : survey.readAt)),
-    section("changes", "Changes over time", ["Versions archived, for up to 24 hours. ", command("backup timeline"), " tells which records."],
+    section("changes", "Changes over time", ["Versions archived, for up to 24 hours. ", command("backup timeline"), " has details."],
       survey.hasEarlierChanges && notice("info", "Earlier segments are still being read"),
       survey.changes ? changes(survey.changes) : muted("No segment has been archived lately.")),
   ];

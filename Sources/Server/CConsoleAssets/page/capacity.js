@@ -1,10 +1,10 @@
 // The use of disks, cores and apply threads, as `spinectl capacity` reports it.
 
-import { badge, byId, h, muted, notice, status, svg, table, tiles, update } from "./dom.js";
+import { badge, byId, h, muted, name, notice, status, svg, table, tiles, update } from "./dom.js";
 import { bytes, count, plural } from "./format.js";
 import { keyspaceLink } from "./keyspaces.js";
 import { loaded, some } from "./lists.js";
-import { inOrder, memberName, zoneName } from "./members.js";
+import { inOrder, memberName } from "./members.js";
 
 const GROUPS_SHOWN = 10;
 
@@ -50,7 +50,7 @@ function report(data) {
       }), "wide"))),
     h("section", {}, h("h2", {}, "Members"), h("div", { class: "panel" },
       table("Members", ["Member", "Zone", "Disk", "Cores", "Apply thread", "#Replicas", "#Leaders"], members.map((member) => [
-        memberName(member), zoneName(member.zone), ...(member.measured
+        memberName(member), name(member.zone), ...(member.measured
           ? [...RESOURCES.map(([field, , show]) => meter(member[field] ?? {}, show, targetPercent)), count(member.replicas ?? 0), count(member.leaders ?? 0)]
           : [badge("bad", "Not responding"), "", "", "", ""])]), "wide"))),
     h("div", { class: "columns" }, top("Largest", "bytes", "#Size of a replica", bytes), top("Busiest", "requestsPerSecond", "#Requests/s", decimal)),

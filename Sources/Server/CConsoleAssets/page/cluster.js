@@ -156,7 +156,7 @@ function memberCard(monitor, member) {
   const led = [...leaders].filter(([, leader]) => leader === member.id).map(([group]) => group);
   const url = member.id !== data.member && consoleURL(member);
   const role = member.isReachable
-    ? (led.length ? h("strong", {}, "Leader of ", some(led, 3)) : member.isLearner ? "Does not vote" : "Follower")
+    ? (led.length ? h("strong", {}, "Leader of ", some(led, led.length > 3 ? 2 : 3)) : member.isLearner ? "Does not vote" : "Follower")
     : (member.silentSeconds === null ? "No contact" : `Last contact ${duration(member.silentSeconds)} ago`);
   return h("div", { class: "member" },
     h("div", { class: "heading" },
