@@ -168,7 +168,7 @@ def test_failed_requests_are_logged_with_their_cause(site):
     (holder,), (entry, _) = site.places["fhir-one"]
     with check("a forwarded request has one request ID and one trace ID on both members"):
         response = site.fhir(entry, "fhir-one").put(f"Patient/{SECRET}", {"resourceType": "Patient", "id": SECRET, "gender": SECRET})
-        first, second = (line(node, request_id=response.headers["X-Request-Id"]) for node in (entry, holder))
+        first, second = (line(node, request_id=response.headers["x-request-id"]) for node in (entry, holder))
         assert re.fullmatch("[0-9a-f]{32}", first["trace_id"]) and first["trace_id"] == second["trace_id"]
         assert (first["forwarded"], first["status"]) == ("true", str(response.status))
         assert float(second.pop("duration_ms")) > 0
@@ -186,7 +186,7 @@ def test_failed_requests_are_logged_with_their_cause(site):
             assert line(entry, request_id=name)["caller"] == caller
     with check("a facade"):
         request_id = "60e0b220-8136-4ca5-ae46-1d97ef59d068"
-        server = fhir.Server(f"{entry.fhir.rpartition('/')[0]}/personal-demographics/FHIR/R4", token=site.root)
+        server = fhir.Server(f"{entry.fhir.rpartition('/')[0]}/personal-demographics/FHIR/R4", token=token(scope="spine/pds.application"))
         assert server.get(f"Patient/{SECRET}0", **{"X-Request-Id": request_id}).status == 400
         assert line(entry, request_id=request_id)["cause"] == "INVALID_RESOURCE_ID"
     with check("neither a success nor a miss"):
@@ -213,7 +213,7 @@ def test_an_outage_is_logged_under_the_id_that_the_client_got(clusters):
     assert line(node, request_id="slow")["message"] == "request was slow"
     cluster.stop(cluster.nodes[1:])
     response = eventually("503", lambda: (response := fhir.Server(node.fhir).get("Patient/a")).status == 503 and response)
-    logged = line(node, request_id=response.headers["X-Request-Id"])
+    logged = line(node, request_id=response.headers["x-request-id"])
     assert (logged["message"], logged["level"], logged["status"]) == ("request failed", "warning", "503")
     assert logged["cause"] == json.loads(response.body)["issue"][0]["diagnostics"]
     with check("a member that stops sends its last spans"):
