@@ -9,6 +9,7 @@ from pathlib import Path
 from random import Random
 
 from Durability import lossyfs
+from lib import otlp
 from lib.cluster import Node, free_base_port, http_get
 from lib.secured import SecuredCluster
 from lib.spinectl import Spinectl
@@ -32,7 +33,9 @@ class Deployment(SecuredCluster):
 
     def __init__(self, folder: Path, binaries: Path, chance: Random) -> None:
         port = free_base_port(VOTERS + 1)
-        super().__init__(folder, binaries, nodes=VOTERS, base_port=port, flags=[*FLAGS, *TIME_ZONE])
+        self.receiver = otlp.Receiver()
+        tracing = ["--otlp-endpoint", self.receiver.url, "--trace-sample-ratio", "0.1"]
+        super().__init__(folder, binaries, nodes=VOTERS, base_port=port, flags=[*FLAGS, *TIME_ZONE, *tracing])
         self.chance = chance
         self.voters: list[Node] = list(self.nodes)
         port += 10 * VOTERS

@@ -8,6 +8,7 @@ from random import Random
 
 from .administration import ADMINISTRATION
 from .check_history import check_histories
+from .check_telemetry import check_telemetry
 from .death import lose_member
 from .faults import FAULTS
 from .model import NEVER, Outcome, now
@@ -54,7 +55,7 @@ class Scenario:
         lose_member(world, self._chance("death"))
         last = self._settle()
         world.deployment.shut_down()
-        world.problems += check_histories(world.histories)
+        world.problems += check_histories(world.histories) + check_telemetry(world.deployment)
         writes = [write.outcome for history in world.histories for write in history.writes]
         world.log(f"checked {len(writes)} writes ({writes.count(Outcome.UNKNOWN)} with an unknown outcome), "
                   f"{sum(len(history.reads) for history in world.histories)} reads and "
