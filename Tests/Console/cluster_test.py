@@ -60,6 +60,15 @@ def test_traffic_is_the_whole_clusters(site):
         eventually("the others' reports", lambda: total(get(third, "traffic"), "keyValue") == 21)
 
 
+def test_traffic_during_an_upgrade(clusters):
+    """below cluster level 3, the other members are named as missing from the traffic"""
+    site = clusters.new(nodes=2)
+    site.extra["n2"] = ["--max-cluster-level", "2"]
+    node = site.serve().nodes[0]
+    eventually("both members", lambda: {name: member["status"] for name, member in by_name(node, get(node, "traffic")).items()}
+               == {"n1": "responded", "n2": "belowLevel"})
+
+
 def test_keyspaces_shards_and_capacity_match_spinectl(site):
     node = site.nodes[0]
     site.ok("keyspace", "create", "people", "--sharded", "--split-at", "patient/9995")
@@ -119,6 +128,7 @@ def test_restorable_span_and_changes(site, spinectl):
     site.ok("backup", "disable")
 
 
+@pytest.mark.full
 def test_every_base_at_every_member(clusters):
     site = clusters.new().serve()
     first = site.nodes[0]

@@ -4,7 +4,7 @@ import { badge, byId, h, muted, name, notice, status, svg, table, tiles, update 
 import { bytes, count, plural } from "./format.js";
 import { keyspaceLink } from "./keyspaces.js";
 import { loaded, some } from "./lists.js";
-import { inOrder, memberName } from "./members.js";
+import { hexID, inOrder, memberName } from "./members.js";
 
 const GROUPS_SHOWN = 10;
 
@@ -30,7 +30,7 @@ function meter({ used = 0, capacity = 0 }, show, targetPercent) {
 
 function report(data) {
   const { targetPercent, nodes = 0, nodesNeeded = 0, groups = [] } = data;
-  const members = data.members.map((member) => ({ name: "", zone: "", ...member })).sort((a, b) => inOrder(a.zone, b.zone) || inOrder(a.name, b.name));
+  const members = data.members.map((member) => ({ name: "", zone: "", ...member, id: hexID(member.id) })).sort((a, b) => inOrder(a.zone, b.zone) || inOrder(a.name, b.name));
   const silent = members.filter((member) => !member.measured);
   const link = (group) => keyspaceLink(group.keyspace, group.name);
   const excess = (flag, title) => groups.some((group) => group[flag])

@@ -5,6 +5,9 @@ import { name } from "./dom.js";
 /** A member has no name until its first start. */
 export const memberName = (member) => name(member.name || member.id);
 
+/** Protobuf's JSON has IDs in decimal, and everything else has them in hexadecimal. */
+export const hexID = (decimal) => BigInt(decimal).toString(16);
+
 /** `data` is the cluster's status. */
 export const nameOf = (data, id) => memberName(data.members.find((member) => member.id === id) ?? { id });
 

@@ -3,7 +3,7 @@
 import { badge, h } from "./dom.js";
 import { bytes, approximate, count, plural } from "./format.js";
 import { some } from "./lists.js";
-import { memberName, zoneName, zonesOf } from "./members.js";
+import { hexID, memberName, zoneName, zonesOf } from "./members.js";
 
 const STATES = { JOINING: "Joining", LEAVING: "Leaving", RETIRED: "Retired", LEARNER: "Learner" };
 const REBUILDS = { EXPECTED: "Lost, to be rebuilt", NO_MEMBER_IN_ZONE: "Lost, no spare member" };
@@ -37,11 +37,12 @@ const rank = (keyspace) => Math.min(...groupsOf(keyspace).map(groupRank));
 export const troubledFirst = (keyspaces) =>
   keyspaces.map((keyspace) => [Math.min(rank(keyspace), 2), keyspace]).sort(([a], [b]) => a - b).map(([, keyspace]) => keyspace);
 
-export function condition(keyspace) {
+/** `show(tone, text)` draws it. */
+export function condition(keyspace, show = badge) {
   const worst = rank(keyspace);
   const [tone, text] = CONDITIONS[worst];
   const affected = keyspace.shards?.filter((shard) => groupRank(shard) === worst).length;
-  return badge(tone, keyspace.shards && tone !== "good" ? `${text}: ${count(affected)} of ${count(keyspace.shards.length)}` : text);
+  return show(tone, keyspace.shards && tone !== "good" ? `${text}: ${count(affected)} of ${count(keyspace.shards.length)}` : text);
 }
 
 /** The columns that the lists of keyspaces and of shards share: one for each zone, then size and load. */
@@ -49,7 +50,8 @@ export class Columns {
   constructor(monitor) {
     const { members, placements, keyspaces } = monitor.cluster.data;
     this.zones = zonesOf(members);
-    this.members = new Map(members.map((member) => [member.id, member]));
+    // By their ID in decimal.
+    this.members = new Map(members.map((member) => [BigInt(`0x${member.id}`).toString(), member]));
     // A replica on the serving member knows its leader sooner than the measurements do.
     this.leaders = new Map([...placements, ...keyspaces].map((group) => [group.name, group.leader]));
     this.loads = monitor.capacity.data && new Map(monitor.capacity.data.groups?.map((group) => [group.name, group]));
@@ -78,10 +80,10 @@ export class Columns {
     return groupsOf(keyspace).flatMap(replicasOf).some((replica) => this.#member(replica).name?.toLowerCase() === text);
   }
 
-  #member = (replica) => this.members.get(replica.memberId) ?? { id: replica.memberId, zone: replica.zone ?? "" };
+  #member = (replica) => this.members.get(replica.memberId) ?? { id: hexID(replica.memberId), zone: replica.zone ?? "" };
 
   #replica(group, replica) {
-    const leads = this.leaders.get(group.name) === replica.memberId && isRunning(replica) && groupRank(group) > 0;
+    const leads = this.leaders.get(group.name) === this.#member(replica).id && isRunning(replica) && groupRank(group) > 0;
     return h("div", {}, memberName(this.#member(replica)), [
       leads && badge("info", "Leader"), STATES[replica.state] && badge("info", STATES[replica.state]),
       replica.quarantined && badge("bad", "Quarantined"), !replica.reachable && badge("bad", REBUILDS[replica.rebuild] ?? "Lost"),

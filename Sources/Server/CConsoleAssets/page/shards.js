@@ -1,6 +1,6 @@
 // One keyspace: its shards or partitions, their keys, and their placement by zone.
 
-import { byId, h, muted, name, notice, table, tiles, update } from "./dom.js";
+import { byId, h, muted, name, notice, status, table, tiles, update } from "./dom.js";
 import { bytes, count, keyText, plural } from "./format.js";
 import { loaded, paged } from "./lists.js";
 import { Columns, condition, groupsOf, kindOf, troubledFirst } from "./placement.js";
@@ -21,7 +21,7 @@ function details(monitor, keyspace) {
   const ranges = source.data && new Map(source.data.shards.map((shard) => [`${keyspace.name}.${shard.number}`, shard]));
   const noun = !keyspace.shards ? "Group" : base ? "Partition" : "Shard";
   return [
-    tiles([["Status", condition(keyspace)], ["Kind", kindOf(keyspace)], ["Replicas wanted", count(keyspace.replicasWanted ?? 0)],
+    tiles([["Status", condition(keyspace, status)], ["Kind", kindOf(keyspace)], ["Replicas wanted", count(keyspace.replicasWanted ?? 0)],
       ...(source.data ? sharding(source.data.sharding ?? {}) : [])]),
     base?.mayRead && h("p", {}, h("a", { href: `#/${base.name}`, "data-key": "explore" }, "Open in the FHIR explorer")),
     hasRanges && (mayList ? loaded(source, (data) => transfer(keyspace, data), source.error?.message ?? (!monitor.hasQuorum && "The shards' keys need a quorum"))
