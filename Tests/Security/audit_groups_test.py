@@ -4,6 +4,7 @@ import json
 import shutil
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
 import grpc
@@ -11,6 +12,7 @@ import pytest
 from Harness.calls import eventually, failure, http
 from Harness.checks import check
 from lib import auth, backups
+from lib.secured import SecuredCluster
 from lib.spinectl import Spinectl
 
 NUMBER = "9990000018"
@@ -276,3 +278,97 @@ def test_a_reused_name_and_a_new_repository_bring_nothing_along(folder, clusters
         eventually("the copy", lambda: "Audit/Anchor" in site.offline.run("audit", "search", *second).stdout)
         assert site.offline.json("audit", "verify", *second)["member_chains"] == 0
         assert site.offline.json("audit", "verify", *site.copy)["member_chains"] == 1
+
+
+def test_chains_are_anchored_indexed_and_follow_a_rotation(folder, clusters):
+    site = Site(folder, clusters, groups=1)
+    site.enable_backups()
+    client, audit = site.users.client("root"), site.repository / "audit"
+    eventually("the first copy", audit.exists)
+    with check("a new chain is anchored while the repository fails, and doctor reports that"):
+        site.repository.rename(folder / "aside")
+        client.get(b"k")
+        eventually("an anchor", lambda: "Audit/Anchor" in str(site.search("--kind", "result")))
+        eventually("doctor", lambda: "fails to copy or trim the audit log" in site.root.run("doctor").stdout)
+        (folder / "aside").rename(site.repository)
+        site.await_copy(1)
+    with check("a short chain gets an index"):
+        for _ in range(40):
+            client.get(b"k")
+        eventually("an index", lambda: list(audit.glob("*_1_*.index")))
+    with check("a new key ends the old one in a chain whose member writes no more"):
+        site.await_copy(1)
+        before = set(audit.glob("*_1_*.age"))
+        site.root.ok("signer", "rotate")
+        eventually("another block", lambda: set(audit.glob("*_1_*.age")) - before)
+        # All of these objects are newer than the rotation.
+        late = ["--repository", folder / "late", "--identity", site.identity, "--signer", site.status()["signer"]]
+        eventually("the new key in the copy", lambda: site.offline.run("audit", "verify", *site.copy, *late[-2:]).returncode == 0)
+        shutil.copytree(audit, folder / "late/audit", copy_function=shutil.copy, ignore=shutil.ignore_patterns(".*"))
+        assert "replaced key" not in site.offline.ok("audit", "verify", *late).stderr
+        assert len(site.offline.json("audit", "search", *late, "--actor", "root", "--kind", "read")) == 41
+        client.get(b"k")
+        assert site.auditor.json("audit", "verify", *late[-2:])["ok"]
+    with check("a member runs four $log searches at once, and asks further callers to wait"):
+        token = site.users.token("auditor")
+        with ThreadPoolExecutor(16) as pool:
+            def statuses():
+                return set(pool.map(lambda _: site.fhir(token, "GET", "fhir/AuditEvent/$log?patient=ada")[0], range(16)))
+
+            eventually("a 429", lambda: statuses() == {200, 429})
+        assert site.fhir(token, "GET", "fhir/AuditEvent/$log?patient=ada")[0] == 200
+
+
+@pytest.mark.full
+def test_a_group_is_copied_and_trimmed_without_space(folder, clusters):
+    site = Site(folder, clusters, groups=1)
+    site.root.ok("audit", "set", "all", "--keyspace", "fhir")
+    root = site.users.token("root")
+
+    def outcomes():
+        bundle = site.fhir(root, "GET", "fhir/AuditEvent/$log?patient=p0")[1]
+        return [entry["resource"]["issue"][0]["code"] for entry in bundle.get("entry", []) if entry["search"]["mode"] == "outcome"]
+
+    for number in range(250):
+        assert site.fhir(root, "GET", f"fhir/Patient/p{number}")[0] == 404
+    assert outcomes() == []
+    alarm = {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": str(int(site.search("--patient", "p1")[0]["member"], 16))}
+    assert http("POST", f"{site.cluster.nodes[0].client}/v3/maintenance/alarm", alarm, root)[0] == 200
+    with check("new entries go to system"):
+        entries = site.status()["groups"][0]["entries"]
+        assert site.fhir(root, "GET", "fhir/Patient/late")[0] == 404
+        assert site.search("--patient", "late") and site.status()["groups"][0]["entries"] == entries
+    with check("the group is copied and trimmed"):
+        site.enable_backups()
+        site.root.ok("audit", "set", "--keep-bytes", 65536)
+        eventually("a trim", lambda: not site.search("--patient", "p1"))
+        site.await_copy(1)
+        assert site.auditor.json("audit", "verify")["ok"] and site.offline.json("audit", "search", *site.copy, "--patient", "p1")
+        assert "NOSPACE" in site.root.ok("alarm", "list").stdout
+    with check("$log says that its list may be incomplete"):
+        assert outcomes() == ["incomplete"]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("is_offline", [True, False])
+def test_groups_and_durable_mode_survive_a_restore(folder, clusters, is_offline):
+    site = Site(folder, clusters)
+    site.users.client("root").put(b"before", b"")
+    site.enable_backups()
+    backups.wait_archived(site.root, site.cluster)
+    site.cluster.stop()
+    target = clusters.new(SecuredCluster, tls=False, nodes=1)
+    target.prepare()
+    restore = ["snapshot", "restore", site.repository, "--identity", site.identity, "--latest", "--admin-password-file", target.password_file("root")]
+    if is_offline:
+        site.offline.ok(*restore, "--data-dir", target.nodes[0].data, "--encryption-key-file", target.encryption_key)
+    target.start()
+    target.wait_serving()
+    at, root = backups.endpoints(target), target.ctl("root")
+    if not is_offline:
+        site.offline.ok(*restore, *at)
+    eventually("the groups", lambda: [group.get("error") for group in root.json("audit", "status", *at)["groups"]] == [None, None])
+    assert auth.connect(target.nodes[0].endpoint, target.login("root")).get(b"before")["kvs"]
+    status = root.json("audit", "status", *at)
+    assert (status["durable"], status["groups_wanted"], sum(group["entries"] for group in status["groups"])) == (True, 2, 1)
+    assert root.json("audit", "verify", *at)["member_chains"] == 1
