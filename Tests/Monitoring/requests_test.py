@@ -1,6 +1,7 @@
 """The request log, traces and process metrics (docs/operations/monitoring.md)."""
 
 import fcntl
+import itertools
 import json
 import os
 import pty
@@ -49,7 +50,7 @@ def line(node, **wanted):
 
 def metric(node, name):
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"{node.client}/metrics", timeout=30) as response:
-        return float(re.search(rf"^{re.escape(name)} (\S+)$", response.read().decode(), re.M)[1])
+        return float(re.search(rf"^{re.escape(name)} (\S+)$", response.read().decode(), re.MULTILINE)[1])
 
 
 def spans(node, result):
@@ -126,7 +127,7 @@ def test_a_trace_follows_a_write_through_forwarding_consensus_and_apply(site):
     assert consensus["attributes"]["spine.keyspace"] == "plain"
     # The clock may be adjusted between two batches.
     times = [before, *(int(span[edge]) for span in (consensus, apply) for edge in ("startTimeUnixNano", "endTimeUnixNano")), time.time_ns()]
-    assert all(earlier <= later + 5_000_000 for earlier, later in zip(times, times[1:], strict=False)), times
+    assert all(earlier <= later + 5_000_000 for earlier, later in itertools.pairwise(times)), times
     assert int(consensus["startTimeUnixNano"]) < int(consensus["endTimeUnixNano"])
 
 
@@ -259,7 +260,7 @@ def test_the_queue_of_spans_is_bounded(clusters):
     (["--otlp-endpoint", f"http://{HOST}", "--otlp-headers-file", "headers"], "headers:1: the value must be one line")])
 def test_bad_flags_are_refused(binaries, folder, flags, saying):
     (folder / "headers").write_text(f'Authorization: "{SECRET}\\r\\nHost: a"\n')
-    result = subprocess.run([binaries / "spined", *flags], cwd=folder, capture_output=True, text=True, timeout=30)
+    result = subprocess.run([binaries / "spined", *flags], cwd=folder, capture_output=True, text=True, timeout=30, check=False)
     assert result.returncode and saying in result.stderr and SECRET not in result.stderr
     assert [path.name for path in folder.iterdir()] == ["headers"]
 
