@@ -203,6 +203,7 @@ def test_destructive_actions_need_a_second_person(site):
 
     with check("each destructive action needs an approval"):
         for words in (["retention", "set", "--keyspace", "fhir", "--revisions", 1, "--erase-history"], ["backup", "disable"],
+                      ["keyspace", "set", "any", "--replicas", 1],
                       ["audit", "set", "reads"], ["auth", "disable"], ["member", "add", "n4", "--peer-urls", "http://127.0.0.1:1", "--learner"],
                       ["member", "add", "s", "--peer-urls", "http://127.0.0.1:1", "--standby"], ["member", "replace", "n1"],
                       ["del", "", "--prefix"], ["snapshot", "create", site.folder / "point"], ["approval", "disable"],

@@ -148,7 +148,13 @@ extension EntryPoint {
             MethodPath.Keyspaces.createSplit,
             EntryPoint(operate, Spine_V1_CreateSplitKeyspaceRequest.self)
         ),
-        (MethodPath.Keyspaces.setReplicas, EntryPoint(operate, Spine_V1_SetReplicasRequest.self)),
+        (
+            MethodPath.Keyspaces.setReplicas,
+            EntryPoint(operate, Spine_V1_SetReplicasRequest.self, approved: true)
+                .refined(Spine_V1_SetReplicasRequest.self) { entry, request, _ in
+                    entry.needsApproval = request.replicas < 3
+                }
+        ),
         (MethodPath.Capacity.get, EntryPoint(.duty(.monitor)).withoutQuorum),
         // The keys at which shards begin may name patients.
         (MethodPath.Keyspaces.shards, EntryPoint(.duty(.listShards))),
