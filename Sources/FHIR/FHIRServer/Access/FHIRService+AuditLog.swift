@@ -50,6 +50,12 @@ extension FHIRService {
                 "search": ["mode": "match"],
             ]
         }
+        if !isForPatient, shown.isEmpty, end == nil, NHSNumber.isValid(patient) {
+            entries.append(
+                Self.outcomeEntry(
+                    "'patient' is a Patient's id, and this looks like an NHS number. Search with the id of the Patient that has it",
+                    .incomplete))
+        }
         if found.isTrimmed {
             entries.append(
                 Self.outcomeEntry(
