@@ -125,6 +125,7 @@ def test_a_trace_follows_a_write_through_forwarding_consensus_and_apply(site):
     put, consensus, apply = (by_name[name] for name in ("etcdserverpb.KV/Put", "consensus", "apply"))
     assert (put["attributes"]["enduser.id"], put["attributes"]["rpc.grpc.status_code"]) == ("root", "0")
     assert consensus["attributes"]["spine.keyspace"] == "plain"
+    assert int(consensus["attributes"]["spine.leader"], 16) == site.grpc(holder, None).status(30)["header"]["member_id"]
     # The clock may be adjusted between two batches.
     times = [before, *(int(span[edge]) for span in (consensus, apply) for edge in ("startTimeUnixNano", "endTimeUnixNano")), time.time_ns()]
     assert all(earlier <= later + 5_000_000 for earlier, later in itertools.pairwise(times)), times
@@ -180,6 +181,20 @@ def test_failed_requests_are_logged_with_their_cause(site):
         assert failure(site.grpc(entry, None, ("x-request-id", "late"), ("traceparent", header)).get, SECRET.encode(), 30, revision=1 << 40)
         assert {"trace_id": trace, "operation": "etcdserverpb.KV/Range", "caller": "root", "status": "outOfRange",
                 "cause": "etcdserver: mvcc: required revision is a future revision"}.items() <= line(entry, request_id="late").items()
+    with check("a key in the place of a keyspace"):
+        for name in (f"patient/{SECRET}", f"p{SECRET}"):
+            request_id = secrets.token_hex(4)
+            assert failure(site.grpc(entry, name, ("x-request-id", request_id)).get, b"a", 30)
+            logged = line(entry, request_id=request_id)
+            assert ("keyspace" in logged, logged["cause"]) == (False, "unknown keyspace")
+    for keyspace in ("default", "sharded"):
+        with check(f"an operation of a pipeline in {keyspace}"):
+            pipeline = site.grpc(entry, keyspace, ("x-request-id", keyspace)).pipeline()
+            pipeline.send({1: {"get": {"key": SECRET.encode(), "revision": 1 << 40}}, 2: {"get": {"key": b"a"}}})
+            pipeline.results(2)
+            pipeline.end()
+            logged = line(entry, request_id=keyspace, operation="pipelined operation")
+            assert (logged["keyspace"], logged["status"]) == (keyspace, "outOfRange")
     with check("a token's subject, unless it may be a patient"):
         for name, claims, caller in (("app", {"sub": "app", "scope": "system/Flag.r"}, "jwt:app"),
                                      ("own", {"sub": SECRET, "patient": "p", "scope": "patient/Flag.r"}, "patient-token")):

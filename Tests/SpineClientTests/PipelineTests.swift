@@ -7,6 +7,7 @@ import SpineClient
 import SwiftProtobuf
 import Synchronization
 import Testing
+import Tracing
 import WireProtocol
 
 /// Many tasks' gets and writes on one stream: each gets its own answer, or its own failure.
@@ -39,6 +40,20 @@ import WireProtocol
             #expect(found == 400)
             let count = messages.withLock(\.self)
             #expect(count < 400, "each operation was a message of its own")
+        }
+    }
+
+    /// A pipeline's operations have no headers, so the server's spans would be missing from the trace.
+    @Test(arguments: [("01", 0), ("00", 1)])
+    func onlyASampledRequestLeavesThePipeline(flags: String, streams: Int) async throws {
+        try await PipelineServer.with([
+            { _, stream in stream.writer.finish(PipelineServer.refusal) }
+        ]) { client, servers in
+            await withTracer(W3CTracer(flags: flags)) {
+                _ = await #expect(throws: SpineError.self) { try await client.put([1], [1]) }
+            }
+            #expect(servers[0].streamCount == streams)
+            #expect(streams == 1 || servers[0].putCount == 1)
         }
     }
 

@@ -52,7 +52,11 @@ public final class SpineClient: Sendable {
             _ path: String, _ message: ByteBuffer, metadata: RPCMetadata, timeout: Duration
         ) async throws(RPCClientError) -> ByteBuffer {
             let deadline = ContinuousClock.now + timeout
-            if let answer = try await shared(path, message, timeout: timeout) { return answer }
+            if !metadata.isInSampledTrace,
+                let answer = try await shared(path, message, timeout: timeout)
+            {
+                return answer
+            }
             return try await login.run(over: rpc, timeout: timeout) {
                 () async throws(RPCClientError) in
                 try await rpc.unary(
@@ -344,7 +348,7 @@ public final class SpineClient: Sendable {
         _ headers: RPCMetadata
     ) async throws(SpineError) -> Response {
         let deadline = ContinuousClock.now + timeout
-        if let shared = question.shared,
+        if let shared = question.shared, !headers.isInSampledTrace,
             let response = try await share(question, shared, at: connection, timeout)
         {
             return response

@@ -1,6 +1,7 @@
 import NIOCore
 import NIOHPACK
 import Primitives
+import Telemetry
 
 /// Headers of a request as the caller of a method gave them, in order. Names compare without
 /// regard to case. A name that ends in `-bin` holds bytes, as base64 on the wire.
@@ -51,6 +52,14 @@ package struct RPCMetadata: Sendable, ExpressibleByDictionaryLiteral {
     package func value(for name: String) -> String? {
         headers.first(name: name)
     }
+
+    /// nil without a valid `traceparent`.
+    package var traceParent: TraceContext? {
+        value(for: TraceContext.headerName).flatMap(TraceContext.init)
+    }
+
+    /// A pipeline's operations have no headers, so such a request needs a call of its own.
+    package var isInSampledTrace: Bool { traceParent?.isSampled == true }
 
     /// The first value of a name that ends in `-bin`, decoded; nil when absent or not base64.
     package func binaryValue(for name: String) -> [UInt8]? {

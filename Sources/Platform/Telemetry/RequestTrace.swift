@@ -43,6 +43,20 @@ package final class RequestTrace: Sendable {
                 end: end, attributes: attributes, failure: failure))
     }
 
+    /// Logs one operation of a stream, as `end` does a request.
+    package func logOperation(
+        _ outcome: RequestSummary.Outcome, since start: NIODeadline,
+        describe: (inout RequestSummary) -> RequestSummary.Status
+    ) {
+        let now = NIODeadline.now()
+        guard let line = monitor.log.admit(outcome, duration: now - start, now: now) else { return }
+        var request = summary.withLock { $0 }
+        let status = describe(&request)
+        monitor.log.write(
+            request, status, trace: context, duration: now - start, reason: line.reason,
+            skipped: line.skipped)
+    }
+
     /// Call it once.
     ///
     /// - Parameters:

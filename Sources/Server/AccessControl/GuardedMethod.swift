@@ -5,6 +5,7 @@ import RecordModel
 import Routing
 import StoreAPI
 import Synchronization
+import Telemetry
 import WireProtocol
 
 package struct UndeclaredMethods: Error, CustomStringConvertible {
@@ -138,6 +139,9 @@ private struct GuardedMethod: Sendable {
                 context)
             call.eventLoop.execute {
                 if case .success(let record?) = prepared { admission.recorded(record) }
+                if case .failure(let denial) = prepared {
+                    call.trace?.note { $0.cause = denial.code }
+                }
                 call.observer = admission
                 completion(prepared.map { _ in admission })
             }

@@ -28,6 +28,7 @@ final class PipelineStream: RPCStreamHandler, RequestStream {
         var number: UInt64
         /// What it counts for in `RequestLimits.pipelineBytes`.
         var bytes: Int
+        var received: NIODeadline
     }
 
     struct Get: Sendable {
@@ -303,6 +304,7 @@ final class PipelineStream: RPCStreamHandler, RequestStream {
         _ result: Spine_V1_PipelineResult.OneOf_Result, _ ticket: Ticket,
         to sheaf: inout AnswerSheaf
     ) {
+        context.log(result, since: ticket.received)
         if !sheaf.hasRoom(for: result) { send(&sheaf) }
         sheaf.add(ticket, result)
         if sheaf.isFull { send(&sheaf) }
@@ -388,9 +390,10 @@ private struct SortedOperations {
         _ operations: [Spine_V1_PipelineOperation], _ service: RecordsService,
         _ context: RequestContext
     ) {
+        let now = NIODeadline.now()
         for (place, operation) in operations.enumerated() {
             let ticket = PipelineStream.Ticket(
-                number: operation.number, bytes: operation.countedBytes)
+                number: operation.number, bytes: operation.countedBytes, received: now)
             bytes += ticket.bytes
             do throws(EtcdError) {
                 guard place < RecordLimits.operationsMax else {

@@ -82,7 +82,7 @@ struct ClientListeners {
         settings.requestBytesMax = RequestLimits.requestBytes
         // A request of the largest size in base64, and what is around it.
         settings.http1BodyBytesMax = node.configuration.requestBytesMax * 3 / 2 + (2 << 20)
-        settings.monitor = monitor.map { CallMonitor($0, startsTraces: true) }
+        settings.monitor = monitor.map { CallMonitor($0, store: direct, startsTraces: true) }
         var innerSettings = LocalClient.serverSettings
         innerSettings.monitor = settings.monitor
         innerSettings.memory = settings.memory
@@ -97,7 +97,9 @@ struct ClientListeners {
             settings.memory, settings.requestBytesMax
         )
         forwardedSettings.concurrentStreamsMax = ForwardingLinks.callsMax
-        forwardedSettings.monitor = monitor.map { CallMonitor($0, startsTraces: false) }
+        forwardedSettings.monitor = monitor.map {
+            CallMonitor($0, store: direct, startsTraces: false)
+        }
         let trusted = KeyspaceRouter.trustedMethods(of: RecordsService(store: direct))
             .merging(TransferService(store: direct).trustedMethods) { $1 }
         let measurements = balancing.methods.merging(traffic.methods) { $1 }

@@ -4,7 +4,7 @@ import NIOCore
 import Primitives
 import Telemetry
 
-/// The JSON encoding of OTLP (opentelemetry-proto, `docs/specification.md`): IDs are hexadecimal, enums are numbers,
+/// The JSON encoding of OTLP (OTLP Specification, "JSON Protobuf Encoding"): IDs are hexadecimal, enums are numbers,
 /// and 64-bit integers are strings.
 struct OTLPEncoding {
     private static let (internalKind, serverKind, errorStatus) = ("1", "2", "2")

@@ -13,7 +13,11 @@ package enum HeadersFile {
     {
         guard case .mapping(let entries) = try ConfigurationFile.read(path, flag: flag),
             !entries.isEmpty
-        else { throw ConfigurationError("\(flag): \(path) must hold lines such as `Name: value`") }
+        else {
+            throw ConfigurationError(
+                "\(flag): \(path) must hold lines such as `Name: value`, with a space after the colon"
+            )
+        }
         return try entries.map { entry throws(ConfigurationError) in
             let origin = "\(flag): \(path):\(entry.line)"
             guard !entry.key.isEmpty,
@@ -25,7 +29,8 @@ package enum HeadersFile {
             guard case .scalar(let value) = entry.value, !value.isEmpty,
                 value.utf8.allSatisfy({ 0x20...0x7E ~= $0 })
             else {
-                throw ConfigurationError("\(origin): the value must be one line of printable ASCII")
+                throw ConfigurationError(
+                    "\(origin): the value must be one line of printable ASCII, and not empty")
             }
             return (entry.key, value)
         }

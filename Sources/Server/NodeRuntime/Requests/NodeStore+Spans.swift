@@ -44,7 +44,7 @@ extension NodeStore {
 
     private func attributes(of context: RequestContext) -> [String: TraceSpan.Value] {
         var attributes: [String: TraceSpan.Value] = ["spine.keyspace": .text("\(context.located)")]
-        if let leader = status(of: context.located)?.leader {
+        if let leader = status(of: context.located)?.leaderNode {
             attributes["spine.leader"] = .text("\(leader)")
         }
         return attributes

@@ -1,19 +1,23 @@
+import NIOCore
 import RPC
+import RecordModel
 import StoreAPI
 import Telemetry
+import WireProtocol
 
 /// Describes gRPC calls to the request log and the span exporter.
 package struct CallMonitor: RPCCallMonitor {
     private let requests: RequestMonitor
+    private let store: any Store
     private let startsTraces: Bool
 
     /// - Parameter startsTraces: false on the peer port, where a call without a trace is another member's own work.
-    package init(_ requests: RequestMonitor, startsTraces: Bool) {
-        (self.requests, self.startsTraces) = (requests, startsTraces)
+    package init(_ requests: RequestMonitor, store: any Store, startsTraces: Bool) {
+        (self.requests, self.store, self.startsTraces) = (requests, store, startsTraces)
     }
 
     package func began(_ call: RPCCallContext) -> RequestTrace? {
-        let parent = call.metadata.value(for: TraceContext.headerName).flatMap(TraceContext.init)
+        let parent = call.metadata.traceParent
         return startsTraces || parent != nil ? requests.begin(parent: parent) : nil
     }
 
@@ -21,16 +25,42 @@ package struct CallMonitor: RPCCallMonitor {
         _ call: RPCCallContext, _ trace: RequestTrace, _ status: RPCStatus, isStream: Bool
     ) {
         let waits = call.path.utf8.starts(with: "/v3".utf8)  // locks and elections
-        trace.end(Self.outcome(status.code), isLasting: isStream || waits) { request in
-            request.operation = String(call.path.dropFirst())
-            request.keyspace = request.keyspace ?? call.metadata.value(for: "spine-keyspace")
-            (request.requestID, request.address) = (call.requestID, call.caller.address)
-            request.cause = request.cause ?? Self.cause(status)
-            return .grpc(code: status.code.rawValue, name: "\(status.code)")
+        trace.end(status.outcome, isLasting: isStream || waits) { request in
+            request.operation =
+                call.instruction(.admitOnly) == nil
+                ? String(call.path.dropFirst()) : "permission check"
+            // A name that no keyspace has may be anything, such as a key in the wrong place.
+            if let name = call.metadata.value(for: "spine-keyspace") {
+                if let keyspace = KeyspaceID(nameOrShard: name),
+                    store.location(of: keyspace) != .unknown || store.shards(of: keyspace) != nil
+                {
+                    request.keyspace = name
+                } else if status.outcome == .clientError {
+                    request.cause = request.cause ?? "unknown keyspace"
+                }
+            }
+            return status.describe(&request, RequestContext(call, keyspace: .system))
         }
     }
+}
 
-    private static func outcome(_ code: RPCStatusCode) -> RequestSummary.Outcome {
+extension RequestContext {
+    /// Logs a get or a write of a pipeline as a request of its own.
+    package func log(_ result: Spine_V1_PipelineResult.OneOf_Result?, since start: NIODeadline) {
+        guard let trace else { return }
+        var status = RPCStatus.ok
+        if case .error(let error) = result {
+            status = RPCStatus(RPCStatusCode(rawValue: Int(error.code)) ?? .unknown, error.message)
+        }
+        trace.logOperation(status.outcome, since: start) { request in
+            (request.operation, request.keyspace) = ("pipelined operation", keyspace.name)
+            return status.describe(&request, self)
+        }
+    }
+}
+
+extension RPCStatus {
+    fileprivate var outcome: RequestSummary.Outcome {
         switch code {
         case .ok, .cancelled, .notFound: .served
         case .unknown, .deadlineExceeded, .resourceExhausted, .internalError, .unavailable,
@@ -42,10 +72,16 @@ package struct CallMonitor: RPCCallMonitor {
         }
     }
 
-    /// etcd's messages are fixed, and those of an outage or a limit describe the server. Any other can quote a key.
-    private static func cause(_ status: RPCStatus) -> String? {
-        let describesServer = [.unavailable, .deadlineExceeded, .resourceExhausted].contains(
-            status.code)
-        return describesServer || status.message.hasPrefix("etcdserver: ") ? status.message : nil
+    fileprivate func describe(_ request: inout RequestSummary, _ context: RequestContext)
+        -> RequestSummary.Status
+    {
+        (request.requestID, request.address) = (context.requestID, context.caller.address)
+        // etcd's messages are fixed, and those of an outage or a limit describe the server. Any other can quote a key.
+        if [.unavailable, .deadlineExceeded, .resourceExhausted].contains(code)
+            || message.hasPrefix("etcdserver: ")
+        {
+            request.cause = message
+        }
+        return .grpc(code: code.rawValue, name: "\(code)")
     }
 }

@@ -46,6 +46,8 @@ extension ShardedCall {
     {
         var result = Spine_V1_PipelineResult()
         result.number = operation.number
+        let start = NIODeadline.now()
+        defer { RequestContext(call, keyspace: keyspace).log(result.result, since: start) }
         do {
             guard !isBeyondLimit else {
                 throw EtcdError.limit(
