@@ -82,7 +82,7 @@ def test_keyspaces_shards_and_capacity_match_spinectl(site):
             body = request(node.client_port, API + route).body
             assert b"cGF0aWVudC85OTk1" not in body and b"patient/" not in body, route
     with check("a keyspace without shards, or none, is an error that says so"):
-        for name, status, cause in (("default", 412, "not sharded"), ("none", 404, "none"), ("", 404, "keyspace")):
+        for name, status, cause in (("default", 412, "not sharded"), ("none", 400, "none does not exist"), ("", 400, "does not exist")):
             response = request(node.client_port, f"{API}shards/{name}")
             assert response.status == status and cause in response.json["error"], response
     with check("the capacity is that of `spinectl capacity`"):

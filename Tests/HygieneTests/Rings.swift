@@ -71,7 +71,9 @@ enum Rings {
         "AdminAPI": ["Routing", "BackupRepository", "AccessControl", "AuditTrail"],
         "FHIRAPI": ["FHIRServer", "AccessControl"],
         "NHSAPI": ["FHIRServer"],
-        "WebConsole": ["Routing", "AccessControl", "AdminAPI", "FHIRAPI", "FHIRServer"],
+        "WebConsole": [
+            "Routing", "AccessControl", "AdminAPI", "BackupRepository", "FHIRAPI", "FHIRServer",
+        ],
     ]
     static let shell: Set<String> = [
         "NodeRuntime", "SpineClient", "FHIRServer", "FHIRTools", "BackupRepository", "AuditTrail",

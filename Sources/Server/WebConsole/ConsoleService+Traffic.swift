@@ -35,7 +35,6 @@ extension ConsoleService {
         return [
             "id": .string("\(member.id)"), "status": .string(member.status.rawValue),
             "started": .time(microseconds: member.startedMicroseconds ?? 0),
-            "intervalsMissing": .integer(member.intervalsMissing),
             "keyValue": total(member.latest?.keyValue), "fhir": total(member.latest?.fhir),
         ]
     }

@@ -27,8 +27,6 @@ package struct ClusterTraffic: Sendable {
         package var startedMicroseconds: UInt64?
         /// nil if its report lacks the last interval.
         package var latest: Spine_V1_TrafficInterval?
-        /// How many of the intervals lack its requests.
-        package var intervalsMissing: Int
     }
 
     /// Upper bounds in seconds.
@@ -111,8 +109,7 @@ package final class TrafficService: StoreService {
             ClusterTraffic.Member(
                 id: id, status: recording.status,
                 startedMicroseconds: recording.startedMicroseconds,
-                latest: recording.intervals[numbers.upperBound],
-                intervalsMissing: numbers.count { recording.intervals[$0] == nil })
+                latest: recording.intervals[numbers.upperBound])
         }
         for number in numbers {
             let parts = known.compactMap { $0.intervals[number] }

@@ -51,7 +51,8 @@ export function showTraffic(monitor) {
 
 function notes(cluster, data) {
   const note = (tone, title, members, text) => members.length > 0 && h("li", {}, badge(tone, title), " ", some(members), `. ${text}`);
-  const started = data.members.filter((member) => member.started > data.intervals[0].end).sort((a, b) => b.started - a.started);
+  const started = data.members.filter((member) => member.status === "responded" && member.started > data.intervals[0].end)
+    .sort((a, b) => b.started - a.started);
   return h("ul", { id: "traffic-notes", class: "notes" },
     Object.entries(ABSENCES).map(([status, [tone, title, text]]) =>
       note(tone, title, data.members.filter((member) => member.status === status).map((member) => nameOf(cluster, member.id)), text)),
