@@ -50,7 +50,11 @@ extension FHIRService {
                 "search": ["mode": "match"],
             ]
         }
-        if !isForPatient, shown.isEmpty, end == nil, NHSNumber.isValid(patient) {
+        // In PDS the id is the number. Elsewhere the number matches only requests that named it, such as this one.
+        let ownKey = KeyRange.key(Bytes("Patient/\(patient)".utf8))
+        if !isForPatient, NHSNumber.isValid(patient),
+            !shown.contains(where: { $0.entry.keys.contains(ownKey) })
+        {
             entries.append(
                 Self.outcomeEntry(
                     "'patient' is a Patient's id, and this looks like an NHS number. Search with the id of the Patient that has it",
