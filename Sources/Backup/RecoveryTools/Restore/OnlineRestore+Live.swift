@@ -40,9 +40,7 @@ extension OnlineRestore {
     func rollBack(_ target: KeyspaceID) async {
         do {
             guard try await exists(target) else {
-                return workspace.note(
-                    "keyspace \(target) does not exist. A member that runs short of space deletes an unfinished restore; see `spinectl capacity`"
-                )
+                return workspace.note(Self.deleted(target))
             }
             let interrupted = try await InterruptedRestore(in: client, only: target)
             guard
@@ -57,7 +55,11 @@ extension OnlineRestore {
         }
     }
 
-    private func exists(_ keyspace: KeyspaceID) async throws -> Bool {
+    static func deleted(_ target: KeyspaceID) -> String {
+        "keyspace \(target) does not exist. A member that runs short of space deletes an unfinished restore; see `spinectl capacity`"
+    }
+
+    func exists(_ keyspace: KeyspaceID) async throws -> Bool {
         try await client.keyspaces()?.contains { $0.name == keyspace.name && !$0.deleting } == true
     }
 }

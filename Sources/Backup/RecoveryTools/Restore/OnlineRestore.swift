@@ -140,7 +140,11 @@ package final class OnlineRestore {
                     if failure == .refused, !absent.contains(source.keyspaces[0].id) {
                         await rollBack(renamed.target)
                     } else if failure != .refused {
-                        workspace.note(Self.howToContinue)
+                        // A write that is in flight when the keyspace is deleted has an unknown outcome.
+                        let isGone =
+                            absent.contains(source.keyspaces[0].id)
+                            ? false : (try? await exists(renamed.target)) == false
+                        workspace.note(isGone ? Self.deleted(renamed.target) : Self.howToContinue)
                     }
                 } else if let aborted = plan.rollback(after: failure, of: step) {
                     await rollBack(aborted.map { source.keyspaces[$0].id })
