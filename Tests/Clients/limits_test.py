@@ -329,7 +329,7 @@ def test_listeners_pause_without_descriptors(node):
         finally:
             resource.prlimit(node.pid, resource.RLIMIT_NOFILE, limits)
         timing("CPU in one second without free descriptors, s", used, "<", 0.3)
-        assert "failed to accept" in node.log_tail(5000)
+        assert "failed to accept" in node.log_tail(50)
         for connection, path in zip(waiting, ("/version", "/fhir/metadata")):
             connection.sendall(f"GET {path} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
             assert read_status(connection) == 200

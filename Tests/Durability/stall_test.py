@@ -204,7 +204,7 @@ def test_a_stalled_learner_is_not_promoted(clusters):
         with stalled_in("apply", learner):
             retried("a put", lambda: client.put(b"unapplied", b"1"))
             processes.wait_until(
-                "the stall", lambda: "storage has stalled" in learner.log_tail(5000), PATIENCE)
+                "the stall", lambda: "storage has stalled" in learner.log_tail(20), PATIENCE)
             said = cluster.etcdctl("member", "promote", member, at=cluster.founders, code=None)
             assert "in sync with leader" in said, said
         promote(cluster, member)
