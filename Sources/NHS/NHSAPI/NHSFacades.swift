@@ -1,12 +1,16 @@
 import AccessModel
 import FHIRServer
 
-/// The NHS's published APIs, served over the FHIR layer's resources.
-package enum NHSFacades {
+/// The NHS's published APIs, served over the FHIR layer's resources. Each is bound to a base.
+package struct NHSFacades {
+    package var pdsBase: String = FHIRBase.builtInName
+    package var nrlBase: String = FHIRBase.builtInName
+    package var epsBase: String = FHIRBase.builtInName
+
+    package init() {}
+
     /// Create them once for a process: they hold the lock that orders its allocations of NHS numbers.
-    package static func all(
-        pdsBase: String = FHIRBase.builtInName, nrlBase: String = FHIRBase.builtInName
-    ) -> [any FHIRFacade] {
+    package func all() -> [any FHIRFacade] {
         [
             DemographicsAPI(base: pdsBase), NumberBlocksAPI(base: pdsBase),
             LocatorAPI(side: .producer, base: nrlBase), LocatorAPI(side: .consumer, base: nrlBase),

@@ -74,6 +74,9 @@ struct FHIROptions: ParsableArguments {
     @Option(
         help: "The FHIR base that holds the pointers of the NRL.", transform: FHIROptions.baseName)
     var nrlBase: String = FHIRBase.builtInName
+    @Option(
+        help: "The FHIR base that holds the prescriptions of EPS.", transform: FHIROptions.baseName)
+    var epsBase: String = FHIRBase.builtInName
     @OptionGroup var tokens: FHIRTokenOptions
 
     private static func baseName(_ text: String) throws -> String {
@@ -96,7 +99,11 @@ struct FHIROptions: ParsableArguments {
     var settings: FHIRServerSettings {
         var settings = FHIRServerSettings()
         settings.baseURL = fhirBaseUrl
-        settings.facades = NHSFacades.all(pdsBase: pdsBase, nrlBase: nrlBase)
+        var facades = NHSFacades()
+        facades.pdsBase = pdsBase
+        facades.nrlBase = nrlBase
+        facades.epsBase = epsBase
+        settings.facades = facades.all()
         settings.cors = fhirCorsOrigins ?? CORSPolicy()
         settings.proxies = fhirTrustedProxies ?? TrustedProxies()
         settings.validation = fhirValidation

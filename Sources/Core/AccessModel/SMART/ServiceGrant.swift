@@ -1,4 +1,4 @@
-/// A caller's access to the demographics and record locator APIs (docs/reference/nhs-access.md). It allows nothing at
+/// A caller's access to the NHS's APIs (docs/reference/nhs-access.md). It allows nothing at
 /// `/fhir`. A token carries it as scopes, and a user as roles of the same names.
 package struct ServiceGrant: Hashable, Sendable {
     /// The access modes of the Personal Demographics Service.
@@ -17,10 +17,18 @@ package struct ServiceGrant: Hashable, Sendable {
         package var types: Set<String>?
     }
 
+    /// A role at the Electronic Prescription Service. The values are ODS codes.
+    package enum PrescriptionRole: Hashable, Sendable {
+        case prescriber(String)
+        case dispenser(String)
+        case tracker
+    }
+
+    package private(set) var prescriptions: Set<PrescriptionRole> = []
     package private(set) var demographics: Set<DemographicsMode> = []
     package private(set) var locators: Set<Locator> = []
 
-    package var isEmpty: Bool { demographics.isEmpty && locators.isEmpty }
+    package var isEmpty: Bool { self == ServiceGrant() }
 
     /// Other names, and malformed ones, grant nothing.
     package init(names: some Sequence<String> = []) {
@@ -31,6 +39,8 @@ package struct ServiceGrant: Hashable, Sendable {
             } else if let locator = Self.suffix(of: name, after: "spine/nrl.").flatMap(Self.locator)
             {
                 locators.insert(locator)
+            } else if let role = Self.suffix(of: name, after: "spine/eps.").flatMap(Self.role) {
+                prescriptions.insert(role)
             }
         }
     }
@@ -38,6 +48,17 @@ package struct ServiceGrant: Hashable, Sendable {
     /// Whether the text has the form of an ODS code: 3 to 10 capitals and digits.
     package static func isOrganisation(_ text: some StringProtocol) -> Bool {
         (3...10).contains(text.utf8.count) && text.utf8.allSatisfy(isCapitalOrDigit)
+    }
+
+    /// Parses `prescriber:A83008`, `dispenser:FA565` or `tracker`.
+    private static func role(_ text: String) -> PrescriptionRole? {
+        if let code = suffix(of: text, after: "prescriber:"), isOrganisation(code) {
+            return .prescriber(code)
+        }
+        if let code = suffix(of: text, after: "dispenser:"), isOrganisation(code) {
+            return .dispenser(code)
+        }
+        return text == "tracker" ? .tracker : nil
     }
 
     /// Parses `producer:Y05868` or `consumer:Y05868?type=736253002,736373009`.
