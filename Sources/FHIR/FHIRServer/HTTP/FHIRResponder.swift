@@ -54,6 +54,7 @@ struct FHIRResponder: HTTPResponder {
         )
         return await monitoring(request, from: client) {
             if let rejection = rejectionByOrigin(of: request, from: client) { return rejection }
+            if let description = openAPIResponse(to: request, from: client) { return description }
             guard let bases = service.settings.bases else {
                 return await respond(to: request, from: client)
             }
