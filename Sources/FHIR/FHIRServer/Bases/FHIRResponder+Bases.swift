@@ -36,7 +36,7 @@ extension FHIRResponder {
                         upload.conclude(&response, to: head)
                         return response
                     }
-                case .unknown where name != head.baseName:
+                case .unknown where service.settings.facades.contains { head.isUnder($0.mount) }:
                     // 404 would say that the patient or pointer does not exist.
                     throw FHIRFailure(
                         .unavailable(

@@ -59,6 +59,8 @@ package struct FacadeOperation: Sendable {
     package var isWrite: Bool
     /// The `Type/id` that the request names, for the audit event of a denial.
     package var resource: String?
+    /// The NHS number that the request names outside FHIR's search parameters, for its audit event.
+    package var patient: String?
     /// Checks the caller's rights and the headers, before the body is received.
     package var prepare: @Sendable () throws -> Handler
 

@@ -58,6 +58,7 @@ extension FHIRResponder {
         let (name, isWrite) = (operation?.name ?? "unknown", operation?.isWrite ?? false)
         func asked() -> PatientClues {
             var clues = PatientClues(head)
+            if let number = operation?.patient { clues.add(nhsNumber: number) }
             if let json = try? JSONParser.parse(body) { clues.add(body: json) }
             return clues
         }

@@ -1,3 +1,4 @@
+import FHIRCore
 import FHIRSearch
 import JSON
 import Primitives
@@ -21,6 +22,16 @@ package struct ResourceStore: Sendable {
             writes.resources.append(
                 try KeptResource(
                     resource, type: type, id: id, method: .init(rawValue: method) ?? .put))
+        }
+
+        /// Adds a resource whose id came from `newID`. In a partitioned base that saves the commit of a claim.
+        package mutating func create(_ resource: JSONValue, type: String, id: String)
+            throws(FHIRFailure)
+        {
+            var kept = try KeptResource(resource, type: type, id: id, method: .post)
+            kept.hasNewID = true
+            require(kept.key, at: nil)
+            writes.resources.append(kept)
         }
 
         package mutating func delete(_ key: Bytes) { writes.deletions.append(key) }
@@ -51,6 +62,9 @@ package struct ResourceStore: Sendable {
     /// Microseconds since 1970, by this node's clock.
     package var now: UInt64 { wallClockMicroseconds() }
 
+    /// Of dates that have none.
+    package var zone: LocalZone { service.settings.zone }
+
     /// A FHIR id that is never returned twice.
     package func newID() -> String { service.newID() }
 
@@ -75,6 +89,46 @@ package struct ResourceStore: Sendable {
                 return .failure(error)
             }
         }.get()
+    }
+
+    /// One page of a FHIR search. Unlike a view's search, it has no limit on the matches in other partitions. It
+    /// audits nothing: call `noteRead` for each resource that is disclosed.
+    ///
+    /// - Parameter page: the `next` of the previous page.
+    package func search(
+        _ type: String, _ parameters: [(name: String, value: String)], page: String? = nil
+    ) async throws(FHIRFailure) -> (resources: [JSONValue], next: String?) {
+        let scope = SearchScope(type: type)
+        let items: [QueryItem] =
+            parameters.map { QueryItem(name: $0.name, value: $0.value) }
+            + (page.map { [QueryItem(name: "_page", value: $0)] } ?? [])
+        var request = FHIRRequest(method: .get, route: .search(scope), query: items, base: base)
+        request.prefer.isStrict = true
+        var unaudited = service
+        unaudited.audit = nil
+        let bundle = try await unaudited.search(scope, request).body
+        let link = bundle?["link"]?.array?.first { $0["relation"] == "next" }?["url"]?.string
+        let next = try RequestTarget.items(link?.drop { $0 != "?" }.dropFirst() ?? "")
+        return (
+            (bundle?["entry"]?.array ?? []).filter { $0["search"]?["mode"] == "match" }
+                .compactMap { $0["resource"] },
+            next.first { $0.name == "_page" }?.value
+        )
+    }
+
+    /// For an API that members of release 0.2.0 lack: they would answer its forwarded requests with 404.
+    package func requireLevelThree() throws(FHIRFailure) {
+        guard service.records.status.clusterLevel < .three else { return }
+        throw FHIRFailure(
+            .unavailable(reason: "this API needs cluster level 3 (spinectl upgrade status)"))
+    }
+
+    /// As below, for a resource that `search` has returned.
+    package func noteRead(_ resource: JSONValue) {
+        guard let type = resource["resourceType"]?.string, let id = resource["id"]?.string else {
+            return
+        }
+        service.audit?.noteRead(KeptResource.key(type, id), resource.object)
     }
 
     /// Notes for the audit log that the response discloses a resource.
