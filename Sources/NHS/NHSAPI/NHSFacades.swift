@@ -14,6 +14,8 @@ package struct NHSFacades {
         [
             DemographicsAPI(base: pdsBase), NumberBlocksAPI(base: pdsBase),
             LocatorAPI(side: .producer, base: nrlBase), LocatorAPI(side: .consumer, base: nrlBase),
+            PrescriptionsAPI(side: .prescribing, base: epsBase),
+            PrescriptionsAPI(side: .dispensing, base: epsBase), TrackerAPI(base: epsBase),
         ]
     }
 }

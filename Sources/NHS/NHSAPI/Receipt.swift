@@ -10,34 +10,48 @@ import RecordStore
 /// The record that a request has been applied (docs/formats/fhir-records.md). It commits in the same log entry as the
 /// write, so any node can tell a repeated request from a new one.
 struct Receipt: Sendable {
-    private let key: Bytes
-    private let digest: String
+    /// Equal for a request and its repetitions.
+    let name: String
+    let digest: String
+
+    private var key: Bytes { Bytes("$request/\(name)".utf8) }
 
     /// - Parameters:
     ///   - identity: equal for a request and its repetitions.
     ///   - content: must be equal too, or the repetition is rejected.
     init(identity: [String], content: [JSONValue]) throws(CryptoError) {
-        key = Bytes("$request/\(try Self.hash(identity.map(JSONValue.string)))".utf8)
+        name = try Self.hash(identity.map(JSONValue.string))
         digest = try Self.hash(identity.map(JSONValue.string) + content)
     }
 
     /// The id and version of the resource that the request wrote; nil if it has not been applied.
     func outcome(in view: SearchView) throws -> (id: String, version: Revision)? {
+        guard let (members, version) = try content(in: view) else { return nil }
+        guard let id = members["id"]?.string else { throw ServiceError.reusedRequestID }
+        return (id, version)
+    }
+
+    /// What the request stored in its receipt; nil if it has not been applied.
+    func content(in view: SearchView) throws -> (members: JSONValue, version: Revision)? {
         guard let record = try view.record(key) else { return nil }
-        let stored = try? JSONParser.parse(record.value)
-        guard stored?["digest"]?.string == digest, let id = stored?["id"]?.string else {
-            throw ServiceError(
-                .invalidValue, "The header X-Request-ID was already used for a different request")
-        }
-        return (id, record.modRevision)
+        guard let stored = try? JSONParser.parse(record.value), stored["digest"]?.string == digest
+        else { throw ServiceError.reusedRequestID }
+        return (stored, record.modRevision)
     }
 
     /// - Parameter version: that of the outcome that it replaces; nil if there is none.
     func add(
         to changes: inout ResourceStore.Changes, id: String, replacing version: Revision? = nil
     ) {
+        add(to: &changes, ["id": .string(id)], replacing: version)
+    }
+
+    func add(
+        to changes: inout ResourceStore.Changes, _ members: JSONValue,
+        replacing version: Revision? = nil
+    ) {
         changes.require(key, at: version)
-        changes.put(record: key, ["digest": .string(digest), "id": .string(id)])
+        changes.put(record: key, members.with("digest", .string(digest)))
     }
 
     /// The first 128 bits of SHA-256, in hexadecimal.

@@ -37,6 +37,22 @@ package struct ServiceError: Error, Equatable, Sendable {
         case unsupportedValue = "UNSUPPORTED_VALUE"
         case validationError = "VALIDATION_ERROR"
         case versionMismatch = "RESOURCE_VERSION_MISMATCH"
+
+        // Of the Electronic Prescription Service.
+        case amendMismatch = "DISPENSE_AMEND_IDENTIFIER_MISMATCH"
+        case cancellationInvalid = "R-5000"
+        case cancellationNotFound = "R-0008"
+        case duplicatePrescriptionID = "DUPLICATE_PRESCRIPTION_ID"
+        case failureToProcess = "FAILURE_TO_PROCESS_MESSAGE"
+        case invalidLineTransition = "PRESCRIPTION_INVALID_LINE_STATE_TRANSITION"
+        case invalidMessage = "INVALID_MESSAGE"
+        case invalidStateTransition = "INVALID_STATE_TRANSITION"
+        case itemNotFound = "ITEM_NOT_FOUND"
+        case maxRepeatMismatch = "MAX_REPEAT_MISMATCH"
+        case missingSignature = "MISSING_DIGITAL_SIGNATURE"
+        case prescriptionNotFound = "PRESCRIPTION_NOT_FOUND"
+        case repeatCountMismatch = "MISMATCH_AUTHORISED_REPEAT_COUNTS"
+        case withAnotherDispenser = "PRESCRIPTION_WITH_ANOTHER_DISPENSER"
     }
 
     package var status: Int
@@ -49,6 +65,9 @@ package struct ServiceError: Error, Equatable, Sendable {
         self.code = code
         self.diagnostics = diagnostics
     }
+
+    package static let reusedRequestID = ServiceError(
+        .invalidValue, "The header X-Request-ID was already used for a different request")
 
     /// - Parameter system: the URL under which the API publishes the codes.
     package func operationOutcome(system: String) -> JSONValue {
@@ -100,6 +119,20 @@ extension ServiceError.Code {
         case .unsupportedValue: (400, "value", "Provided value is unsupported")
         case .validationError: (400, "invalid", "Validation error")
         case .versionMismatch: (409, "conflict", "Resource version mismatch")
+        case .amendMismatch: (400, "business-rule", "Replacement target does not match")
+        case .cancellationInvalid: (400, "processing", "Unable to process message")
+        case .cancellationNotFound: (400, "not-found", "Prescription/item not found")
+        case .duplicatePrescriptionID: (400, "duplicate", "Duplicate prescription ID exists")
+        case .failureToProcess: (400, "processing", "Unable to process message")
+        case .invalidLineTransition: (400, "business-rule", "Invalid state transition for item")
+        case .invalidMessage: (400, "structure", "Invalid message")
+        case .invalidStateTransition: (400, "business-rule", "Invalid state transition")
+        case .itemNotFound: (400, "not-found", "Item not found")
+        case .maxRepeatMismatch: (400, "business-rule", "Mismatch in repeat counts")
+        case .missingSignature: (400, "invalid", "Digital signature not found")
+        case .prescriptionNotFound: (400, "not-found", "Prescription not found")
+        case .repeatCountMismatch: (400, "business-rule", "Mismatch in repeat counts")
+        case .withAnotherDispenser: (400, "business-rule", "Prescription is with another dispenser")
         }
     }
 }

@@ -56,7 +56,7 @@ struct FHIRTokenCommand: AsyncParsableCommand {
             else {
                 throw ValidationError(
                     "'\(printable(text))' is not a scope such as system/*.rs, patient/Observation.cruds, "
-                        + "spine/pds.worker, spine/nrl.producer:Y05868 or "
+                        + "spine/pds.worker, spine/nrl.producer:Y05868, spine/eps.dispenser:FA565 or "
                         + SMARTGrant.expungeScope)
             }
             if parsed.context == .patient, patient == nil {

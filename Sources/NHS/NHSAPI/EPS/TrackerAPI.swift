@@ -1,0 +1,149 @@
+import AccessModel
+import FHIRCore
+import FHIRSearch
+import FHIRServer
+import FHIRValidation
+import JSON
+import NHSRecords
+
+/// The clinical prescription tracker (docs/reference/eps.md).
+struct TrackerAPI: FHIRFacade {
+    /// Prescriptions, each with all its issues.
+    private static let pageCount = 200
+
+    let base: String
+    let supportsPartitions = true
+    let mount = "/clinical-prescription-tracker"
+    let contentType = "application/fhir+json"
+
+    func operation(for request: FacadeRequest) throws -> FacadeOperation {
+        let path = request.path.filter { !$0.isEmpty }
+        guard path.first == "RequestGroup", path.count <= 2 else {
+            throw ServiceError(.notFound, "This API has only /RequestGroup and /RequestGroup/ID")
+        }
+        guard request.method == "GET" else {
+            throw ServiceError(.badRequest, "The tracker takes only GET", status: 405)
+        }
+        let isSearch = path.count == 1
+        func value(_ name: String) -> String? { request.query.first { $0.name == name }?.value }
+        // A query reads an unescaped `+` as a space.
+        let given =
+            isSearch
+            ? value("prescriptionId").map { String($0.map { $0 == " " ? "+" : $0 }) } : path[1]
+        let (number, page, issue) = (value("nhsNumber"), value("page"), value("issueNumber"))
+        let id = given.flatMap(PrescriptionID.init)
+        var operation = FacadeOperation(
+            isSearch ? "eps-search" : "eps-read", resource: id.map { "Task/\($0.taskID)" }
+        ) {
+            try check(
+                request,
+                takes: isSearch ? ["nhsNumber", "prescriptionId", "page"] : ["issueNumber"])
+            if let given, id == nil { throw PrescriptionID.invalid(given, .invalidValue) }
+            if let id, number == nil, page == nil {
+                return { store, _ in try await read(id, issue: issue, isSearch: isSearch, store) }
+            }
+            guard let number, id == nil else {
+                throw ServiceError(.invalidValue, "Search by either prescriptionId or nhsNumber")
+            }
+            guard NHSNumber.isValid(number) else {
+                throw ServiceError(.invalidValue, "\(quoted(number)) is not a valid NHS number")
+            }
+            return { store, _ in try await search(number, page: page, url: request.base, store) }
+        }
+        operation.patient = number.flatMap { NHSNumber.isValid($0) ? $0 : nil }
+        return operation
+    }
+
+    func response(for error: any Error) -> FacadeResponse {
+        var response = ServiceError(error, invalid: .invalidValue)
+            .response(system: "https://fhir.nhs.uk/CodeSystem/Spine-ErrorOrWarningCode")
+        if response.status == 405 { response.headers["Allow"] = "GET" }
+        return response
+    }
+
+    private func check(_ request: FacadeRequest, takes names: [String]) throws(ServiceError) {
+        guard
+            request.grant.isUnrestricted || request.grant.services.prescriptions.contains(.tracker)
+        else {
+            throw ServiceError(
+                .accessDenied, "This request needs the scope or role spine/eps.tracker")
+        }
+        _ = try request.requestID(missing: .missingValue, invalid: .invalidValue)
+        var unused = Set(names)
+        for (name, _) in request.query where unused.remove(name) == nil {
+            throw ServiceError(
+                .invalidValue,
+                "The parameter \(quoted(name)) is repeated, or is not one of \(names.joined(separator: ", "))"
+            )
+        }
+    }
+
+    private func read(_ id: PrescriptionID, issue: String?, isSearch: Bool, _ store: ResourceStore)
+        async throws -> FacadeResponse
+    {
+        try store.requireLevelThree()
+        guard issue?.isDigits != false else {
+            throw ServiceError(.invalidValue, "issueNumber must be a whole number, from 1")
+        }
+        let now = store.milliseconds
+        let found = try await store.read { view -> (StoredPrescription, Int, [Resource])? in
+            guard let stored = try StoredPrescription(id, in: view) else { return nil }
+            let prescription = stored.prescription
+            let number = issue.map { Int($0) ?? 0 } ?? prescription.currentIssue(at: now).number
+            let steps =
+                [prescription.steps[0]] + (isSearch ? [] : prescription.notifications(of: number))
+            return (
+                stored, number,
+                try steps.compactMap { try StoredPrescription.message(of: $0, in: view) }
+            )
+        }
+        var view = TrackerView(now: now, newID: randomResourceID)
+        guard let (stored, number, messages) = found else {
+            guard isSearch else {
+                throw ServiceError(.notFound, "There is no prescription \(id.text)")
+            }
+            return FacadeResponse(200, view.summaries(of: [], order: nil, next: nil))
+        }
+        for resource in [stored.resource] + messages { store.noteRead(resource) }
+        let prescription = stored.prescription
+        if isSearch {
+            let order = messages.first.map { JSONValue.object($0.tree) }
+            return FacadeResponse(200, view.summaries(of: [prescription], order: order, next: nil))
+        }
+        guard (1...prescription.issueCount).contains(number) else {
+            throw ServiceError(
+                .notFound, "The prescription has issues 1 to \(prescription.issueCount)")
+        }
+        let byID = Dictionary(messages.map { ($0.key.id, JSONValue.object($0.tree)) }) { $1 }
+        return FacadeResponse(200, view.details(of: prescription, issue: number, messages: byID))
+    }
+
+    /// The patient's prescriptions, the most recently changed first.
+    private func search(_ patient: String, page: String?, url: String, _ store: ResourceStore)
+        async throws -> FacadeResponse
+    {
+        try store.requireLevelThree()
+        let order = [("_sort", "-_lastUpdated"), ("_count", "\(Self.pageCount)")]
+        let found = try await store.search(
+            "Task", Prescription.search(patient: patient) + order, page: page)
+        var view = TrackerView(now: store.milliseconds, newID: randomResourceID)
+        var prescriptions: [Prescription] = []
+        for task in found.resources {
+            store.noteRead(task)
+            if let prescription = Prescription(task: task), prescription.patient == patient {
+                prescriptions.append(prescription)
+            } else {
+                view.warn(StoredPrescription.damaged(task["id"]?.string ?? "").diagnostics)
+            }
+        }
+        var newest: Resource?
+        if let step = prescriptions.map({ $0.steps[0] }).max(by: { $0.time < $1.time }) {
+            newest = try await store.read { try StoredPrescription.message(of: step, in: $0) }
+        }
+        if let newest { store.noteRead(newest) }
+        let next = found.next.map { "\(url)/RequestGroup?nhsNumber=\(patient)&page=\($0)" }
+        return FacadeResponse(
+            200,
+            view.summaries(of: prescriptions, order: newest.map { .object($0.tree) }, next: next))
+    }
+}

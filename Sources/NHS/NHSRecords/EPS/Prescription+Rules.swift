@@ -1,0 +1,295 @@
+import FHIRCore
+
+/// Applies messages. A message that throws leaves the prescription as it was.
+extension Prescription {
+    /// A message, as the server received it.
+    package struct Received: Sendable {
+        package var message: PrescriptionMessage
+        package var request: Request
+        package var time: Int64
+
+        package init(_ message: PrescriptionMessage, request: Request, time: Int64) {
+            (self.message, self.request, self.time) = (message, request, time)
+        }
+
+        fileprivate func step(_ kind: Step.Kind, _ issue: Issue, subject: String? = nil) -> Step {
+            Step(
+                kind: kind, issue: issue.number, status: issue.status, items: issue.items,
+                organisation: message.organisation, time: time, request: request, subject: subject)
+        }
+    }
+
+    package init(_ order: PrescriptionMessage.Order, id: PrescriptionID, _ received: Received) {
+        let isRepeating = order.course == Self.repeatDispensing
+        let start: Int64 = max(0, order.start ?? received.time)
+        let longest = Self.months(
+            isRepeating || order.end != nil ? 12 : 6, after: max(start, received.time))
+        // In repeat dispensing, `validityPeriod.end` is that of the first issue's supply.
+        let end: Int64 = max(1, isRepeating ? longest : min(order.end ?? longest, longest))
+        self.init(
+            id: id, patient: order.patient, nominated: order.nominated, course: order.course,
+            validity: min(start, end - 1)..<end, items: order.items, steps: [])
+        let first = Issue(
+            number: 1, status: .toBeDispensed, items: items.map { _ in .toBeDispensed })
+        steps = [received.step(.order, first)]
+    }
+
+    /// - Returns: the outcome of a cancellation, which adds a step only if it is new.
+    @discardableResult
+    package mutating func apply(_ received: Received) throws(ServiceError) -> LifeCycle
+        .Cancellation?
+    {
+        let message = received.message
+        if case .cancel(let item, let reason) = message.content {
+            return try cancel(item, reason: reason, received)
+        }
+        if case .order = message.content {
+            throw ServiceError(
+                .duplicatePrescriptionID, "A prescription with the ID \(id.text) exists")
+        }
+        guard steps.count < Self.stepsMax else {
+            throw ServiceError(
+                .failureToProcess,
+                "The prescription has had \(Self.stepsMax) steps, which is the limit. Cancel it and prescribe again"
+            )
+        }
+        if case .release = message.content {
+            steps.append(try release(received))
+            return nil
+        }
+        let issue = try issueNamed(by: received)
+        switch message.content {
+        case .order, .cancel, .release: break
+        case .giveBack:
+            var next = try moved(issue, by: .giveBack, "returned")
+            next.items = next.items.map { $0.isOpen ? .toBeDispensed : $0 }
+            steps.append(received.step(.giveBack, next))
+        case .withdraw(let notification):
+            steps.append(received.step(.withdraw, try withdrawn(notification, from: issue)))
+        case .dispense(let report, let replaced):
+            var before = issue
+            if let replaced { before = try withdrawn(replaced, from: issue) }
+            let next = try dispensed(report, from: before)
+            steps.append(
+                received.step(replaced == nil ? .dispense : .amend, next, subject: message.id))
+            if !next.status.isHeld { openIssue(after: issue.number, received) }
+        case .claim(let claim):
+            steps.append(received.step(.claim, try claimed(claim, issue), subject: message.id))
+        }
+        return nil
+    }
+
+    /// The outcome of a cancellation that has added a step.
+    package static func outcome(ofCancellation step: Step) -> LifeCycle.Cancellation {
+        step.status == .withDispenser
+            ? .markedWithDispenser : step.status == .active ? .markedActive : .done
+    }
+
+    private func moved(_ issue: Issue, by event: LifeCycle.Event, _ verb: String)
+        throws(ServiceError) -> Issue
+    {
+        guard let status = LifeCycle.table[issue.status]?[event] else {
+            let name = isRepeatDispensing ? "Issue \(issue.number)" : "The prescription"
+            throw ServiceError(
+                .invalidStateTransition,
+                "\(name) cannot be \(verb), because its status is \(issue.status.rawValue) (\(issue.status.display))"
+            )
+        }
+        return Issue(number: issue.number, status: status, items: issue.items)
+    }
+
+    private func requireHolder(_ issue: Issue, _ received: Received) throws(ServiceError) {
+        guard let holder = holder(of: issue.number)?.organisation,
+            holder != received.message.organisation
+        else { return }
+        throw ServiceError(.withAnotherDispenser, "The prescription was released to \(holder)")
+    }
+
+    private func release(_ received: Received) throws(ServiceError) -> Step {
+        let issue = currentIssue(at: received.time)
+        if issue.status.isHeld {
+            try requireHolder(issue, received)
+            return received.step(.download, try moved(issue, by: .download, "released"))
+        }
+        var next = try moved(issue, by: .release, "released")
+        next.items = next.items.map { $0.isOpen ? .withDispenser : $0 }
+        return received.step(.release, next)
+    }
+
+    /// The issue that a pharmacy's message is about, if that pharmacy may act on it.
+    private func issueNamed(by received: Received) throws(ServiceError) -> Issue {
+        let message = received.message
+        // The published repeat dispensing journey claims under another patient's number.
+        guard message.patient == patient || message.isClaim else {
+            throw ServiceError(
+                .failureToProcess, "The message's NHS number is not that of the prescription")
+        }
+        var number = 1
+        if isRepeatDispensing {
+            guard let named = message.issue else {
+                throw ServiceError(
+                    .missingValue,
+                    "A message about repeat dispensing must name its issue in numberOfRepeatsIssued, from 0"
+                )
+            }
+            guard named <= issueCount,
+                message.repeats.allSatisfy({ count in items.contains { $0.issues == count + 1 } })
+            else {
+                throw ServiceError(
+                    message.isTask ? .maxRepeatMismatch : .repeatCountMismatch,
+                    "The prescription allows \(issueCount - 1) repeats, which the message's repeat information contradicts"
+                )
+            }
+            number = named
+        }
+        let issue = issue(number, at: received.time)
+        try requireHolder(issue, received)
+        return issue
+    }
+
+    private func index(ofItem item: String) throws(ServiceError) -> Int {
+        guard let index = items.firstIndex(where: { $0.id == item }) else {
+            throw ServiceError(.itemNotFound, "The prescription has no item \(quoted(item))")
+        }
+        return index
+    }
+
+    private func withdrawn(_ notification: String, from issue: Issue) throws(ServiceError) -> Issue
+    {
+        let standing = notifications(of: issue.number)
+        var next = try moved(
+            issue, by: standing.count > 1 ? .withdrawLater : .withdrawFirst, "amended or withdrawn")
+        guard standing.last?.subject == notification,
+            let before = standing.dropLast().last ?? holder(of: issue.number)
+        else {
+            throw ServiceError(
+                .amendMismatch,
+                "Only the latest dispense notification can be amended or withdrawn. It is \(standing.last?.subject ?? "unknown")"
+            )
+        }
+        next.items = before.items
+        return next
+    }
+
+    private func dispensed(_ report: PrescriptionMessage.Dispense, from issue: Issue)
+        throws(ServiceError) -> Issue
+    {
+        var next = try moved(issue, by: report.event, "dispensed")
+        for (item, status) in report.items {
+            let index = try index(ofItem: item)
+            let old = issue.items[index]
+            if old.isOpen {
+                next.items[index] = status
+            } else if old != status, old == .dispensed || status == .dispensed || status.isOpen {
+                throw ServiceError(
+                    .invalidLineTransition,
+                    "The item \(item) is \(old.rawValue) (\(old.display)), and cannot become \(status.rawValue)"
+                )
+            }
+        }
+        let hasSupplied = next.items.contains(.dispensed)
+        let contradiction: String? =
+            if next.status == .active {
+                nil
+            } else if next.items.contains(where: \.isOpen) {
+                "an item is still to be supplied"
+            } else if next.status == .notDispensed {
+                hasSupplied ? "an item has been dispensed" : nil
+            } else {
+                hasSupplied || issue.items.contains(.partial) ? nil : "no item has been dispensed"
+            }
+        if let contradiction {
+            throw ServiceError(
+                .invalidLineTransition,
+                "The status cannot become \(next.status.rawValue) (\(next.status.display)), because \(contradiction)"
+            )
+        }
+        return next
+    }
+
+    /// An issue opens once, even if the notification that opened it is withdrawn and sent again.
+    private mutating func openIssue(after number: Int, _ received: Received) {
+        guard number < issueCount, !steps.contains(where: { $0.issue > number }) else { return }
+        var next = issue(number + 1, at: received.time)
+        guard let status = LifeCycle.table[next.status]?[.open] else { return }
+        next.status = status
+        var step = received.step(.open, next)
+        step.request = nil
+        steps.append(step)
+    }
+
+    private func claimed(_ claim: PrescriptionMessage.Claim, _ issue: Issue) throws(ServiceError)
+        -> Issue
+    {
+        let next =
+            claim.replaces == nil
+            ? try moved(issue, by: .claim, "claimed")
+            : try moved(issue, by: .amendClaim, "claimed by an amendment")
+        for item in claim.items { _ = try index(ofItem: item) }
+        let earlier = steps.last { $0.kind == .claim && $0.issue == issue.number }?.subject
+        guard claim.replaces == earlier else {
+            throw ServiceError(
+                .amendMismatch,
+                "Only the latest claim can be amended. It is \(earlier ?? "unknown")")
+        }
+        guard claim.status != .dispensed || next.status == .claimed,
+            claim.status != .notDispensed || next.status == .noClaim
+        else {
+            throw ServiceError(
+                .invalidMessage, "The claim's status contradicts the last dispense notification")
+        }
+        return next
+    }
+
+    private mutating func cancel(_ item: String, reason: String, _ received: Received)
+        throws(ServiceError) -> LifeCycle.Cancellation
+    {
+        guard received.message.patient == patient else {
+            throw ServiceError(
+                .cancellationInvalid, "The message's NHS number is not that of the prescription")
+        }
+        guard let index = items.firstIndex(where: { $0.id == item }) else {
+            throw ServiceError(
+                .cancellationNotFound, "The prescription has no item \(quoted(item))")
+        }
+        let current = currentIssue(at: received.time)
+        let isLive = (current.number...issueCount).contains {
+            issue($0, at: received.time).items[index].isOpen
+        }
+        let earlier = cancellation(of: index)
+        guard isLive else {
+            switch current.items[index] {
+            case .dispensed: return .dispensed
+            case .notDispensed: return .notDispensed
+            case .expired: return .expired
+            default: return .alreadyCancelled
+            }
+        }
+        if let earlier, earlier.organisation != received.message.organisation {
+            return .markedByAnother
+        }
+        // A step never holds `postDated`, which depends on the time.
+        var kept = current
+        if kept.status == .postDated { kept.status = .toBeDispensed }
+        var step = received.step(.cancel, kept, subject: item)
+        step.reason = reason
+        guard earlier == nil else { return Self.outcome(ofCancellation: step) }
+        steps.append(step)
+        let next = issue(current.number, at: max(received.time, validity.lowerBound))
+        (steps[steps.count - 1].status, steps[steps.count - 1].items) = (next.status, next.items)
+        return Self.outcome(ofCancellation: step)
+    }
+
+    /// The end of the day, in UTC, before the same date so many months later.
+    private static func months(_ count: Int, after time: Int64) -> Int64 {
+        let day: Int64 = Calendar.microsecondsPerDay / 1_000
+        let date = Calendar.date(daysSinceEpoch: Int(time / day))
+        let (years, month) = (date.month - 1 + count).quotientAndRemainder(dividingBy: 12)
+        let year: Int = date.year + years
+        let days = Calendar.daysSinceEpoch(
+            year: year, month: month + 1,
+            day: min(date.day, Calendar.days(inMonth: month + 1, of: year)))
+        return min(Int64(days), Int64(Calendar.daysSinceEpoch(year: 9999, month: 12, day: 31)))
+            * day
+    }
+}

@@ -1,0 +1,153 @@
+/// A prescription: what its order has fixed, and the steps since. One value holds all its issues, so that one
+/// compare-and-swap decides every race, and a revert cannot leave the issues at odds.
+///
+/// Times are in milliseconds since 1970.
+package struct Prescription: Equatable, Sendable {
+    package typealias Status = LifeCycle.Status
+    package typealias ItemStatus = LifeCycle.ItemStatus
+
+    package static let itemsMax = 16
+    package static let issuesMax = 99
+    /// Beyond this, only cancellations are accepted.
+    package static let stepsMax = 1_000
+
+    package struct Item: Equatable, Sendable {
+        /// In lower case.
+        package var id: String
+        /// It is part of so many of the first issues.
+        package var issues: Int
+    }
+
+    /// A request that was accepted. Its retry finds it here.
+    package struct Request: Equatable, Sendable {
+        /// Identifies the caller and `X-Request-ID`.
+        package var key: String
+        /// Of the body.
+        package var digest: String
+        /// The id of the Bundle that keeps the message.
+        package var bundle: String
+
+        package init(key: String, digest: String, bundle: String) {
+            (self.key, self.digest, self.bundle) = (key, digest, bundle)
+        }
+    }
+
+    /// Each step has its result, so that a later change of the rules cannot alter a stored prescription.
+    package struct Step: Equatable, Sendable {
+        package enum Kind: String, Sendable {
+            case order, open, cancel, release, download, dispense, amend, withdraw, claim
+            case giveBack = "return"
+        }
+
+        package var kind: Kind
+        /// From 1.
+        package var issue: Int
+        package var status: Status
+        package var items: [ItemStatus]
+        /// The ODS code of the message's sender.
+        package var organisation: String
+        package var time: Int64
+        /// nil for `open`.
+        package var request: Request?
+        /// In lower case: the item that it cancels, or the identifier of a dispense notification or claim.
+        package var subject: String?
+        /// The code of a cancellation's reason.
+        package var reason: String?
+    }
+
+    /// One issue at one time.
+    package struct Issue: Equatable, Sendable {
+        package var number: Int
+        package var status: Status
+        package var items: [ItemStatus]
+    }
+
+    package var id: PrescriptionID
+    package var patient: String
+    package var nominated: String?
+    /// The code of `courseOfTherapyType`.
+    package var course: String
+    /// When it can be released.
+    package var validity: Range<Int64>
+    package var items: [Item]
+    /// The first is the order.
+    package var steps: [Step]
+
+    package var issueCount: Int { items.map(\.issues).max() ?? 1 }
+
+    static let repeatDispensing = "continuous-repeat-dispensing"
+    package var isRepeatDispensing: Bool { course == Self.repeatDispensing }
+
+    /// The issue as its last step left it, with the cancellations and the dates that have taken effect since.
+    package func issue(_ number: Int, at now: Int64) -> Issue {
+        var issue =
+            steps.last { $0.issue == number }.map {
+                Issue(number: number, status: $0.status, items: $0.items)
+            }
+            ?? Issue(
+                number: number, status: .futureIssue,
+                items: items.map { number <= $0.issues ? .toBeDispensed : .expired })
+        guard issue.status.isWaiting else { return issue }
+        for index in items.indices where issue.items[index].isOpen && cancellation(of: index) != nil
+        {
+            issue.items[index] = .cancelled
+        }
+        let event: LifeCycle.Event? =
+            !issue.items.contains(where: \.isOpen)
+            ? .cancel : now >= validity.upperBound ? .expire : nil
+        if let next = event.flatMap({ LifeCycle.table[issue.status]?[$0] }) {
+            issue.status = next
+            issue.items = issue.items.map { $0.isOpen ? .expired : $0 }
+        } else if issue.status == .toBeDispensed, now < validity.lowerBound {
+            issue.status = .postDated
+        }
+        return issue
+    }
+
+    /// The issue that a release or a cancellation concerns: the first that is unfinished, or else the last that opened.
+    package func currentIssue(at now: Int64) -> Issue {
+        let opened: Int = steps.map(\.issue).max() ?? 1
+        return (1..<opened).lazy.map { issue($0, at: now) }
+            .first { $0.status.isWaiting || $0.status.isHeld } ?? issue(opened, at: now)
+    }
+
+    /// The step that asked to cancel an item.
+    package func cancellation(of item: Int) -> Step? {
+        steps.first { $0.kind == .cancel && $0.subject == items[item].id }
+    }
+
+    /// The release by the pharmacy that has the issue, or has completed it.
+    package func holder(of issue: Int) -> Step? {
+        let last = steps.last { $0.issue == issue && ($0.kind == .release || $0.kind == .giveBack) }
+        return last?.kind == .release ? last : nil
+    }
+
+    /// The dispense notifications of an issue that have not been withdrawn or amended, oldest first.
+    package func notifications(of issue: Int) -> [Step] {
+        var standing: [Step] = []
+        for step in steps where step.issue == issue {
+            if step.kind == .amend || step.kind == .withdraw { _ = standing.popLast() }
+            if step.kind == .amend || step.kind == .dispense { standing.append(step) }
+        }
+        return standing
+    }
+
+    /// The pharmacy whose nominated download gets it, during its validity. One that has returned an issue does not get
+    /// that issue again.
+    package var awaitedBy: String? {
+        let issue = currentIssue(at: validity.lowerBound)
+        let isReturned = steps.contains {
+            $0.kind == .giveBack && $0.issue == issue.number && $0.organisation == nominated
+        }
+        return issue.status == .toBeDispensed && !isReturned ? nominated : nil
+    }
+
+    /// The prescription as a request left it, so that the request's step is the last; nil if it was not accepted.
+    package func after(request key: String, digest: String) throws(ServiceError) -> Prescription? {
+        guard let index = steps.firstIndex(where: { $0.request?.key == key }) else { return nil }
+        guard steps[index].request?.digest == digest else { throw .reusedRequestID }
+        var earlier = self
+        earlier.steps.removeSubrange((index + 1)...)
+        return earlier
+    }
+}

@@ -1,0 +1,236 @@
+import FHIRValidation
+import JSON
+
+/// The responses of the clinical prescription tracker.
+package struct TrackerView {
+    private let now: Int64
+    /// Makes a UUID.
+    private let newID: () -> String
+    private var entries: [JSONValue] = []
+
+    package init(now: Int64, newID: @escaping () -> String) {
+        (self.now, self.newID) = (now, newID)
+    }
+
+    /// One RequestGroup for each issue of each prescription.
+    ///
+    /// - Parameters:
+    ///   - order: gives the patient's name; nil if there is none.
+    ///   - next: the URL of the next page.
+    package mutating func summaries(
+        of prescriptions: [Prescription], order: JSONValue?, next: String?
+    ) -> JSONValue {
+        if let number = prescriptions.first?.patient {
+            let patient = add(patient(number, in: order, fields: ["name"]))
+            for prescription in prescriptions {
+                for number in 1...prescription.issueCount {
+                    let issue = prescription.issue(number, at: now)
+                    add(group(prescription, issue, patient: patient), mode: "match")
+                }
+            }
+        }
+        return bundle.with("link", next.map { [["relation": "next", "url": .string($0)]] })
+    }
+
+    /// One issue with its items, what has been dispensed, and its history.
+    ///
+    /// - Parameter messages: the order and the standing dispense notifications, by the id of their Bundle.
+    package mutating func details(
+        of prescription: Prescription, issue number: Int, messages: [String: JSONValue]
+    ) -> JSONValue {
+        let issue = prescription.issue(number, at: now)
+        let order = message(of: prescription.steps[0], among: messages)
+        let patient = add(
+            patient(
+                prescription.patient, in: order, fields: ["name", "birthDate", "gender", "address"])
+        )
+        let prescriber = add(role(at: prescription.steps[0].organisation))
+        let requests = order.map { MessageReader(body: $0).resources("MedicationRequest") } ?? []
+        let holder = prescription.holder(of: number)?.organisation
+        let items: [JSONValue] = prescription.items.indices.map { index in
+            let request = requests.first { prescription.index(of: $0) == index }
+            let item = item(request, at: index, of: prescription, issue)
+            return add(
+                item.with("subject", patient).with("requester", prescriber)
+                    .with("performer", holder.map(EPSTerms.organisation)))
+        }
+        let standing = prescription.notifications(of: number)
+        let dispenser = standing.first.map { add(role(at: $0.organisation)) }
+        let history: [JSONValue] = prescription.steps.filter {
+            $0.issue == number || $0.kind == .order
+        }.map { step in
+            guard standing.contains(step), let dispenser,
+                let notification = message(of: step, among: messages)
+            else { return action(step, in: issue) }
+            let reader = MessageReader(body: notification)
+            let supplied: [JSONValue] = reader.resources("MedicationDispense").map { dispense in
+                let index = reader.request(of: dispense).flatMap(prescription.index)
+                let shown = Self.only(Self.dispenseFields, of: dispense)
+                    .with("subject", patient).with("performer", [["actor": dispenser]])
+                    .with("authorizingPrescription", index.map { [items[$0]] })
+                return ["resource": add(shown)]
+            }
+            return action(step, in: issue).with("action", items: supplied)
+        }
+        let actions: JSONValue = [
+            [
+                "title": "Prescription Line Items(Medications)",
+                "action": .array(items.map { ["resource": $0] }),
+            ],
+            ["title": "Prescription status transitions", "action": .array(history)],
+        ]
+        let type = requests.first?.part(EPSTerms.url("DM-PrescriptionType"))
+        let group = group(prescription, issue, patient: patient)
+            .with("author", EPSTerms.organisation(prescription.steps[0].organisation))
+            .with("action", actions)
+        add(PrescriptionResponses.adding(type.map { [$0] } ?? [], to: group), mode: "match")
+        return bundle
+    }
+
+    /// Says that the response is incomplete.
+    package mutating func warn(_ text: String) {
+        let issue: JSONValue = [
+            "severity": "warning", "code": "incomplete", "diagnostics": .string(text),
+        ]
+        add(["resourceType": "OperationOutcome", "issue": [issue]], mode: "outcome")
+    }
+
+    private static let itemFields: [String] = [
+        "resourceType", "extension", "identifier", "category", "medicationCodeableConcept",
+        "groupIdentifier", "courseOfTherapyType", "note", "dosageInstruction", "dispenseRequest",
+        "substitution",
+    ]
+    private static let dispenseFields: [String] = [
+        "resourceType", "extension", "identifier", "status", "statusReasonCodeableConcept",
+        "medicationCodeableConcept", "type", "quantity", "daysSupply", "whenHandedOver",
+        "dosageInstruction",
+    ]
+
+    private var bundle: JSONValue {
+        let bundle: JSONValue = [
+            "resourceType": "Bundle", "type": "searchset",
+            "total": EPSTerms.number(entries.count { $0["search"]?["mode"] == "match" }),
+        ]
+        // The published response without results has an empty list, which FHIR does not allow.
+        return bundle.with("entry", .array(entries))
+    }
+
+    /// - Returns: a Reference to it.
+    @discardableResult
+    private mutating func add(_ resource: JSONValue, mode: JSONValue = "include") -> JSONValue {
+        let id = newID()
+        let url = JSONValue.string("urn:uuid:\(id)")
+        entries.append(["fullUrl": url, "search": ["mode": mode], "resource": resource.withID(id)])
+        return ["reference": url]
+    }
+
+    private mutating func message(of step: Prescription.Step, among messages: [String: JSONValue])
+        -> JSONValue?
+    {
+        if let found = step.request.flatMap({ messages[$0.bundle] }) { return found }
+        warn("The prescription's \(step.kind.rawValue) message has been deleted or reverted")
+        return nil
+    }
+
+    private static func only(_ fields: [String], of resource: JSONValue?) -> JSONValue {
+        .object(JSONObject(resource?.object?.members.filter { fields.contains($0.name) } ?? []))
+    }
+
+    private func patient(_ number: String, in order: JSONValue?, fields: [String]) -> JSONValue {
+        let sent = order.flatMap { MessageReader(body: $0).resources("Patient").first }
+        let known: JSONValue = [
+            "resourceType": "Patient",
+            "identifier": [EPSTerms.identifier(NHSNumber.system, number)],
+        ]
+        return fields.reduce(known) { $0.with($1, sent?[$1]) }
+    }
+
+    private func role(at organisation: String) -> JSONValue {
+        ["resourceType": "PractitionerRole", "organization": EPSTerms.organisation(organisation)]
+    }
+
+    private func intent(_ prescription: Prescription) -> JSONValue {
+        prescription.isRepeatDispensing
+            ? "reflex-order" : prescription.course == "acute" ? "order" : "instance-order"
+    }
+
+    private func item(
+        _ request: JSONValue?, at index: Int, of prescription: Prescription,
+        _ issue: Prescription.Issue
+    ) -> JSONValue {
+        let unknown: JSONValue = [
+            "resourceType": "MedicationRequest",
+            "identifier": [EPSTerms.identifier(EPSTerms.itemNumber, prescription.items[index].id)],
+        ]
+        var item = request.map { Self.only(Self.itemFields, of: $0) } ?? unknown
+        // The published responses name the medicine in `text`.
+        let medicine = item["medicationCodeableConcept"] ?? [:]
+        let name: JSONValue? =
+            medicine["text"] ?? medicine.items("coding").first?["display"]
+            ?? request?["medicationReference"]?["display"]
+        item = item.with("medicationCodeableConcept", medicine.with("text", name ?? "Unnamed"))
+        let isPending = issue.items[index].isOpen && prescription.cancellation(of: index) != nil
+        return PrescriptionResponses.adding(
+            [PrescriptionResponses.pending(["lineItem": isPending])],
+            to: prescription.described(item, at: index, issue.items[index])
+        ).with("intent", intent(prescription))
+    }
+
+    private func group(
+        _ prescription: Prescription, _ issue: Prescription.Issue, patient: JSONValue
+    )
+        -> JSONValue
+    {
+        let pending: [Bool] = issue.items.indices.filter { issue.items[$0].isOpen }.map {
+            prescription.cancellation(of: $0) != nil
+        }
+        var extensions: [JSONValue] = [
+            EPSTerms.part(
+                EPSTerms.url("EPS-PrescriptionStatusHistory"),
+                [EPSTerms.part("status", "valueCoding", EPSTerms.coding(issue.status))]),
+            PrescriptionResponses.pending([
+                "prescription": !pending.isEmpty && !pending.contains(false),
+                "lineItem": pending.contains(true),
+            ]),
+        ]
+        if prescription.course != "acute" {
+            // Unlike the messages, the tracker counts from 1.
+            extensions.append(
+                EPSTerms.repeats(allowed: prescription.issueCount, issued: issue.number))
+        }
+        return [
+            "resourceType": "RequestGroup", "extension": .array(extensions),
+            "identifier": [EPSTerms.identifier(EPSTerms.orderNumber, prescription.id.text)],
+            "status": "active", "intent": intent(prescription), "subject": patient,
+            "authoredOn": EPSTerms.instant(prescription.steps[0].time),
+        ]
+    }
+
+    private func action(_ step: Prescription.Step, in issue: Prescription.Issue) -> JSONValue {
+        let title: String =
+            switch step.kind {
+            case .order: "Prescription upload successful"
+            case .open: "Repeat issue opened"
+            case .cancel: Prescription.outcome(ofCancellation: step).display
+            case .release, .download: "Release Request successful"
+            case .giveBack: "Dispense proposal return successful"
+            case .dispense: "Dispense notification successful"
+            case .amend: "Dispense notification amended"
+            case .withdraw: "Dispense withdrawal successful"
+            case .claim: "Dispense claim successful"
+            }
+        let status = step.issue == issue.number ? step.status : .futureIssue
+        var codes: [JSONValue] = [["coding": [EPSTerms.coding(status)]]]
+        if step.kind != .cancel, let id = step.subject {
+            codes.append(["coding": [["system": .string(EPSTerms.uuid), "code": .string(id)]]])
+        }
+        let participant = EPSTerms.part(
+            "http://hl7.org/fhir/5.0/StructureDefinition/extension-RequestOrchestration.action.participant.typeReference",
+            "valueReference", EPSTerms.organisation(step.organisation))
+        return [
+            "title": .string(title), "code": .array(codes),
+            "timingDateTime": EPSTerms.instant(step.time),
+            "participant": [["extension": [participant]]],
+        ]
+    }
+}
