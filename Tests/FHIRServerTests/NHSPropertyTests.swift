@@ -69,7 +69,7 @@ import Testing
     ]
 
     /// Replaces, drops or repeats one part of a value.
-    private func damaged(_ value: JSONValue, _ random: inout SeededGenerator) -> JSONValue {
+    func damaged(_ value: JSONValue, _ random: inout SeededGenerator) -> JSONValue {
         let choice = Int.random(in: 0..<20, using: &random)
         if choice > 0, var members = value.object?.members,
             let at = members.indices.randomElement(using: &random)

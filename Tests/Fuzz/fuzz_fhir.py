@@ -25,6 +25,7 @@ HARNESS = (
     "Tests/FHIRServerTests/FuzzSearch.swift",
     "Tests/AccessTests/SMARTFuzz.swift",
     "Tests/FHIRServerTests/FuzzNHS.swift",
+    "Tests/FHIRServerTests/FuzzSCR.swift",
 )
 
 PATIENT = ('{"resourceType":"Patient","id":"a","active":true,"birthDate":"1984-01",'
@@ -32,6 +33,17 @@ PATIENT = ('{"resourceType":"Patient","id":"a","active":true,"birthDate":"1984-0
            '"extension":[{"url":"urn:e","valueDecimal":1.50}]}')
 NARRATIVE = ('<text><status value="generated"/>'
              '<div xmlns="http://www.w3.org/1999/xhtml"><b>A</b> &amp; b</div></text>')
+SUMMARY_SEEDS = [
+    ('{"resourceType":"Bundle","type":"document","identifier":{"system":"s","value":"1"},"timestamp":"2025","entry":['
+     '{"resource":{"resourceType":"Composition","status":"final","date":"2025","subject":{"reference":"Patient/p"},'
+     '"identifier":{"system":"s","value":"AAAAAAAA-0000-4000-8000-000000000001"},"relatesTo":[{"code":"appends"}],'
+     '"type":{"coding":[{"system":"http://snomed.info/sct","code":"196981000000101"}]}}},{"resource":{"resourceType":'
+     '"Patient","id":"p","identifier":[{"system":"https://fhir.nhs.uk/Id/nhs-number","value":"9990000018"}]}}]}'),
+    ('{"resourceType":"Parameters","parameter":[{"name":"setPermissions","part":[{"name":"nhsNumber","valueString":'
+     '"9990000018"},{"name":"permissionCode","valueCoding":{"code":"No",'
+     '"system":"https://fhir.nhs.uk/CodeSystem/SCR-ACSPermission"}}]}]}'),
+    '{"resourceType":"AuditEvent","recorded":"2025","subtype":[{"code":"5"}],"agent":[{"who":{"identifier":{}}}]}',
+    '{"patient":"https://fhir.nhs.uk/Id/nhs-number|9990000018","_count":"1"}']
 # The position of a target is the first byte of its inputs.
 SEEDS = {
     "path": ["\0name.where(given.exists()).given.first() & 'x'", "\0@2024-02-29 + 1 year",
@@ -67,7 +79,7 @@ SEEDS = {
         '{"family":"Sm*","given":"Ada","birthdate":"ge1984-01-01","_history":"true","address-postalcode":"LS1*"}',
         '{"name":[{"use":"usual","family":"Ash"}],"gender":"male","birthDate":"1990-05-06","address":[],"extension":[]}',
         '{"subject:identifier":"https://fhir.nhs.uk/Id/nhs-number|9990000018"}',
-        '{"resourceType":"DocumentReference","status":"current","content":[{"attachment":{"url":"ssp://a"}}]}')],
+        '{"resourceType":"DocumentReference","status":"current","content":[{"attachment":{"url":"ssp://a"}}]}')] + SUMMARY_SEEDS,
 }
 
 

@@ -14,7 +14,9 @@ public func fuzzOneInput(_ data: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
         case 4: precondition(fuzzXMLReader(bytes), "A property of the XML reader does not hold")
         case 5: _ = try SearchFuzzer.run(bytes)
         case 6: precondition(fuzzScopes(bytes), "A property of SMART scopes does not hold")
-        default: if let property = fuzzNHS(bytes).broken { fatalError("Not true: \(property)") }
+        default:
+            if let property = fuzzNHS(bytes).broken { fatalError("Not true: \(property)") }
+            if let property = fuzzSCR(bytes).broken { fatalError("Not true: \(property)") }
         }
     } catch {
         fatalError("\(error)")

@@ -11,10 +11,7 @@ extension FacadeRequest {
         guard let text = header("X-Request-ID") else {
             throw ServiceError(missing, "The header X-Request-ID must be supplied, with a UUID")
         }
-        let groups = text.split(separator: "-", omittingEmptySubsequences: false)
-        guard groups.map(\.utf8.count) == [8, 4, 4, 4, 12],
-            groups.joined().allSatisfy({ $0.isASCII && $0.isHexDigit })
-        else {
+        guard text.isUUID else {
             throw ServiceError(
                 invalid, "Invalid value - \(quoted(text)) in header X-Request-ID. It must be a UUID"
             )

@@ -6,6 +6,7 @@ package struct NHSFacades {
     package var pdsBase: String = FHIRBase.builtInName
     package var nrlBase: String = FHIRBase.builtInName
     package var epsBase: String = FHIRBase.builtInName
+    package var scrBase: String = FHIRBase.builtInName
 
     package init() {}
 
@@ -13,6 +14,7 @@ package struct NHSFacades {
     package func all() -> [any FHIRFacade] {
         [
             DemographicsAPI(base: pdsBase), NumberBlocksAPI(base: pdsBase),
+            SummaryAPI(base: scrBase),
             LocatorAPI(side: .producer, base: nrlBase), LocatorAPI(side: .consumer, base: nrlBase),
             PrescriptionsAPI(side: .prescribing, base: epsBase),
             PrescriptionsAPI(side: .dispensing, base: epsBase), TrackerAPI(base: epsBase),

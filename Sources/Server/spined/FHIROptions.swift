@@ -77,6 +77,9 @@ struct FHIROptions: ParsableArguments {
     @Option(
         help: "The FHIR base that holds the prescriptions of EPS.", transform: FHIROptions.baseName)
     var epsBase: String = FHIRBase.builtInName
+    @Option(
+        help: "The FHIR base that holds the Summary Care Records.", transform: FHIROptions.baseName)
+    var scrBase: String = FHIRBase.builtInName
     @OptionGroup var tokens: FHIRTokenOptions
 
     private static func baseName(_ text: String) throws -> String {
@@ -103,6 +106,7 @@ struct FHIROptions: ParsableArguments {
         facades.pdsBase = pdsBase
         facades.nrlBase = nrlBase
         facades.epsBase = epsBase
+        facades.scrBase = scrBase
         settings.facades = facades.all()
         settings.cors = fhirCorsOrigins ?? CORSPolicy()
         settings.proxies = fhirTrustedProxies ?? TrustedProxies()

@@ -24,6 +24,12 @@ package struct ServiceGrant: Hashable, Sendable {
         case tracker
     }
 
+    /// A role at the Summary Care Record.
+    package enum SummaryRole: String, Sendable {
+        case reader, writer, application
+    }
+
+    package private(set) var summaries: Set<SummaryRole> = []
     package private(set) var prescriptions: Set<PrescriptionRole> = []
     package private(set) var demographics: Set<DemographicsMode> = []
     package private(set) var locators: Set<Locator> = []
@@ -41,6 +47,10 @@ package struct ServiceGrant: Hashable, Sendable {
                 locators.insert(locator)
             } else if let role = Self.suffix(of: name, after: "spine/eps.").flatMap(Self.role) {
                 prescriptions.insert(role)
+            } else if let role = Self.suffix(of: name, after: "spine/scr.").flatMap(
+                SummaryRole.init)
+            {
+                summaries.insert(role)
             }
         }
     }
