@@ -3,19 +3,21 @@
 import itertools
 from datetime import UTC, date, datetime, timedelta
 
-UK_CORE = "https://fhir.hl7.org.uk/StructureDefinition/Extension-UKCore-"
+from lib.demographics import (  # noqa: F401  The tests take all parts from this module.
+    NHS_NUMBER,
+    ODS,
+    UK_CORE,
+    address,
+    name,
+    numbers,
+    pharmacy,
+    practice,
+    security,
+    telecom,
+)
+
 CODES = "https://fhir.hl7.org.uk/CodeSystem/UKCore-"
-ODS = "https://fhir.nhs.uk/Id/ods-organization-code"
-NHS_NUMBER = "https://fhir.nhs.uk/Id/nhs-number"
 INVALID_NUMBER = "9990000019"
-
-
-def numbers(first, last="9999999999"):
-    """The valid NHS numbers of a range: the last digit is the Modulus 11 check digit."""
-    for stem in range(int(first) // 10, int(last) // 10 + 1):
-        check = -sum(int(digit) * weight for digit, weight in zip(str(stem), range(10, 1, -1), strict=True)) % 11
-        if check < 10 and first <= f"{stem}{check}" <= last:
-            yield f"{stem}{check}"
 
 
 _numbers = numbers("9991000000")
@@ -35,18 +37,6 @@ def day(offset=0):
     return str(datetime.now(UTC).date() + timedelta(offset))
 
 
-def name(family="Okafor", given="Ada", use="usual", **more):
-    return {"use": use, "family": family, "given": given.split(",")} | more
-
-
-def address(postcode="LS1 6AE", use="home", **more):
-    return {"use": use, "line": ["23 Mill Lane", "Leeds"], "postalCode": postcode} | more
-
-
-def telecom(value="01632960587", system="phone", use="home", **more):
-    return {"system": system, "use": use, "value": value} | more
-
-
 def concept(system, code):
     return {"coding": [{"system": system, "code": code}]}
 
@@ -54,14 +44,6 @@ def concept(system, code):
 def contact(code="C", **details):
     return {"relationship": [concept("http://terminology.hl7.org/CodeSystem/v2-0131", code)],
             "telecom": [{"system": "phone", "value": "01632960111"} | details]}
-
-
-def practice(code="Y12345", **more):
-    return {"type": "Organization", "identifier": {"system": ODS, "value": code} | more}
-
-
-def pharmacy(code="FA123", kind="NominatedPharmacy"):
-    return {"url": UK_CORE + kind, "valueReference": {"identifier": {"system": ODS, "value": code}}}
 
 
 def birthplace(**parts):
@@ -92,12 +74,6 @@ def address_key(kind, value):
     return {"url": UK_CORE + "AddressKey", "extension": [
         {"url": "type", "valueCoding": {"system": CODES + "AddressKeyType", "code": kind}},
         {"url": "value", "valueString": value}]}
-
-
-def security(*codes):
-    system = "http://terminology.hl7.org/CodeSystem/v3-"
-    return {"security": [{"system": system + ("ObservationValue" if code == "REDACTED" else "Confidentiality"),
-                          "code": code} for code in codes]}
 
 
 def replaced_by(survivor):
