@@ -120,6 +120,7 @@ requests                  -       apart  Tests/Monitoring/requests_test.py
 nhs-access                -       apart  Tests/NHS/access_test.py
 nhs-failover              -       apart  Tests/NHS/failover_test.py
 nrl                       -       apart  Tests/NHS/nrl_test.py
+openapi                   -       apart  Tests/NHS/openapi_test.py
 pds                       -       apart  Tests/NHS/pds_test.py
 demo,drill                -       apart  Tests/Operations/demo_test.py
 idle-groups               -       alone  Tests/Operations/idle_groups_test.py

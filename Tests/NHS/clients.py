@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from urllib.parse import urlencode
 
 from lib.fhir import Server
-from NHS import descriptions
+from NHS import descriptions, served
 
 validated = []
 violations = set()
@@ -81,6 +81,7 @@ class API:
         finally:
             server.close()
         response = Response((self.api, operation), answer.status, answer.headers, answer.body.decode())
+        violations.update(served.violations(self.base, method, path, body, sent, answer))
         has_id = re.fullmatch(r"[0-9a-fA-F-]{36}", sent.get("X-Request-ID", ""))
         if not descriptions.UNAVAILABLE:
             # A malformed X-Request-ID cannot both be mirrored and match the response header's pattern.

@@ -41,12 +41,12 @@ def area_of(row):
 
 def check_responses(area, is_whole):
     """`is_whole`: every test of the file has run and passed."""
-    if descriptions.UNAVAILABLE:
-        skip_check("schema validation and the error tables", descriptions.UNAVAILABLE)
-        return
-    with check(f"all {len(clients.validated)} responses match the OpenAPI schemas"):
-        assert clients.validated or not is_whole, "none was sent"
+    with check("all responses match the OpenAPI schemas, served and published"):
         assert not clients.violations, "\n".join(sorted(clients.violations))
+    if descriptions.UNAVAILABLE:
+        skip_check("the published schemas and error tables", descriptions.UNAVAILABLE)
+        return
+    assert clients.validated or not is_whole, "no response was validated"
     documented = descriptions.documented_errors()
     with check("no operation returned an error that its description lacks"):
         others = {row for row in clients.errors - (documented - NEVER_RETURNED) - ADDED if row[2] not in ALWAYS_ALLOWED}
