@@ -29,6 +29,22 @@ extension SpineClient {
         guard let credentials else {
             throw SpineError(code: .invalidArgument, message: EtcdError.userEmpty.message)
         }
+        return try await token(for: credentials)
+    }
+
+    /// Logs in with other credentials than the client's.
+    ///
+    /// - Returns: nil if authentication is off.
+    package func tokenIfRequired(for credentials: Credentials) async throws(SpineError) -> String? {
+        do {
+            return try await token(for: credentials)
+        } catch {
+            guard error.message == EtcdError.authNotEnabled.message else { throw error }
+            return nil
+        }
+    }
+
+    private func token(for credentials: Credentials) async throws(SpineError) -> String {
         var request = Etcdserverpb_AuthenticateRequest()
         (request.name, request.password) = try credentials.load()
         return try await readAccess(

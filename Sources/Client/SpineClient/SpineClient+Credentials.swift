@@ -83,7 +83,9 @@ extension SpineClient {
         }
 
         /// The only line of a file, without the white space around it, which editors add unseen.
-        package static func secretLine(in path: String) throws(SpineError) -> String {
+        package static func secretLine(in path: String, bytesMax: Int = fileBytesMax)
+            throws(SpineError) -> String
+        {
             func refusal(_ reason: String) -> SpineError {
                 SpineError(code: .invalidArgument, message: "\(path) \(reason)")
             }
@@ -91,13 +93,13 @@ extension SpineClient {
                 throw refusal("cannot be read: \(String(cString: strerror(errno)))")
             }
             defer { fclose(file) }
-            var bytes = [UInt8](repeating: 0, count: fileBytesMax + 1)
+            var bytes = [UInt8](repeating: 0, count: bytesMax + 1)
             let count = fread(&bytes, 1, bytes.count, file)
             guard ferror(file) == 0 else {
                 throw refusal("cannot be read: \(String(cString: strerror(errno)))")
             }
-            guard count <= fileBytesMax else {
-                throw refusal("is larger than \(fileBytesMax) bytes")
+            guard count <= bytesMax else {
+                throw refusal("is larger than \(bytesMax) bytes")
             }
             guard let text = text(of: Array(bytes[..<count])) else {
                 throw refusal("is neither UTF-8 nor UTF-16")

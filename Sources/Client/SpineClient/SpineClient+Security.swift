@@ -21,7 +21,7 @@ extension SpineClient {
         }
 
         /// Blocks: reads the files.
-        func load() throws(SpineError) -> ClientSecurity {
+        package func load() throws(SpineError) -> ClientSecurity {
             let files: CertificateFiles?
             switch (certificate, key) {
             case (let certificate?, let key?):

@@ -17,8 +17,8 @@ package struct OutgoingError: Error, CustomStringConvertible {
 
 /// Sends requests to other services with the process's trusted CAs, proxy and `User-Agent`, and counts them.
 ///
-/// It follows no redirects, which could leave https or the allowed hosts. Keep it in a static property: it is never
-/// shut down, and its idle connections close by themselves.
+/// It follows no redirects, which could leave https or the allowed hosts. Keep it in a static property, or
+/// call `shutDown`. Its idle connections close by themselves.
 package final class OutgoingClient: Sendable {
     /// The label of the metrics.
     package enum Service: String, CaseIterable, Sendable {
@@ -42,7 +42,7 @@ package final class OutgoingClient: Sendable {
     private static let environment: [String: String] = ProcessInfo.processInfo.environment
     private static let shared = Mutex(Shared())
 
-    private let direct: HTTPClient
+    let direct: HTTPClient
     private let proxied: Result<HTTPClient, OutgoingError>
 
     package init(configure: (inout HTTPClient.Configuration) -> Void) {
@@ -61,6 +61,13 @@ package final class OutgoingClient: Sendable {
             }
             return HTTPClient(eventLoopGroupProvider: .singleton, configuration: configuration)
         }
+    }
+
+    /// Fails the requests in flight, and all later ones. It does not wait, and a second call has no effect.
+    package func shutDown() {
+        // The only failure is that of a second call.
+        _ = direct.shutdown() as EventLoopFuture<Void>
+        if case .success(let client) = proxied { _ = client.shutdown() as EventLoopFuture<Void> }
     }
 
     /// Logs the proxy now, and later the reloads of CA files.

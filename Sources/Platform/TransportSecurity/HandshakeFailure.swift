@@ -14,6 +14,16 @@ package enum HandshakeFailure {
         ("UNSUPPORTED_PROTOCOL", "the server speaks no version of TLS from 1.2 on"),
     ]
 
+    /// Whether the handshake failed, so that the server has read no request.
+    package static func isRefusal(_ error: any Error) -> Bool {
+        switch error {
+        case NIOSSLError.handshakeFailed, is NIOSSLExtraError: true
+        // In TLS 1.3 a server refuses a client certificate after the client's half of the handshake.
+        case is BoringSSLError: meanings.contains { "\(error)".contains($0.name) }
+        default: false
+        }
+    }
+
     /// nil: the error is not about TLS, or only says that the connection ended in the middle.
     package static func describe(_ error: any Error) -> String? {
         switch error {
