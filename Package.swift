@@ -62,6 +62,7 @@ let package = Package(
         .executable(name: "spinectl", targets: ["spinectl"]),
         .executable(name: "simulate", targets: ["simulate"]),
         .library(name: "SpineClient", targets: ["SpineClient"]),
+        .library(name: "SpineFHIR", targets: ["SpineFHIR"]),
         .library(name: "SpineTesting", targets: ["SpineTesting"]),
     ],
     traits: [
@@ -191,6 +192,7 @@ let package = Package(
             name: "OutgoingHTTP",
             dependencies: [
                 "Primitives", "Threading", "TransportSecurity", httpClient, log, nioCore, nioHTTP1,
+                nioPosix,
             ], swiftSettings: strict),
         .target(name: "Threading", swiftSettings: strict),
         .target(
@@ -312,6 +314,13 @@ let package = Package(
             ],
             swiftSettings: strict),
         .target(
+            name: "SpineFHIR",
+            dependencies: [
+                "JSON", "OutgoingHTTP", "RPC", "SpineClient", "TransportSecurity", httpClient,
+                nioCore, nioHTTP1, tracing,
+            ],
+            swiftSettings: strict),
+        .target(
             name: "FHIRServer",
             dependencies: [
                 "AccessModel",
@@ -408,7 +417,7 @@ let package = Package(
             name: "clientguide",
             dependencies: [
                 "SpineClient", "SpineTesting", arguments, log, metrics, metricsTesting, tracing,
-                memoryTracing, lifecycle, unixSignals,
+                memoryTracing, lifecycle, unixSignals, "SpineFHIR",
             ],
             path: "Tests/Clients/Guide", swiftSettings: strict),
         .executableTarget(
@@ -515,6 +524,7 @@ let package = Package(
                 "Routing", "EtcdAPI", "RecordsAPI", "AdminAPI", nioCore, nioPosix, protobuf,
                 log, "BackupRepository", "Cryptography", "TransportSecurity", "Transfers",
             ]),
+        test("SpineFHIRTests", ["SpineFHIR", "JSON", "Primitives"]),
         test(
             "SpineClientTests",
             [
@@ -550,7 +560,7 @@ let folders: [String: Set<String>] = [
     "Backup": [
         "BackupRepository", "BoltFile", "ObjectStorage", "RecoveryTools", "SnapshotArchive",
     ],
-    "Client": ["SpineClient", "SpineTesting"],
+    "Client": ["SpineClient", "SpineFHIR", "SpineTesting"],
     "Tools": [
         "Diagnosis", "FHIRTools", "OperatorTools", "simulate", "spinectl",
     ],
@@ -583,7 +593,7 @@ if Context.environment["SPINE_PART"] == "computing" {
 if Context.environment["SPINE_PART"] == "programs" {
     package.targets.removeAll {
         $0.path?.hasPrefix("Sources/") != true || computing.contains($0.name)
-            || $0.name == "SpineTesting"
+            || $0.name == "SpineTesting" || $0.name == "SpineFHIR"
     }
     package.products.removeAll { !["spined", "spinectl"].contains($0.name) }
 }

@@ -106,6 +106,9 @@ import Testing
         ("SpineTesting", "import RecordStore", true),
         ("SpineTesting", "import NodeRuntime", false),
         ("spined", "import SpineTesting", false),
+        ("SpineFHIR", "import SpineClient", true),
+        ("SpineFHIR", "import FHIRServer", false),
+        ("SpineClient", "import SpineFHIR", false),
     ])
     func importRule(target: String, text: String, allowed: Bool) {
         #expect(Rules.imports(of: "File.swift", in: target, text).isEmpty == allowed)

@@ -82,6 +82,8 @@ enum Rings {
     static let tools: Set<String> = ["RecoveryTools", "OperatorTools"]
     /// What tests of other packages link: above the shell, like executables.
     static let testing: Set<String> = ["SpineTesting"]
+    /// Libraries for services that are built on `SpineClient`.
+    static let libraries: Set<String> = ["SpineFHIR"]
     static let executables: Set<String> = ["spined", "spinectl", "simulate"]
 
     /// What a target must not know although its ring would let it.
@@ -104,6 +106,7 @@ enum Rings {
     static var all: Set<String> {
         Set(pure.keys).union(doors.keys).union(beneathEdge).union(edge).union(shell)
             .union(testing).union(tools).union(executables).union(store).union(apis.keys)
+            .union(libraries)
     }
 
     /// Why `target` may not import `module`; `nil` when it may.
@@ -134,6 +137,8 @@ enum Rings {
                 edge.union(beneathEdge).union(store).union(others).subtracting([
                     "RocksDBEngine", "PeerProtocol",
                 ])
+            } else if libraries.contains(target) {
+                ["SpineClient", "RPC", "OutgoingHTTP", "TransportSecurity"]
             } else if shell.contains(target) {
                 edge.union(beneathEdge).union(store)
             } else {

@@ -1,0 +1,89 @@
+import AsyncHTTPClient
+import NIOCore
+import OutgoingHTTP
+@_exported import SpineClient
+import Synchronization
+import Tracing
+import TransportSecurity
+
+/// A client of one FHIR base of a Spine record store, and of PDS and EPS beside it. Share one between tasks.
+///
+/// A call goes to the endpoint that responded last, then to the others, until ``Settings/timeout``. A write that may
+/// have been applied is repeated only if it has a version check, a condition or a request ID. Otherwise it ends in
+/// ``FHIRError/Code/outcomeUnknown``.
+public final class FHIRClient: Sendable {
+    /// The CAs to trust, which are read once, and the client's certificate, which may be replaced while it runs.
+    public typealias Security = SpineClient.Security
+    /// A user of the cluster and their password.
+    public typealias Credentials = SpineClient.Credentials
+
+    /// How to connect, and what bounds a call.
+    public struct Settings: Sendable {
+        /// The time for one request, over all endpoints. Each page of a search has its own, and so have getting a token
+        /// and each read that settles the outcome of a repeated write.
+        public var timeout: Duration = .seconds(30)
+        /// For `https` endpoints. Without it they must have a certificate that the system trusts.
+        public var security: Security?
+        /// For a cluster with authentication. Use TLS with it, or tokens travel in clear text.
+        public var authentication: Authentication?
+
+        /// The defaults.
+        public init() {}
+    }
+
+    /// A page has at most 16 MiB of matches and 32 MiB of included resources.
+    static let responseBytesMax = 128 << 20
+
+    let bases: [BaseURL]
+    let timeout: Duration
+    let http: OutgoingClient
+    let tokens: TokenCache?
+    /// The index of the endpoint at which the next call begins.
+    let preferred = Atomic<Int>(0)
+    let isClosed = Atomic(false)
+
+    /// Reads the TLS files, but connects only when it is first used.
+    ///
+    /// - Parameter endpoints: the base's URL at each member, nearest first, such as `https://spine-1:2381/fhir`.
+    ///   Requests go nowhere else, whatever links or redirects a response has.
+    /// - Throws: `invalidArgument`.
+    public init(endpoints: [String], settings: Settings = Settings()) throws(FHIRError) {
+        let bases = try endpoints.map(BaseURL.init)
+        guard !bases.isEmpty else { throw .invalid("no endpoints were given") }
+        guard settings.timeout > .zero else { throw .invalid("the timeout must be positive") }
+        if settings.security != nil, let plain = bases.first(where: { !$0.isSecure }) {
+            throw .invalid("Settings.security needs https endpoints, but one is \(plain.url)")
+        }
+        var security: ClientSecurity?
+        if bases.contains(where: \.isSecure) {
+            do { security = try (settings.security ?? Security()).load() } catch {
+                throw .invalid(error.message)
+            }
+        }
+        tokens = try settings.authentication.map { method throws(FHIRError) in
+            try TokenCache(method, settings)
+        }
+        (self.bases, timeout) = (bases, settings.timeout)
+        http = OutgoingClient { configuration in
+            configuration.tlsConfiguration = security?.configuration
+            configuration.httpVersion = .http1Only
+            // Shorter than an attempt's time, so that a write to a silent host is known not to have been sent.
+            configuration.timeout.connect = TimeAmount(
+                min(.seconds(5), settings.timeout / (bases.count + 1)))
+            configuration.connectionPool.concurrentHTTP1ConnectionsPerHostSoftLimit = 64
+            // The server closes a connection after 60 idle seconds, which could cut off a write.
+            configuration.connectionPool.idleTimeout = .seconds(30)
+            // The library's spans would hold URLs, which name patients.
+            configuration.tracing.tracer = nil
+        }
+    }
+
+    deinit { http.shutDown() }
+
+    /// Ends the calls in flight and closes the connections. Releasing the client does the same.
+    public func close() async {
+        isClosed.store(true, ordering: .relaxed)
+        http.shutDown()
+        await tokens?.close()
+    }
+}

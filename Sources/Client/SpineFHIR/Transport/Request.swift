@@ -1,0 +1,62 @@
+import Foundation
+import NIOHTTP1
+
+/// One request, for any endpoint.
+struct Request: Sendable {
+    /// What may follow an attempt whose outcome is unknown.
+    enum Repetition: Sendable {
+        /// It changes nothing.
+        case read
+        case never
+        /// A version check or a condition keeps a second attempt from being applied too.
+        case guarded
+        /// The facade returns the first response again for the same `X-Request-ID`.
+        case identified
+    }
+
+    var method: HTTPMethod
+    /// Percent-encoded, with its query. It follows the base, or for a facade the root.
+    var target: String
+    var repetition: Repetition
+    var isFacade = false
+    var headers: HTTPHeaders = [:]
+    var body: FHIRJSON?
+    var contentType = "application/fhir+json"
+
+    static func get(_ target: String) -> Request {
+        Request(method: .GET, target: target, repetition: .read)
+    }
+
+    static func facade(
+        _ method: HTTPMethod, _ target: String, requestID: UUID = UUID(), body: FHIRJSON? = nil
+    ) -> Request {
+        Request(
+            method: method, target: target, repetition: method == .GET ? .read : .identified,
+            isFacade: true, headers: ["X-Request-ID": requestID.uuidString.lowercased()], body: body
+        )
+    }
+
+    func url(at base: BaseURL) -> String {
+        (isFacade ? base.root : base.url) + (target.isEmpty ? "" : "/" + target)
+    }
+
+    /// Whether a write may have been applied despite this status (docs/fhir.md, "Writes"). A facade sends 503 for 504.
+    func mayBeApplied(despite status: Int) -> Bool {
+        status == 503 ? isFacade : status >= 500 && status != 501 && status != 507
+    }
+
+    /// Whether this refusal of a repeated request shows that no earlier attempt was applied. A facade looks for its
+    /// receipt after it has admitted the caller, and before it evaluates the request.
+    func isSettled(by refusal: FHIRError) -> Bool {
+        repetition == .identified && [400, 404, 409, 412, 422].contains(refusal.status)
+    }
+}
+
+/// A successful response.
+struct Response: Sendable {
+    var status: Int
+    var entityTag: String?
+    var body: FHIRJSON
+    /// An earlier attempt may have been applied.
+    var followsLostResponse = false
+}
