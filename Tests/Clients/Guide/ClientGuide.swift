@@ -22,13 +22,15 @@ struct ClientGuide: AsyncParsableCommand {
     @Flag(help: "The server has records: it is not etcd.")
     var records = false
 
-    /// Under the name `allergies` this program is the example package of that name, whose source is linked into
-    /// this folder. The tutorial's test can then run it without a second build of the client.
+    /// Under the name of an example package this program is that example, whose source is linked into this folder.
+    /// Tests can then run it without a second build of the client. It is SpineFHIR's test programs in the same way.
     static func main() async {
-        if CommandLine.arguments[0].split(separator: "/").last == "allergies" {
-            await Allergies.main()
-        } else {
-            await main(nil)
+        switch CommandLine.arguments[0].split(separator: "/").last {
+        case "allergies": await Allergies.main()
+        case "prescriptions": await Prescriptions.main()
+        case "fhirguide": await FHIRGuide.main()
+        case "fhirdriver": await FHIRDriver.main()
+        default: await main(nil)
         }
     }
 

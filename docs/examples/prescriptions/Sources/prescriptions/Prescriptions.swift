@@ -1,72 +1,115 @@
-import ArgumentParser
 import Foundation
-import PrescriptionKit
-import SpineClient
+import SpineFHIR
 
-@main
-struct Prescriptions: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(
-        abstract: "An example service on SpineClient. It is not an EPS implementation.",
-        discussion: """
-            Exit status: 0 success, 1 refused or not found, 2 invalid file, 3 cluster error, \
-            64 invalid arguments.
-            """,
-        subcommands: [Send.self, Show.self, List.self])
-}
+/// A prescriber and a pharmacy in one program. The server owns the life cycle, so this only sends messages.
+struct Prescriptions {
+    static let usage = """
+        usage: prescriptions URL[,URL…] order PRESCRIBER NHS-NUMBER [NOMINATED-PHARMACY]
+               prescriptions URL[,URL…] dispense PHARMACY [ID…]
+               prescriptions URL[,URL…] track ID
+               prescriptions URL[,URL…] send FILE
+        """
 
-extension ExitCode {
-    static let refused = ExitCode(1)
-    static let invalidFile = ExitCode(2)
-    static let clusterError = ExitCode(3)
-}
+    let eps: EPSClient
 
-struct Connection: ParsableArguments {
-    @Option(help: "The cluster's members, as HOST:PORT,…")
-    var endpoints = "127.0.0.1:2379"
-    @Option(help: "The keyspace that holds the prescriptions.")
-    var keyspace = "default"
-
-    func withService(_ body: (PrescriptionService) async throws -> Void) async throws {
-        let client = try makeClient()
-        var (service, failure): (PrescriptionService?, (any Error)?) = (nil, nil)
+    static func main() async {
+        let words = Array(CommandLine.arguments.dropFirst())
+        guard words.count >= 3 else { fail(usage) }
         do {
-            let opened = try await PrescriptionService(client: client)
-            service = opened
-            try await body(opened)
-        } catch let code as ExitCode {
-            failure = code
-        } catch {
-            report("\(error)")
-            failure = ExitCode.clusterError
-        }
-        await service?.close()
-        await client.close()
-        if let failure { throw failure }
-    }
+            let environment = ProcessInfo.processInfo.environment
+            var settings = FHIRClient.Settings()
+            settings.security = environment["SPINE_CA_FILE"].map { .init(authorities: $0) }
+            settings.authentication = environment["SPINE_FHIR_TOKEN"].map { .token($0) }
+            let client = try FHIRClient(
+                endpoints: words[0].split(separator: ",").map(String.init), settings: settings)
 
-    private func makeClient() throws -> SpineClient {
-        do {
-            var settings = SpineClient.Settings()
-            settings.timeout = .seconds(30)
-            settings.credentials = try .fromEnvironment()
-            return try SpineClient(
-                endpoints: endpoints.split(separator: ",").map(String.init), keyspace: keyspace,
-                settings: settings)
+            let program = Prescriptions(eps: client.eps)
+            let (first, rest) = (words[2], Array(words.dropFirst(3)))
+            switch (words[1], rest.count) {
+            case ("order", 1...2):
+                try await program.order(by: agent(first), for: rest[0], at: rest.dropFirst().first)
+            case ("dispense", 0): try await program.dispenseNominated(at: agent(first))
+            case ("dispense", _): try await program.dispense(rest, at: agent(first))
+            case ("track", 0): try await program.track(first)
+            case ("send", 0): try await program.send(file: first)
+            default: fail(usage)
+            }
+            await client.close()
         } catch {
-            throw ValidationError("\(error)")
+            fail("prescriptions: \(error)")
         }
     }
-}
 
-extension Prescription {
-    var summary: String { status.rawValue + (holder.map { " (\($0))" } ?? "") }
-}
+    /// Prescribes a course of amoxicillin to an invented person, with an invented signature.
+    func order(by prescriber: EPSAgent, for nhsNumber: String, at pharmacy: String?) async throws {
+        let patient = Prescription.Patient(
+            nhsNumber: nhsNumber, family: "Testpatient", given: ["Sample"], birthDate: "1970-01-01")
+        let item = Prescription.Item(
+            medicine: .init("39732311000001104", "Amoxicillin 250mg capsules"), quantity: 21,
+            unit: .init("428641000", "capsule"), dosage: "One capsule three times a day")
+        let prescription = Prescription(
+            id: try Prescription.newID(prescriber: prescriber.odsCode), patient: patient,
+            items: [item], nominatedPharmacy: pharmacy, supplyDays: 7)
+        _ = try await eps.send(.order(prescription, by: prescriber, signature: Data("test".utf8)))
+        say(prescription.id)
+    }
 
-/// Unbuffered, so that a reader of a pipe sees each result as soon as it is known.
-func output(_ line: String) throws {
-    try FileHandle.standardOutput.write(contentsOf: Data("\(line)\n".utf8))
-}
+    /// Another pharmacy may be asking for the same prescriptions. Each goes to exactly one.
+    func dispense(_ ids: [String], at pharmacy: EPSAgent) async throws {
+        for id in ids {
+            let release: EPSRelease
+            do {
+                release = try await eps.send(.release(id, by: pharmacy))
+            } catch {
+                guard error.code == .refused else { throw error }
+                say("\(id) refused: \(error.serviceCode ?? error.message)")
+                continue
+            }
+            try await supply(release, at: pharmacy)
+        }
+    }
 
-func report(_ problem: String) {
-    try? FileHandle.standardError.write(contentsOf: Data("prescriptions: \(problem)\n".utf8))
+    func dispenseNominated(at pharmacy: EPSAgent) async throws {
+        while true {
+            let release = try await eps.send(.releaseNominated(to: pharmacy))
+            if release.prescriptions.isEmpty { return }
+            try await supply(release, at: pharmacy)
+        }
+    }
+
+    private func supply(_ release: EPSRelease, at pharmacy: EPSAgent) async throws {
+        for failure in release.failures { say("not released: \(failure)") }
+        for prescription in release.prescriptions {
+            _ = try await eps.send(.dispense(prescription, by: pharmacy))
+            _ = try await eps.send(.claim(prescription, by: pharmacy))
+            let medicines = prescription.items.filter { !$0.isCancelled }.compactMap(\.medicine)
+            say("\(prescription.id) dispensed: \(medicines.joined(separator: ", "))")
+        }
+    }
+
+    func track(_ id: String) async throws {
+        for event in try await eps.track(id).history {
+            say("\(event.organisation ?? "-") \(event.status?.description ?? "-")")
+        }
+    }
+
+    /// Sends a ready-made message, such as one of the NHS's published examples, and prints the response.
+    func send(file: String) async throws {
+        let message = try FHIRJSON(parsing: Data(contentsOf: URL(filePath: file)))
+        say(try await eps.send(EPSMessage(message)).description)
+    }
+
+    private static func agent(_ odsCode: String) -> EPSAgent {
+        EPSAgent(
+            odsCode: odsCode, name: "Test organisation \(odsCode)", userID: "555000000002",
+            roleProfileID: "555000000001")
+    }
+
+    /// Unlike `print`, this does not hold a line back when the output is a file.
+    private func say(_ line: String) { FileHandle.standardOutput.write(Data("\(line)\n".utf8)) }
+
+    private static func fail(_ message: String) -> Never {
+        FileHandle.standardError.write(Data("\(message)\n".utf8))
+        exit(1)
+    }
 }

@@ -1,0 +1,109 @@
+import Foundation
+import SpineFHIR
+
+/// The FHIR code of the client's guides, as it stands there, with what must come of it. `client_test.py` compares the two,
+/// and `fhir_client_test.py` runs it on a secured cluster that has the patient 9990000026.
+struct FHIRGuide {
+    struct Surprise: Error { var found: String }
+
+    /// The arguments are the FHIR URLs, the client ports, the CA file and the credentials file.
+    static func main() async {
+        let words = CommandLine.arguments.dropFirst().map {
+            $0.split(separator: ",").map(String.init)
+        }
+        do {
+            let fhir = try connect(words[0], words[1], words[2][0], words[3][0])
+            try await resources(fhir)
+            try await demographics(fhir)
+            try await prescriptions(fhir)
+            await fhir.close()
+            print("ok")
+        } catch {
+            print(error)
+            exit(1)
+        }
+    }
+
+    private static func connect(
+        _ urls: [String], _ endpoints: [String], _ caFile: String, _ credentialsFile: String
+    ) throws -> FHIRClient {
+        var settings = FHIRClient.Settings()
+        settings.security = .init(authorities: caFile)
+        settings.authentication = .login(try .init(file: credentialsFile), at: endpoints)
+        let fhir = try FHIRClient(endpoints: urls, settings: settings)  // https://HOST:2381/fhir
+        return fhir
+    }
+
+    private static func resources(_ fhir: FHIRClient) async throws {
+        struct Observation: Codable {
+            struct Quantity: Codable { var value: FHIRDecimal }
+            var resourceType = "Observation"
+            var id: String?
+            var status = "preliminary"
+            var code = ["text": "Potassium"]
+            var valueQuantity: Quantity
+        }
+        let created = try await fhir.create(Observation(valueQuantity: .init(value: "4.50")))
+
+        var current = try await fhir.read("Observation", id: created.id)  // a FHIRJSON
+        current.resource["status"] = "final"
+        try await fhir.update(current.resource, ifVersion: current.version)
+
+        var values: [String] = []
+        for try await page in fhir.search("Observation", ["status": "final"], as: Observation.self)
+        {
+            values += page.matches.map(\.valueQuantity.value.description)  // "4.50"
+        }
+        try expect(values == ["4.50"], values)
+
+        var transaction = FHIRTransaction()
+        let ward = try transaction.create(
+            ["resourceType": "Location", "name": "Ward 7"], ifNoneExist: ["name:exact": "Ward 7"])
+        let bed: FHIRJSON = ["resourceType": "Location", "partOf": ["reference": FHIRJSON(ward)]]
+        try transaction.create(bed)
+        let stored = try await fhir.commit(transaction).resources
+        try expect(
+            stored[1]["partOf"]["reference"].string == "Location/\(stored[0]["id"].string ?? "")",
+            stored)
+    }
+
+    private static func demographics(_ fhir: FHIRClient) async throws {
+        let query = PDSQuery(
+            family: "Smythe", given: ["Ada"], birthDate: "1984-01-31", isFuzzy: true)
+        for match in try await fhir.pds.search(query) {
+            let patient = try await fhir.pds.read(nhsNumber: match.nhsNumber)
+            let email: FHIRJSON = ["system": "email", "value": "ada@example.org"]
+            try await fhir.pds.update(
+                nhsNumber: match.nhsNumber, [.add("/telecom/-", email)], ifVersion: patient.version)
+        }
+        let updated = try await fhir.pds.read(nhsNumber: "9990000026").resource
+        try expect(updated["telecom"][0]["value"] == "ada@example.org", updated)
+    }
+
+    private static func prescriptions(_ fhir: FHIRClient) async throws {
+        let (user, role, signature) = ("555000000002", "555000000001", Data("test".utf8))
+        let doctor = EPSAgent(odsCode: "Y99999", name: "Surgery", userID: user, roleProfileID: role)
+        let pharmacy = EPSAgent(
+            odsCode: "FA001", name: "Chemist", userID: user, roleProfileID: role)
+        let item = Prescription.Item(
+            medicine: .init("39732311000001104", "Amoxicillin 250mg capsules"), quantity: 21,
+            unit: .init("428641000", "capsule"), dosage: "One capsule three times a day")
+        let prescription = Prescription(
+            id: try Prescription.newID(prescriber: doctor.odsCode),
+            patient: .init(
+                nhsNumber: "9990000026", family: "Smith", given: ["Ada"], birthDate: "1984-01-31"),
+            items: [item])
+        _ = try await fhir.eps.send(.order(prescription, by: doctor, signature: signature))
+
+        for held in try await fhir.eps.send(.release(prescription.id, by: pharmacy)).prescriptions {
+            _ = try await fhir.eps.send(.dispense(held, by: pharmacy))
+            _ = try await fhir.eps.send(.claim(held, by: pharmacy))
+        }
+        let status = try await fhir.eps.track(prescription.id).status  // .claimed
+        try expect(status == .claimed, status)
+    }
+
+    private static func expect(_ isSo: Bool, _ found: Any) throws {
+        if !isSo { throw Surprise(found: "\(found)") }
+    }
+}

@@ -1,0 +1,1 @@
+../../../docs/examples/prescriptions/Sources/prescriptions/Prescriptions.swift
