@@ -117,6 +117,9 @@ alert-rules               -       apart  Tests/Monitoring/rules_test.py
 alert-runbook             -       apart  Tests/Monitoring/runbook_test.py
 monitoring                -       apart  Tests/Monitoring/scrape_test.py
 requests                  -       apart  Tests/Monitoring/requests_test.py
+eps                       -       apart  Tests/NHS/eps_test.py
+eps-access                -       apart  Tests/NHS/eps_access_test.py
+eps-failover              -       apart  Tests/NHS/eps_failover_test.py
 nhs-access                -       apart  Tests/NHS/access_test.py
 nhs-failover              -       apart  Tests/NHS/failover_test.py
 nrl                       -       apart  Tests/NHS/nrl_test.py

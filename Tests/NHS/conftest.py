@@ -23,6 +23,8 @@ def conforming_responses(request):
         recorded.clear()
     config, failed = request.config, request.session.testsfailed
     yield
+    if not hasattr(request.module, "AREA"):
+        return
     is_selection = (config.option.keyword or config.option.markexpr or config.option.deselect
                     or any("::" in word for word in config.args))
     has_long_tests = any(mark.name == "full" for value in vars(request.module).values()

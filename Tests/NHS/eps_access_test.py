@@ -1,0 +1,78 @@
+"""EPS with authentication on: roles, ODS codes and audit events (docs/reference/nhs-access.md)."""
+
+import pytest
+from lib import prescriptions as rx
+from lib import processes
+from lib.secured import SecuredCluster
+from NHS import eps_client as e
+from NHS import people
+from NHS.eps_client import EPS
+
+OURS, THEIRS = "FA001", "FA002"
+PRESCRIBER, DISPENSER, TRACKER = "spine/eps.prescriber:Y99999", f"spine/eps.dispenser:{OURS}", "spine/eps.tracker"
+
+
+@pytest.fixture(scope="module")
+def cluster(module_clusters, spinectl):
+    cluster = module_clusters.new(SecuredCluster, nodes=1, tls=False)
+    cluster.start()
+    cluster.wait_serving()
+    spinectl.ok("role", "add", DISPENSER, *cluster.connection)
+    cluster.enable_access_control({"chemist": [DISPENSER]}, limits=False, two_person=False)
+    return cluster
+
+
+def as_caller(cluster, scope, subject="local"):
+    return EPS(cluster.nodes[0], cluster.fhir_token(scope, subject))
+
+
+def test_each_role_allows_its_own_api_and_ods_code(cluster):
+    p = e.new(nominated=OURS)
+    prescriber, dispenser, tracker = (as_caller(cluster, scope) for scope in (PRESCRIBER, DISPENSER, TRACKER))
+    strangers = [as_caller(cluster, scope) for scope in (
+        "system/*.cruds spine/pds.worker", f"spine/eps.prescriber:{OURS} spine/eps.dispenser:Y99999",
+        f"spine/eps.prescriber:Y11111 spine/eps.dispenser:{THEIRS}")] + [EPS(cluster.nodes[0], cluster.login("root"))]
+    partial = p.dispense(OURS, [rx.PARTIAL])
+    for sender, message in ((prescriber, p.order()), (dispenser, rx.nominated_release(OURS)), (dispenser, p.give_back(OURS)),
+                            (EPS(cluster.nodes[0], cluster.login("chemist")), p.release(OURS)), (dispenser, partial),
+                            (dispenser, p.withdraw(OURS, rx.message_id(partial))), (dispenser, p.dispense(OURS)), (dispenser, p.claim(OURS))):
+        EPS(cluster.nodes[0]).send(message).error(401)
+        for other in (*strangers, tracker, dispenser if sender is prescriber else prescriber):
+            other.send(message).error(403, "ACCESS_DENIED", "spine/eps.")
+        sender.ok(message)
+    for other in (*strangers, prescriber, dispenser):
+        other.view(p.id).error(403, naming=TRACKER)
+        other.search(nhsNumber=p.patient).error(403, naming=TRACKER)
+    assert tracker.statuses(p.id) == "0008"
+    assert dispenser.request("GET", "/fhir/Task").status == 403
+
+
+def test_a_request_id_means_nothing_to_another_caller(cluster):
+    p, request_id = e.new(nominated=OURS), rx.new_id()
+    as_caller(cluster, PRESCRIBER).ok(p.order())
+    first, second = (as_caller(cluster, DISPENSER, till).send(rx.nominated_release(OURS), request_id) for till in ("till-1", "till-2"))
+    assert (rx.released(first.ok().json), rx.released(second.ok().json)) == ([(p.id, 1)], [])
+
+
+def test_every_step_disclosure_and_denial_is_audited_under_its_patient(cluster):
+    def events(actor, patient):
+        text = cluster.ctl("root").ok("audit", "search", "--actor", f"jwt:{actor}", "--patient", patient, "--output", "json", *cluster.connection).stdout
+        return {word.removeprefix("FHIR/eps-") for word in text.replace("\\/", "/").split('"') if word.startswith("FHIR/eps-")}
+
+    first, second, nobody, last = e.new(nominated=OURS), e.new(nominated=OURS), people.number(), people.number()
+    audited, request_id = as_caller(cluster, f"{PRESCRIBER} {DISPENSER} {TRACKER}", "audited"), rx.new_id()
+    audited.ok(first.order(), second.order())
+    audited.send(rx.nominated_release(OURS), request_id).ok()
+    audited.ok(second.give_back(OURS), first.dispense(OURS), first.claim(OURS))
+    audited.view(first.id).ok()
+    audited.search(prescriptionId=second.id).ok()
+    audited.search(nhsNumber=nobody).ok()
+    audited.ok(second.release(OURS))
+    as_caller(cluster, f"spine/eps.dispenser:{THEIRS}", "rival").send(second.release(THEIRS)).error(400)
+    denied = as_caller(cluster, DISPENSER, "denied")
+    denied.view(first.id).error(403)
+    denied.search(nhsNumber=last).error(403)
+    processes.wait_until("the last entry", lambda: events("denied", last), 30, 0.2)
+    assert events("audited", first.patient) == {"prescribe", "release", "dispense", "claim", "read"}
+    assert events("audited", second.patient) == {"prescribe", "release", "task", "search"}
+    assert (events("audited", nobody), events("rival", second.patient), events("denied", first.patient)) == ({"search"}, {"release"}, {"read"})

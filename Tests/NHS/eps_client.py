@@ -1,0 +1,99 @@
+"""A client of the prescription service and its tracker, and new prescriptions for tests."""
+
+import itertools
+import json
+from urllib.parse import quote, urlencode
+
+from lib import prescriptions as rx
+from lib.fhir import Server
+from NHS import people
+from NHS.clients import Response
+
+_serials = itertools.count(1)
+
+
+def new(**facts):
+    facts = {"patient": people.number(), "prescriber": "Y99999"} | facts
+    if isinstance(facts.get("items"), int):
+        facts["items"] = [rx.new_id() for _ in range(facts["items"])]
+    return rx.Prescription(rx.prescription_id(next(_serials), facts["prescriber"]), **facts)
+
+
+def pharmacy():
+    """An ODS code that no other test uses."""
+    return f"F{next(_serials):05}"
+
+
+def path_of(message):
+    if message["resourceType"] != "Bundle":
+        return {"Parameters": rx.RELEASE, "Task": rx.TASK, "Claim": rx.CLAIM}[message["resourceType"]]
+    return rx.DISPENSE if resources(message, "MessageHeader")[0]["eventCoding"]["code"] == "dispense-notification" else rx.PRESCRIBE
+
+
+def resources(bundle, kind):
+    return [entry["resource"] for entry in bundle.get("entry", []) if entry["resource"]["resourceType"] == kind]
+
+
+def part(element, *names):
+    """Follows extensions by the ends of their URLs."""
+    for name in names:
+        element, = [each for each in element["extension"] if each["url"].endswith(name)]
+    return element
+
+
+def item_codes(bundle):
+    return [part(item, "DispensingInformation", "dispenseStatus")["valueCoding"]["code"] for item in resources(bundle, "MedicationRequest")]
+
+
+def orders(response, name="passedPrescriptions"):
+    bundle, = [each["resource"] for each in response.ok().json["parameter"] if each["name"] == name]
+    assert bundle["total"] == len(bundle.get("entry", []))
+    return [entry["resource"] for entry in bundle.get("entry", [])]
+
+
+def outcome(response):
+    """The HTTP status of a cancellation, and its R code."""
+    if response.json["resourceType"] != "Bundle":
+        return response.status, response.code
+    item, = resources(response.json, "MedicationRequest")
+    return response.status, part(item, "PrescriptionStatusHistory", "status")["valueCoding"]["code"]
+
+
+class EPS:
+    """Opens a connection for each request, so threads may share it."""
+
+    def __init__(self, node, token=None, tls=None, seconds=60):
+        self.root, self.token, self.tls, self.seconds = node.fhir.rpartition("/")[0], token, tls, seconds
+
+    def request(self, method, path, body=None, request_id=None, headers=None):
+        sent = {"X-Request-ID": request_id or rx.new_id()} | (headers or {})
+        server = Server(self.root, self.seconds, self.token, self.tls)
+        try:
+            answer = server.request(method, path.removeprefix("/"), body, {name: value for name, value in sent.items() if value})
+        finally:
+            server.close()
+        return Response(("eps", path), answer.status, answer.headers, answer.body.decode())
+
+    def send(self, message, request_id=None):
+        return self.request("POST", path_of(message), message, request_id)
+
+    def ok(self, *messages):
+        """Returns the last response."""
+        return [self.send(message).ok() for message in messages][-1]
+
+    def search(self, **parameters):
+        return self.request("GET", f"{rx.TRACKER}?{urlencode(parameters)}")
+
+    def view(self, prescription_id, issue=None):
+        return self.request("GET", f"{rx.TRACKER}/{quote(prescription_id)}" + (f"?issueNumber={issue}" if issue else ""))
+
+    def statuses(self, prescription_id):
+        """Of each issue."""
+        return " ".join(rx.statuses(self.search(prescriptionId=prescription_id).ok().json).values())
+
+    def download(self, code):
+        return rx.released(self.ok(rx.nominated_release(code)).json)
+
+
+def copy(message):
+    return json.loads(json.dumps(message))
