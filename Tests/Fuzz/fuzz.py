@@ -18,6 +18,7 @@ import fuzz_recovery
 import fuzz_yaml
 
 ROOT = Path(__file__).resolve().parents[2]
+INPUT_BYTES_MAX = {"recovery": 2048, "fhir": 12288}
 SOURCE_FOLDERS = ("Sources/Platform/RPC", "Tests/RPCTests/Fuzzing", "Tests/Fuzz")
 
 
@@ -90,7 +91,7 @@ def main() -> int:
     elif options.minutes == 0:
         return 0
     else:
-        words = [f"-max_total_time={max(1, round(options.minutes * 60))}", "-max_len=2048" if options.target == "recovery" else "-max_len=1024",
+        words = [f"-max_total_time={max(1, round(options.minutes * 60))}", f"-max_len={INPUT_BYTES_MAX.get(options.target, 1024)}",
                  "-timeout=60", "-print_final_stats=1", f"-artifact_prefix={folder}/",
                  str(folder / "corpus")]
     # Swift's crash handler would end the process before libFuzzer saves the failing input.

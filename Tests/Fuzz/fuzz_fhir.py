@@ -8,10 +8,14 @@ import itertools
 import json
 import shlex
 import subprocess
+import sys
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "Cluster"))
+from lib import prescriptions  # noqa: E402
+
 INSTRUMENTED = ("JSON", "XMLReading", "FHIRCore", "FHIRPath", "FHIRValidation",
                 "AccessModel", "FHIRSearch", "NHSRecords")
 HARNESS = (
@@ -26,6 +30,7 @@ HARNESS = (
     "Tests/AccessTests/SMARTFuzz.swift",
     "Tests/FHIRServerTests/FuzzNHS.swift",
     "Tests/FHIRServerTests/FuzzSCR.swift",
+    "Tests/FHIRServerTests/FuzzEPS.swift",
 )
 
 PATIENT = ('{"resourceType":"Patient","id":"a","active":true,"birthDate":"1984-01",'
@@ -44,6 +49,9 @@ SUMMARY_SEEDS = [
      '"system":"https://fhir.nhs.uk/CodeSystem/SCR-ACSPermission"}}]}]}'),
     '{"resourceType":"AuditEvent","recorded":"2025","subtype":[{"code":"5"}],"agent":[{"who":{"identifier":{}}}]}',
     '{"patient":"https://fhir.nhs.uk/Id/nhs-number|9990000018","_count":"1"}']
+RX = prescriptions.Prescription("24F5DA-A83008-7EFE6Z", "9990000018", nominated="FA001", repeats=1)
+PRESCRIPTION_SEEDS = [json.dumps([RX.order(), RX.release("FA001"), *more], separators=(",", ":")) for more in (
+    [RX.cancel(), RX.give_back("FA001")], [RX.dispense("FA001"), RX.claim("FA001")])]
 # The position of a target is the first byte of its inputs.
 SEEDS = {
     "path": ["\0name.where(given.exists()).given.first() & 'x'", "\0@2024-02-29 + 1 year",
@@ -79,7 +87,7 @@ SEEDS = {
         '{"family":"Sm*","given":"Ada","birthdate":"ge1984-01-01","_history":"true","address-postalcode":"LS1*"}',
         '{"name":[{"use":"usual","family":"Ash"}],"gender":"male","birthDate":"1990-05-06","address":[],"extension":[]}',
         '{"subject:identifier":"https://fhir.nhs.uk/Id/nhs-number|9990000018"}',
-        '{"resourceType":"DocumentReference","status":"current","content":[{"attachment":{"url":"ssp://a"}}]}')] + SUMMARY_SEEDS,
+        '{"resourceType":"DocumentReference","status":"current","content":[{"attachment":{"url":"ssp://a"}}]}')] + SUMMARY_SEEDS + PRESCRIPTION_SEEDS,
 }
 
 

@@ -16,6 +16,7 @@ public func fuzzOneInput(_ data: UnsafePointer<UInt8>?, _ count: Int) -> CInt {
         case 6: precondition(fuzzScopes(bytes), "A property of SMART scopes does not hold")
         default:
             if let property = fuzzNHS(bytes).broken { fatalError("Not true: \(property)") }
+            if let property = fuzzEPS(bytes).broken { fatalError("Not true: \(property)") }
             if let property = fuzzSCR(bytes).broken { fatalError("Not true: \(property)") }
         }
     } catch {

@@ -98,7 +98,12 @@ def test_the_history_follows_the_life_cycle_through_a_killed_leader_and_a_lost_z
         wanted = traffic.progress() + sized(12, 150)
         processes.wait_until("more claims", lambda: traffic.progress() >= wanted, 240)
 
-    traffic = eps_history.Traffic(lambda chance: EPS(chance.choice(cluster.nodes), seconds=4), [e.pharmacy() for _ in range(16)],
+    def connect(chance, seconds):
+        # Most clients have noticed a lost zone.
+        return EPS(chance.choice([node for node in cluster.nodes if node is not zone or chance.random() < 0.2]), seconds=seconds)
+
+    zone = None
+    traffic = eps_history.Traffic(connect, [e.pharmacy() for _ in range(16)],
                                   [f"Y{number:05}" for number in range(16)], seed, pause=2.5)
     keyspace = f"{PARTITIONED}.1" if cluster.nodes[0].base == PARTITIONED else "fhir"
     traffic.start()
@@ -113,11 +118,12 @@ def test_the_history_follows_the_life_cycle_through_a_killed_leader_and_a_lost_z
             go_on()
         finally:
             os.kill(zone.pid, signal.SIGCONT)
+            zone = None
         go_on()
     finally:
         traffic.stop()
     traffic.check()
-    assert traffic.counts["retry"] and traffic.counts["release"] + len(traffic.nominated), traffic.counts
+    assert traffic.counts["retry"] and traffic.nominated, traffic.counts
 
     with check("the check notices a lost step, an untold step and a second winner"):
         prescription = next(each for each in traffic.ordered if not each.repeats and traffic.told[each.id][-1].kind == "claim")

@@ -42,7 +42,7 @@ def kind_of(action):
 
 
 class Traffic:
-    """`connect(chance)` returns an `EPS` at some member, which may be down."""
+    """`connect(chance, seconds)` returns an `EPS` with that timeout at some member, which may be down."""
 
     def __init__(self, connect, pharmacies, prescribers, seed, pause):
         self.connect, self.pharmacies, self.prescribers, self.seed, self.pause = connect, pharmacies, prescribers, seed, pause
@@ -68,19 +68,23 @@ class Traffic:
             future.result()
 
     def _repeat(self, work, code):
-        chance = Random(f"{self.seed} {code}")
-        while not self.stops.wait(chance.expovariate(1 / self.pause)):
+        """Slow responses slow the clients down, so that they do not overload a busy machine."""
+        chance, took = Random(f"{self.seed} {code}"), 0
+        while not self.stops.wait(chance.expovariate(1 / self.pause) + min(3 * took, 15)):
+            began = time.monotonic()
             work(code, chance)
+            took = time.monotonic() - began
 
     def _settled(self, chance, request):
-        deadline = time.monotonic() + RETRY_SECONDS
+        deadline, seconds = time.monotonic() + RETRY_SECONDS, 3
         while True:
             try:
-                response = request(self.connect(chance))
+                response = request(self.connect(chance, seconds))
                 if response.status not in (408, 429, 503):
                     return response
             except OSError as error:
                 response = error
+                seconds = min(2 * seconds, 24) if isinstance(error.__cause__, TimeoutError) else seconds
             self.counts["retry"] += 1
             assert time.monotonic() < deadline, response
             time.sleep(0.3)
@@ -102,6 +106,8 @@ class Traffic:
         self.counts[kind] += 1
 
     def _prescribe(self, code, chance):
+        if len(self.ordered) > self.counts["claim"] * 2 + 2 * len(self.prescribers):
+            return
         prescription = e.new(prescriber=code, nominated=chance.choice([*self.pharmacies, None]), repeats=chance.choice((0, 0, 2)))
         self.ordered.append(prescription)
         self._step("order", prescription, None, code, prescription.order(), chance)
