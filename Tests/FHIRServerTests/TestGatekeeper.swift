@@ -59,7 +59,9 @@ final class TestGatekeeper: FHIRGatekeeper {
         }
     }
 
-    func admitNotification(for owners: [String]) -> Result<FHIRAdmission, FHIRDenial> {
+    func admitNotification(for owners: [String], needing right: String?) -> Result<
+        FHIRAdmission, FHIRDenial
+    > {
         state.withLock { state in
             if let gone = owners.first(where: state.deletedUsers.contains) {
                 return .failure(FHIRDenial(.forbidden, "\(gone) was deleted"))

@@ -93,8 +93,9 @@ package struct AccessGatekeeper: FHIRGatekeeper {
     }
 
     /// A JWT's scopes were stored with the Subscription. The cluster cannot learn that the provider has withdrawn them.
-    package func admitNotification(for owners: [String]) async -> Result<FHIRAdmission, FHIRDenial>
-    {
+    package func admitNotification(for owners: [String], needing right: String?) async -> Result<
+        FHIRAdmission, FHIRDenial
+    > {
         let standing: AccessController.Standing?
         do { standing = try await access.standing() } catch { return .failure(FHIRDenial(error)) }
         guard let standing else { return .success(FHIRAdmission(actor: nil, grant: .unrestricted)) }
@@ -105,16 +106,21 @@ package struct AccessGatekeeper: FHIRGatekeeper {
                     "The Subscription was written while authentication was off, so it has no owner. "
                         + "Write it again with a token to resume its notifications"))
         }
+        func suffices(_ privileges: Privileges) -> Bool {
+            right.map { privileges.services.subscriptionRights.contains($0) }
+                ?? privileges.readable(in: keyspace).isEverything
+        }
+        let lack = right.map { "no longer has the scope or role \($0)" }
         for owner in owners {
             let mayRead =
                 owner.hasPrefix("jwt:")
                 ? verifier?.knows(actor: owner, base: keyspace.name) == true
-                : standing.privileges(of: owner)?.readable(in: keyspace).isEverything == true
+                : standing.privileges(of: owner).map(suffices) == true
             guard mayRead else {
                 return .failure(
                     FHIRDenial(
                         .forbidden,
-                        "The Subscription's owner \(owner) may no longer read this base. "
+                        "The Subscription's owner \(owner) \(lack ?? "may no longer read this base"). "
                             + "Restore that permission, or replace the Subscription"))
             }
         }

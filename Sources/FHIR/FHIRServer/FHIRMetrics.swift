@@ -1,5 +1,6 @@
 import Primitives
 import Synchronization
+import Threading
 
 /// The FHIR server's metrics (docs/operations/monitoring.md). Any thread may record.
 ///
@@ -9,6 +10,21 @@ package final class FHIRMetrics: Sendable {
         private let count = Atomic(0)
         func add(_ amount: Int = 1) { count.wrappingAdd(amount, ordering: .relaxed) }
         var value: Int { count.load(ordering: .relaxed) }
+    }
+
+    /// The greatest age among several workers' positions.
+    final class Lag: Sendable {
+        private let times = Mutex<[String: UInt64]>([:])
+
+        /// - Parameter microseconds: since 1970; nil if the worker is not behind.
+        func set(_ microseconds: UInt64?, of worker: String) {
+            times.withLock { $0[worker] = microseconds }
+        }
+
+        var seconds: UInt64 {
+            let now = wallClockMicroseconds()
+            return (now - min(now, times.withLock { $0.values.min() } ?? now)) / 1_000_000
+        }
     }
 
     /// The requests of one interaction.
@@ -37,6 +53,7 @@ package final class FHIRMetrics: Sendable {
     let notificationsDelivered = Count()
     let notificationsFailed = Count()
     let subscriptionsFailing = Count()
+    let subscriptionLag = Lag()
     let exportFailures = Count()
 
     init() {}
@@ -150,6 +167,10 @@ package final class FHIRMetrics: Sendable {
                 "spine_fhir_subscriptions_failing",
                 "Subscriptions whose last attempt failed; 0 unless this member leads the keyspace.",
                 subscriptionsFailing.value),
+            .gauge(
+                "spine_fhir_subscription_lag_seconds",
+                "Age of the oldest change that a Subscription is delivering; 0 unless this member leads the keyspace.",
+                subscriptionLag.seconds),
             .counter(
                 "spine_fhir_export_failures_total",
                 "Export downloads that the server aborted after it had sent status 200.",

@@ -4,6 +4,15 @@ package struct ServiceGrant: Hashable, Sendable {
     /// The access modes of the Personal Demographics Service.
     package enum DemographicsMode: String, Sendable {
         case worker, application, patient
+        /// Allows only subscriptions to change events.
+        case subscriber
+    }
+
+    package static let demographicsSubscriber = "spine/pds.subscriber"
+
+    /// The names in this grant that allow a Subscription to a facade's events. They are stored with it.
+    package var subscriptionRights: [String] {
+        demographics.contains(.subscriber) ? [Self.demographicsSubscriber] : []
     }
 
     /// The right to act for one organisation at one of the record locator's APIs.

@@ -14,9 +14,13 @@ package protocol FHIRGatekeeper: Sendable {
 
     /// Called before each notification of a Subscription, whose owners may have lost their rights since they wrote it.
     ///
-    /// - Parameter owners: its creator and its last writer; none if it was written while authentication was off.
+    /// - Parameters:
+    ///   - owners: its creator and its last writer; none if it was written while authentication was off.
+    ///   - right: the role that a topic requires; nil if the owners must be able to read the base.
     /// - Returns: `forbidden` stops the notifications and shows the message. Any other denial only delays them.
-    func admitNotification(for owners: [String]) async -> Result<FHIRAdmission, FHIRDenial>
+    func admitNotification(for owners: [String], needing right: String?) async -> Result<
+        FHIRAdmission, FHIRDenial
+    >
 
     /// Called before the response is sent, and before each chunk of an export file.
     ///

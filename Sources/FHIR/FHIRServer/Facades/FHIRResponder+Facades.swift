@@ -147,6 +147,10 @@ extension FHIRResponder {
             for (name, value) in result.headers where HTTPField.isValidValue(value) {
                 if let name = HTTPField.Name(name) { headers[name] = value }
             }
+            if result.status == 204 {
+                headers[.contentType] = nil
+                return Response(status: .noContent, headers: headers)
+            }
             return ResponseEncoder(head).response(result.status, headers, result.body.serialized())
         }
         do {

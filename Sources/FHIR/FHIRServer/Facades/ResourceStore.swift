@@ -11,7 +11,7 @@ import Threading
 package struct ResourceStore: Sendable {
     /// Changes that are applied together, and only if all conditions hold.
     package struct Changes: Sendable {
-        fileprivate var writes = WriteSet(keepsAttachmentURLs: true)
+        var writes = WriteSet(keepsAttachmentURLs: true)
 
         package init() {}
 

@@ -49,6 +49,18 @@ extension FHIRService {
         }
     }
 
+    private func checkSubscriber(to topic: SubscriptionTopic, base: String) throws {
+        guard
+            access.grant.isUnrestricted
+                || access.grant.services.subscriptionRights.contains(topic.right)
+        else {
+            throw FHIRFailure.insufficientScope(
+                "These events need the scope or role \(topic.right)")
+        }
+        // A leader of an earlier release would deliver nothing.
+        try ResourceStore(service: self, base: base).requireLevelThree()
+    }
+
     /// Rejects the Subscriptions that are to be active and cannot be served.
     func checkSubscriptions(_ resources: [KeptResource], _ request: FHIRRequest)
         async throws(FHIRFailure)
@@ -63,9 +75,13 @@ extension FHIRService {
             let countMax = settings.subscriptions.countMax
             for resource in subscriptions {
                 do {
-                    let hook = try RestHook(resource.tree, settings.subscriptions)
-                    try access.require(.some(.search, of: hook.type))
-                    _ = try hook.search(in: view)
+                    let hook = try RestHook(resource.tree, settings)
+                    if let topic = hook.topic {
+                        try checkSubscriber(to: topic, base: request.base)
+                    } else {
+                        try access.require(.some(.search, of: hook.type))
+                        _ = try hook.search(in: view)
+                    }
                 } catch let failure as FHIRFailure {
                     throw resource.located(failure)
                 }

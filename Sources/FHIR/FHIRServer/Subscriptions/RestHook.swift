@@ -16,16 +16,19 @@ struct RestHook: Sendable {
     private static let payloadTypes = [
         "application/fhir+json", "application/json", "application/fhir+xml", "application/xml",
     ]
+    private static let eventPayloadTypes = ["application/cloudevents+json", "application/json"]
 
     let type: String
+    /// nil if the criteria are a search.
+    let topic: SubscriptionTopic?
     private let filters: [QueryItem]
     private let endpoint: Endpoint
     private let headers: HTTPHeaders
-    /// One of `payloadTypes`; nil for notifications without a body.
+    /// A media type; nil for notifications without a body.
     private let payload: String?
 
     /// - Throws: 422 with the cause. It never quotes a header's value or the URL's path, which may hold secrets.
-    init(_ subscription: JSONObject, _ settings: SubscriptionSettings) throws(FHIRFailure) {
+    init(_ subscription: JSONObject, _ settings: FHIRServerSettings) throws(FHIRFailure) {
         let channel = subscription["channel"]
         guard channel?["type"]?.string == "rest-hook" else {
             throw Self.failure("channel.type", "only rest-hook is supported", .notSupported)
@@ -36,7 +39,7 @@ struct RestHook: Sendable {
                 "it must be an http or https URL of at most \(Endpoint.bytesMax) ASCII characters, "
                     + "without credentials or a fragment")
         }
-        guard settings.allows(host: endpoint.host, port: endpoint.port) else {
+        guard settings.subscriptions.allows(host: endpoint.host, port: endpoint.port) else {
             throw Self.failure(
                 "channel.endpoint",
                 "\(endpoint.authority) is not allowed; the operator lists hosts with --fhir-subscription-hosts",
@@ -44,11 +47,19 @@ struct RestHook: Sendable {
         }
         self.endpoint = endpoint
         headers = try Self.headers(channel?["header"])
-        payload = try Self.payload(channel?["payload"])
+        let criteria = subscription["criteria"]?.string ?? ""
+        topic = try settings.topic(for: criteria)
+        payload =
+            topic == nil
+            ? try Self.payload(channel?["payload"], among: Self.payloadTypes)
+            : try Self.payload(channel?["payload"] ?? .null, among: Self.eventPayloadTypes)
         if subscription["end"] != nil, Self.end(of: subscription) == nil {
             throw Self.failure("end", "it must be an instant such as 2030-03-01T09:30:00Z")
         }
-        let criteria = subscription["criteria"]?.string ?? ""
+        if let topic {
+            (type, filters) = (topic.type, [])
+            return
+        }
         type = String(criteria.prefix { $0 != "?" })
         guard ResourceType.all.contains(type) else {
             throw Self.failure(
@@ -105,6 +116,14 @@ struct RestHook: Sendable {
             method: .PUT, endpoint: endpoint.appending(path), headers: headers, body: body)
     }
 
+    /// CloudEvents' HTTP binding, in structured mode.
+    func notification(ofEvent event: JSONValue) -> HookRequest {
+        var headers = headers
+        if let payload { headers.add(name: "Content-Type", value: "\(payload); charset=utf-8") }
+        return HookRequest(
+            method: .POST, endpoint: endpoint, headers: headers, body: event.serialized())
+    }
+
     private static func headers(_ element: JSONValue?) throws(FHIRFailure) -> HTTPHeaders {
         var headers = HTTPHeaders()
         guard let element else { return headers }
@@ -132,14 +151,16 @@ struct RestHook: Sendable {
         return headers
     }
 
-    private static func payload(_ element: JSONValue?) throws(FHIRFailure) -> String? {
+    private static func payload(_ element: JSONValue?, among types: [String]) throws(FHIRFailure)
+        -> String?
+    {
         guard let element else { return nil }
         let parts = (element.string ?? "").lowercased().filter { $0 != " " }.split(separator: ";")
-        guard let type = parts.first.map(String.init), payloadTypes.contains(type),
+        guard let type = parts.first.map(String.init), types.contains(type),
             parts.dropFirst().allSatisfy({ $0 == "charset=utf-8" || $0 == "fhirversion=4.0" })
         else {
             throw failure(
-                "channel.payload", "it must be one of \(payloadTypes.joined(separator: ", "))",
+                "channel.payload", "it must be one of \(types.joined(separator: ", "))",
                 .notSupported)
         }
         return type

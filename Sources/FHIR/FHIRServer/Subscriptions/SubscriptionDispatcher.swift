@@ -1,5 +1,7 @@
 import FHIRSearch
 import Logging
+import Primitives
+import RecordModel
 import Threading
 
 /// Runs one task for each Subscription that is on, while this node leads the keyspace. So a slow endpoint delays only
@@ -66,7 +68,12 @@ package struct SubscriptionDispatcher: Sendable {
             logger: logger)
         let failing = service.settings.metrics.subscriptionsFailing
         var counted = 0
-        defer { failing.add(-counted) }
+        let lag = service.settings.metrics.subscriptionLag
+        let lagKey = randomResourceID()
+        defer {
+            failing.add(-counted)
+            lag.set(nil, of: lagKey)
+        }
         while !Task.isCancelled {
             let status = service.records.status
             do {
@@ -78,6 +85,7 @@ package struct SubscriptionDispatcher: Sendable {
                 let count = worker.isFailing ? 1 : 0
                 failing.add(count - counted)
                 counted = count
+                lag.set(worker.behindSince?.microseconds, of: lagKey)
                 if case .wait(let deadline) = next {
                     await wait(whileStatusIs: status, until: deadline)
                 }

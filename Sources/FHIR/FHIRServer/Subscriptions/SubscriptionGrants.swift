@@ -24,10 +24,11 @@ enum SubscriptionGrants {
         }
 
         func terms(of access: FHIRAccess) -> [IndexTerm] {
-            [IndexTerm(name: name, value: Bytes(access.owner.utf8))]
-                + access.grant.scopes.filter { $0.permissions.contains(.search) }.map {
-                    IndexTerm(name: scopeName, value: Bytes($0.description.utf8))
-                }
+            let scopes = access.grant.scopes.filter { $0.permissions.contains(.search) }
+            let names: [String] =
+                scopes.map(\.description) + access.grant.services.subscriptionRights
+            return [IndexTerm(name: name, value: Bytes(access.owner.utf8))]
+                + names.map { IndexTerm(name: scopeName, value: Bytes($0.utf8)) }
         }
 
         func access(in record: Record) -> FHIRAccess? {
@@ -56,6 +57,12 @@ enum SubscriptionGrants {
     /// The actors of the creator and, if that was another, the last writer.
     static func owners(of record: Record) -> [String] {
         Party.allCases.compactMap { $0.access(in: record)?.actor }
+    }
+
+    /// Whether each owner had a topic's right when it wrote the Subscription.
+    static func include(_ right: String, in record: Record) -> Bool {
+        Party.allCases.compactMap { $0.access(in: record) }
+            .allSatisfy { $0.grant.services.subscriptionRights.contains(right) }
     }
 
     /// nil for a version that was written while authentication was off.

@@ -47,6 +47,8 @@ package struct SubscriptionWorker: Sendable {
     private let client: any HookClient
     private let logger: Logger
     private var progress: Progress?
+    /// The ids of the events that have been delivered of a change that has more.
+    private var delivered: [String] = []
     private var backoff: Backoff?
     private var saveAt: ContinuousClock.Instant?
 
@@ -54,6 +56,8 @@ package struct SubscriptionWorker: Sendable {
 
     /// The last attempt to find or deliver a notification failed.
     var isFailing: Bool { backoff != nil }
+    /// The time of the change whose notification was found last; nil once the worker has caught up.
+    package private(set) var behindSince: HybridTimestamp?
 
     package init(
         id: String, records: any RecordService, settings: FHIRServerSettings,
@@ -138,10 +142,24 @@ package struct SubscriptionWorker: Sendable {
                     start = max(start, progress.position)
                 }
                 view.base = cursor.base
-                view.confinement = SubscriptionGrants.confinement(
-                    of: subscription.record, base: service.settings.baseURL)
-                let hook = try RestHook(subscription.treeWithSecrets, settings)
-                reading.scan = .success(try SubscriptionScan(hook, from: start, in: view))
+                let hook = try RestHook(subscription.treeWithSecrets, service.settings)
+                if let right = hook.topic?.right {
+                    // A write with the status `error` keeps the cursor, and its criteria are not checked.
+                    guard SubscriptionGrants.include(right, in: subscription.record) else {
+                        throw FHIRFailure(
+                            403, .forbidden,
+                            "The Subscription's creator or last writer lacks the scope or role \(right)"
+                        )
+                    }
+                } else {
+                    view.confinement = SubscriptionGrants.confinement(
+                        of: subscription.record, base: service.settings.baseURL)
+                }
+                reading.scan = .success(
+                    try SubscriptionScan(
+                        hook, from: start, delivered: delivered,
+                        root: BaseURL.root(of: cursor.base, mount: service.settings.mount), in: view
+                    ))
             } catch let failure as FHIRFailure {
                 reading.scan = .failure(failure)
             } catch let failure as RecordReadFailure {
@@ -158,16 +176,17 @@ package struct SubscriptionWorker: Sendable {
         _ scan: SubscriptionScan, _ subscription: Resource,
         _ clock: @Sendable () -> ContinuousClock.Instant
     ) async throws(FHIRFailure) -> Bool {
-        if let (request, resource) = scan.notification {
+        if let notification = scan.notification {
+            behindSince = notification.version.timestamp
             if subscription.tree["status"]?.string == "requested" {
                 try await setStatus("active", of: subscription)
                 return true
             }
-            if let refusal = try await admit(request, of: resource, subscription) {
+            if let refusal = try await admit(notification, needing: scan.right, subscription) {
                 try await failed(refusal, subscription, isCertain: true, at: clock())
                 return false
             }
-            if let cause = await send(request) {
+            if let cause = await send(notification.request) {
                 if !Task.isCancelled {
                     service.settings.metrics.notificationsFailed.add()
                     try await failed(cause, subscription, isCertain: false, at: clock())
@@ -175,10 +194,17 @@ package struct SubscriptionWorker: Sendable {
                 return false
             }
             service.settings.metrics.notificationsDelivered.add()
-            progress?.position = scan.position.successor
+            if let id = notification.unfinished {
+                delivered.append(id)
+            } else {
+                delivered = []
+                progress?.position = scan.position.successor
+            }
             save(by: clock() + settings.saveInterval)
         } else if !scan.isAtEnd {
             return true
+        } else {
+            behindSince = nil
         }
         backoff = nil
         try await setStatus("active", of: subscription)
@@ -188,21 +214,24 @@ package struct SubscriptionWorker: Sendable {
     /// Checks the owners' present rights, and audits the notification before it leaves.
     ///
     /// - Returns: the cause, if it must not be sent.
-    private func admit(_ request: HookRequest, of resource: Resource, _ subscription: Resource)
+    private func admit(
+        _ notification: SubscriptionScan.Notification, needing right: String?,
+        _ subscription: Resource
+    )
         async throws(FHIRFailure) -> String?
     {
         guard let gatekeeper = service.settings.gatekeeper else { return nil }
         let owners = SubscriptionGrants.owners(of: subscription.record)
-        switch await gatekeeper.admitNotification(for: owners) {
+        switch await gatekeeper.admitNotification(for: owners, needing: right) {
         case .failure(let denial) where denial.kind == .forbidden: return denial.message
         case .failure(let denial): throw FHIRFailure(denial)
         case .success(let admission):
             let audit = RequestAudit(gatekeeper, admission, on: service)
-            audit.noteRead(resource)
+            audit.noteRead(notification.version.key, notification.tree)
             audit.noteRead(subscription)
             let withheld = await audit.flush(
                 "notification", isWrite: false, status: 200,
-                destination: request.endpoint.authority)
+                destination: notification.request.endpoint.authority)
             if let withheld { throw withheld }
             return nil
         }

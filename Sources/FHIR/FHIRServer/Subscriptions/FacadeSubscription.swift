@@ -1,0 +1,50 @@
+import AccessModel
+import FHIRCore
+import FHIRSearch
+import JSON
+import Primitives
+import RecordModel
+
+/// A stored Subscription, for a facade that lets its callers manage their own.
+package struct FacadeSubscription: Sendable {
+    package let resource: Resource
+    /// False if it has no cursor: it is off, or a revert has brought it back.
+    package let isDelivered: Bool
+
+    /// nil if there is none, or the caller is not its creator. With authentication off, every caller counts as that.
+    package init?(id: String, of caller: FacadeRequest, in view: SearchView) throws {
+        guard let resource = try view.resource(KeptResource.key("Subscription", id)) else {
+            return nil
+        }
+        try self.init(resource, of: caller, in: view)
+    }
+
+    package init?(_ resource: Resource, of caller: FacadeRequest, in view: SearchView) throws {
+        guard
+            caller.grant.isUnrestricted
+                || resource.record.terms.contains(SubscriptionGrants.term(creator: caller.access))
+        else { return nil }
+        self.resource = resource
+        isDelivered = try view.record(SubscriptionCursor.key(resource.key.id)) != nil
+    }
+}
+
+extension FacadeRequest {
+    fileprivate var access: FHIRAccess { FHIRAccess(grant: grant, actor: actor) }
+}
+
+extension ResourceStore.Changes {
+    /// Writes a Subscription with the caller as its creator, on condition that the stored one is unchanged.
+    package mutating func put(
+        subscription: JSONValue, id: String, by caller: FacadeRequest,
+        replacing stored: FacadeSubscription?
+    ) throws(FHIRFailure) {
+        var resource = try KeptResource(
+            subscription, type: "Subscription", id: id, method: stored == nil ? .post : .put)
+        if !caller.grant.isUnrestricted {
+            try resource.addGrants(of: caller.access, replacing: nil)
+        }
+        require(resource.key, at: stored?.resource.record.modRevision)
+        writes.resources.append(resource)
+    }
+}

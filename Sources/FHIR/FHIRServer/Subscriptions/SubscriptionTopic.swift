@@ -1,0 +1,81 @@
+import FHIRCore
+import FHIRSearch
+import JSON
+import Primitives
+import RecordModel
+import RecordStore
+
+/// A facade that gives its own meaning to some `Subscription.criteria` in its base.
+package protocol TopicProvider: FHIRFacade {
+    /// - Returns: nil for criteria of another form.
+    /// - Throws: 422 if they have this facade's form and are invalid.
+    func topic(for criteria: String) throws(FHIRFailure) -> SubscriptionTopic?
+}
+
+/// Derives CloudEvents from the changes of one resource type, deletions included. SMART scopes do not confine it.
+package struct SubscriptionTopic: Sendable {
+    /// Every member must compute the same events for a change, with the same `id`.
+    ///
+    /// - Parameter root: the server's URL, to which a facade's mount can be appended.
+    package typealias Rule = @Sendable (ResourceChange, _ root: String) throws -> [JSONValue]
+
+    let type: String
+    /// One of `ServiceGrant.subscriptionRights`. Each owner of the Subscription needs it.
+    let right: String
+    let events: Rule
+
+    package init(type: String, right: String, events: @escaping Rule) {
+        self.type = type
+        self.right = right
+        self.events = events
+    }
+}
+
+/// One committed write of a resource.
+package struct ResourceChange: Sendable {
+    package let id: String
+    package let position: VersionPosition
+    package let timestamp: HybridTimestamp
+    /// nil if there was none, or it is damaged or erased.
+    package let previous: JSONObject?
+    /// nil for a deletion.
+    package let written: JSONObject?
+    /// The newest content, at the time of delivery.
+    package let latest: JSONObject?
+
+    /// - Returns: nil if the key names no resource.
+    /// - Throws: if retention has erased the previous version.
+    init?(_ change: LoggedChange, _ version: RecordVersion, in reader: RecordReader) throws {
+        guard let key = ResourceKey(change.key) else { return nil }
+        func tree(_ version: RecordVersion?) -> JSONObject? {
+            guard let record = version?.content, record.matchesChecksum else { return nil }
+            return Resource.parse(record.value, as: key, revision: record.modRevision)
+        }
+        if change.previousRevision > .none, change.position.revision <= reader.historyFloor {
+            throw SubscriptionScan.erased(from: change.previousRevision)
+        }
+        (id, position, timestamp) = (key.id, change.position, version.timestamp)
+        written = tree(version)
+        previous = tree(
+            try reader.history(of: change.key, below: change.position, limit: 1, bytesMax: .max)
+                .versions.first)
+        let newest = try reader.history(of: change.key, limit: 2).first { $0.content != nil }
+        latest = newest?.position == position ? written : tree(newest)
+    }
+}
+
+extension FHIRServerSettings {
+    func topic(for criteria: String) throws(FHIRFailure) -> SubscriptionTopic? {
+        for case let provider as any TopicProvider in facades {
+            guard let topic = try provider.topic(for: criteria) else { continue }
+            guard partitioned == nil, partition == nil else {
+                throw FHIRFailure(
+                    422, .notSupported,
+                    "Subscription.criteria: these events need a base without partitions",
+                    expression: "Subscription.criteria")
+            }
+            return topic
+        }
+        return nil
+    }
+}
