@@ -27,6 +27,15 @@ func fuzzNHS(_ bytes: [UInt8]) -> (broken: String?, isAccepted: Bool) {
     }
     _ = RelatedPersonView.resource(stored, number: nil, confidentiality: .unrestricted)
     _ = try? PatientView.successor(of: stored)
+    let repeated = PatientEvent.all(
+        id: "9990000018", previous: stored, written: stored, latest: stored)
+    guard repeated.allSatisfy({ $0 == .recordChange }) else {
+        return ("an unchanged patient has no event but a record change", false)
+    }
+    if let subscription = try? EventSubscription(submitted: pair[0], id: nil) {
+        let isOwnDuplicate = subscription.resource.object.map(subscription.overlaps) == true
+        return (isOwnDuplicate ? nil : "a subscription overlaps itself", true)
+    }
 
     if let updated = try? PatientUpdate.apply(
         PatientPatch(pair[0]), to: stored, version: 1, context)

@@ -20,6 +20,10 @@ import Testing
 
     private static let bodies = [
         """
+        {'resourceType':'Subscription','status':'requested','reason':'','criteria':'eventType=pds-change-of-gp-2,nhs-number-change-2',
+        'channel':{'type':'rest-hook','endpoint':'https://hooks.example/in','payload':'application/json'}}
+        """,
+        """
         {'patches':[{'op':'test','path':'/address/0/id','value':'1'},{'op':'replace','path':'/address/0/postalCode','value':'LS2 7EW'},
         {'op':'add','path':'/name/-','value':{'use':'temp','family':'Oak','prefix':['Dr.'],'period':{'start':'2021-02-03','end':'2022-01-01'}}},
         {'op':'test','path':'/telecom/0/id','value':'t'},{'op':'remove','path':'/telecom/0'}]}
@@ -93,7 +97,7 @@ import Testing
         return Self.leaves.randomElement(using: &random) ?? .null
     }
 
-    @Test(arguments: 0..<7) func damagedRequestsAreRejectedOrKeepTheProperties(_ number: Int) throws
+    @Test(arguments: 0..<8) func damagedRequestsAreRejectedOrKeepTheProperties(_ number: Int) throws
     {
         var random = SeededGenerator(seed: UInt64(number))
         let pair = try json("[\(Self.bodies[number]),\(Self.patient)]".replacing("'", with: "\""))

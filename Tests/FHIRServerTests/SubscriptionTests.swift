@@ -2,6 +2,7 @@ import FHIRServer
 import HTTPTypes
 import JSON
 import Logging
+import NHSRecords
 import NIOHTTP1
 import Primitives
 import RecordModel
@@ -39,7 +40,7 @@ private final class MockReceiver: HookClient {
 private struct Leader {
     let receiver = MockReceiver()
     var now = ContinuousClock.now
-    private var worker: SubscriptionWorker
+    private(set) var worker: SubscriptionWorker
 
     init(_ fhir: FHIRClient, settings: FHIRServerSettings? = nil) {
         worker = SubscriptionWorker(
@@ -106,6 +107,7 @@ private func withHooks(_ test: @Sendable (FHIRClient) async throws -> Void) asyn
     try await withIndexedFHIR(
         {
             $0.validation = .off
+            $0.facades = [PatientTopic()]
             $0.subscriptions.countMax = 2
             $0.subscriptions.hosts = ["Hooks.example", "one.example:8443", "[2001:db8::1]:80"]
                 .compactMap { EndpointHost($0) }
@@ -357,6 +359,111 @@ private func withHooks(_ test: @Sendable (FHIRClient) async throws -> Void) asyn
             var leader = Leader(fhir)
             try await leader.run()
             #expect(leader.receiver.takeIDs() == "p1000 p1201 p1202 last")
+        }
+    }
+}
+
+/// A facade without routes, whose topic has all of PDS's events.
+private struct PatientTopic: TopicProvider {
+    let base = FHIRBase.builtInName
+    let mount = "/events"
+    let contentType = "application/json"
+    let supportsPartitions = false
+
+    func operation(for request: FacadeRequest) throws -> FacadeOperation {
+        throw HookError("no route")
+    }
+
+    func response(for error: any Error) -> FacadeResponse { FacadeResponse(404, .null) }
+
+    func topic(for criteria: String) -> SubscriptionTopic? {
+        guard criteria == "patient-events" else { return nil }
+        return SubscriptionTopic(type: "Patient", right: "spine/pds.subscriber") { change, _ in
+            PatientEvent.all(
+                id: change.id, previous: change.previous, written: change.written,
+                latest: change.latest
+            ).map { event -> JSONValue in
+                [
+                    "id": .string("\(change.position.revision) \(event)"),
+                    "type": .string(event.rawValue),
+                ]
+            }
+        }
+    }
+}
+
+@Suite struct SubscriptionTopicTests {
+    private let events = subscription(
+        criteria: "patient-events",
+        channel: ["payload": "application/cloudevents+json"])
+
+    private func attribute(_ name: String, of requests: [HookRequest]) throws -> [String] {
+        try requests.map { try JSONParser.parse($0.body)[name]?.string ?? "" }
+    }
+
+    @Test func eventsOutlastAnHourOfFailuresAndTwoLeaders() async throws {
+        try await withHooks { fhir in
+            try await fhir.store("Patient/9990000018")
+            try await fhir.subscribe(events)
+            try await fhir.store("Patient/9990000018 'deceasedDateTime':'2020-01-01'")
+            try await fhir.store("Patient/9990000018\nPatient/no-number")
+            #expect(try await fhir.delete("Patient/9990000018").status == 204)
+            var failed: [HookRequest] = []
+            var leader = Leader(fhir)
+            for _ in 0..<2 {
+                leader = Leader(fhir)
+                leader.receiver.respond(with: 503)
+                let end = leader.now + .seconds(3_600)
+                var delay = Duration.zero
+                while leader.now < end {
+                    let next = try await leader.run(after: delay)
+                    delay = try #require(next)
+                }
+                #expect(delay == .seconds(60) && leader.worker.behindSince != nil)
+                failed += leader.receiver.take()
+            }
+            #expect(try await fhir.subscriptionState().hasPrefix("error: The endpoint responded"))
+            leader.receiver.respond(with: 200)
+            try await leader.run(after: .seconds(60))
+            let delivered = leader.receiver.take()
+            let (change, death) = ("pds-record-change-2", "pds-death-notification-2")
+            #expect(try attribute("type", of: delivered) == [change, death, change, death, change])
+            let ids = try attribute("id", of: delivered)
+            #expect(Set(ids).count == 5 && failed.count > 120)
+            let repeated = try attribute("id", of: failed)
+            #expect(Set(repeated) == Set(ids.prefix(1)))
+            #expect(try await fhir.subscriptionState() == "active")
+            #expect(leader.worker.behindSince == nil)
+        }
+    }
+
+    @Test func aTopicNeedsClusterLevelThree() async throws {
+        try await withHooks { fhir in
+            fhir.service.setClusterLevel(.two)
+            let reply = try await fhir.put("Subscription/s", events)
+            #expect(reply.status == 503 && reply.issue.diagnostics?.contains("level 3") == true)
+            #expect(try await !fhir.hasCursor())
+        }
+    }
+
+    @Test func aChangeWhosePreviousVersionWasErasedIsAnError() async throws {
+        try await withHooks { fhir in
+            try await fhir.store("Patient/9990000018 'deceasedDateTime':'2020-01-01'")
+            try await fhir.subscribe(events)
+            try await fhir.store("Patient/9990000018\nBasic/a\nBasic/b")
+            let stored = try await fhir.service.record(Bytes("Patient/9990000018".utf8), at: nil)
+            let revival = try #require(stored)
+            for kept: Int64 in [3, 2, 1]
+            where try fhir.service.reader().historyFloor < revival.modRevision {
+                try fhir.service.apply(
+                    .retention(.set(.revisions(kept), erasesHistory: true)), nil)
+            }
+            let floor = try fhir.service.reader().historyFloor
+            try #require(floor == revival.modRevision)
+            var leader = Leader(fhir)
+            try await leader.run()
+            #expect(leader.receiver.take().isEmpty)
+            #expect(try await fhir.subscriptionState().hasPrefix("error: Retention erased"))
         }
     }
 }

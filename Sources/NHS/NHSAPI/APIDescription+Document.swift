@@ -65,7 +65,10 @@ extension APIDescription {
             if !codes.isEmpty {
                 let headers = [408, 429, 503].contains(status) ? ["Retry-After": "Seconds"] : [:]
                 let text = "An OperationOutcome with " + codes.joined(separator: ", ")
-                forms.append(Response(status, text, .outcome, headers: headers))
+                forms.append(
+                    Response(
+                        status, errorBody == nil ? text : "An error", errorBody ?? .outcome,
+                        headers: headers))
             }
             var headers: [String: JSONValue] = [:]
             for (name, text) in forms.flatMap(\.headers) {
@@ -73,12 +76,15 @@ extension APIDescription {
             }
             let response: JSONValue = [
                 "description": .string(forms.map(\.text).joined(separator: ". Or: ")),
-                "content": Self.content(use(.anyOf(forms.map(\.schema))), types: [contentType]),
+                "content": Self.content(
+                    use(.anyOf(forms.map(\.schema))),
+                    types: [forms.first?.contentType ?? contentType]),
             ]
             responses["\(status)"] =
                 response
                 .with("headers", headers.isEmpty ? nil : Self.sorted(headers))
-                .with("x-error-codes", items: codes.map(JSONValue.string))
+                .with("content", status == 204 ? nil : response["content"])
+                .with("x-error-codes", items: errorBody == nil ? codes.map(JSONValue.string) : [])
         }
         json["responses"] = Self.sorted(responses)
         return .object(json)

@@ -40,8 +40,14 @@ struct APIDescription {
         var schema: Schema
         /// Descriptions by name.
         var headers: [String: String]
+        /// nil for the facade's.
+        var contentType: String?
 
-        init(_ status: Int, _ text: String, _ schema: Schema, headers: [String: String] = [:]) {
+        init(
+            _ status: Int, _ text: String, _ schema: Schema, headers: [String: String] = [:],
+            contentType: String? = nil
+        ) {
+            self.contentType = contentType
             (self.status, self.text, self.schema, self.headers) = (status, text, schema, headers)
         }
     }
@@ -70,5 +76,7 @@ struct APIDescription {
     var errors: Errors = [:]
     /// The code that the facade passes to `ServiceError(_:invalid:)`.
     var invalid: ServiceError.Code
+    /// For an API whose errors are not OperationOutcomes, and have no codes.
+    var errorBody: Schema?
     var operations: [Operation]
 }

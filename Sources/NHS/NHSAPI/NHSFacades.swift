@@ -14,6 +14,7 @@ package struct NHSFacades {
     package func all() -> [any FHIRFacade] {
         [
             DemographicsAPI(base: pdsBase), NumberBlocksAPI(base: pdsBase),
+            EventsAPI(base: pdsBase),
             SummaryAPI(base: scrBase),
             LocatorAPI(side: .producer, base: nrlBase), LocatorAPI(side: .consumer, base: nrlBase),
             PrescriptionsAPI(side: .prescribing, base: epsBase),

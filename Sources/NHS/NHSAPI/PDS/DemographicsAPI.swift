@@ -8,10 +8,11 @@ struct DemographicsAPI: FHIRFacade {
     typealias Mode = ServiceGrant.DemographicsMode
 
     static let codeSystem = "https://fhir.nhs.uk/R4/CodeSystem/Spine-ErrorOrWarningCode"
+    static let path = "/personal-demographics/FHIR/R4"
 
     let base: String
     let supportsPartitions = false
-    let mount = "/personal-demographics/FHIR/R4"
+    let mount = Self.path
     let contentType = "application/fhir+json"
     /// Creates on this node run one at a time, because each changes the record of the block in use.
     let allocations = AdmissionGate(capacity: 1, waitersMax: 256)

@@ -1,0 +1,130 @@
+import FHIRCore
+import FHIRSearch
+import FHIRServer
+import JSON
+import NHSRecords
+import Primitives
+import RecordModel
+
+/// A subscriber's own subscriptions. Each is the resource `Subscription/ID`.
+extension EventsAPI {
+    /// Of one subscriber, so that it cannot use up the base's limit. A further create is 400.
+    private static let ownMax = 20
+    /// Of all subscribers, with those that are off. Beyond it, lists and writes fail.
+    private static let storedMax = 5_000
+    private static let fhirJSON = ["Content-Type": "application/fhir+json"]
+
+    /// - Parameter id: nil creates a subscription. An update keeps the position of its deliveries.
+    static func write(
+        _ body: [UInt8], id: String?, _ request: FacadeRequest, _ store: ResourceStore
+    )
+        async throws -> FacadeResponse
+    {
+        try store.requireLevelThree()
+        let wanted = try EventSubscription(submitted: JSONValue(body: body, .badRequest), id: id)
+        let name = id ?? store.newID()
+        for _ in 0..<ServiceError.attemptsMax {
+            let changes = try await store.read { view in
+                let stored = try id.map { try own($0, request, in: view) }
+                let others = try all(of: request, in: view).filter { $0.resource.key.id != name }
+                if let same = others.first(where: { wanted.overlaps($0.resource.tree) }) {
+                    throw ServiceError(
+                        .badRequest,
+                        "A matching subscription already exists with id: \(same.resource.key.id)",
+                        status: 409)
+                }
+                guard stored != nil || others.count < ownMax else {
+                    throw ServiceError(
+                        .badRequest,
+                        "A subscriber may have at most \(ownMax) subscriptions: delete one")
+                }
+                var changes = ResourceStore.Changes()
+                changes.require(prefix: Bytes("Subscription/".utf8), unchangedSince: view.revision)
+                try changes.put(
+                    subscription: wanted.resource, id: name, by: request, replacing: stored)
+                return changes
+            }
+            guard try await store.commit(changes) != nil else { continue }
+            guard id == nil else { return FacadeResponse(204, .null) }
+            return FacadeResponse(
+                201, ["id": .string(name)],
+                headers: ["Location": "\(request.base)/subscriptions/\(name)"])
+        }
+        throw ServiceError.contended
+    }
+
+    static func read(_ id: String, _ request: FacadeRequest, _ store: ResourceStore) async throws
+        -> FacadeResponse
+    {
+        let stored = try await store.read { try own(id, request, in: $0) }
+        return FacadeResponse(200, shown(stored, store), headers: fhirJSON)
+    }
+
+    /// As the description has it, an entry is the Subscription itself.
+    static func list(_ request: FacadeRequest, _ store: ResourceStore) async throws
+        -> FacadeResponse
+    {
+        let stored = try await store.read { try all(of: request, in: $0) }
+        let bundle: JSONValue = [
+            "resourceType": "Bundle", "type": "searchset",
+            "link": [["relation": "self", "url": .string("\(request.base)/subscriptions")]],
+            "entry": .array(stored.map { shown($0, store) }),
+        ]
+        return FacadeResponse(200, bundle, headers: fhirJSON)
+    }
+
+    static func delete(_ id: String, _ request: FacadeRequest, _ store: ResourceStore) async throws
+        -> FacadeResponse
+    {
+        for _ in 0..<ServiceError.attemptsMax {
+            let record = try await store.read { try own(id, request, in: $0).resource.record }
+            var changes = ResourceStore.Changes()
+            changes.require(record.key, at: record.modRevision)
+            changes.delete(record.key)
+            if try await store.commit(changes) != nil { return FacadeResponse(204, .null) }
+        }
+        throw ServiceError.contended
+    }
+
+    private static func shown(_ stored: FacadeSubscription, _ store: ResourceStore) -> JSONValue {
+        store.noteRead(stored.resource)
+        return EventSubscription.shown(stored.resource.tree, isDelivered: stored.isDelivered)
+    }
+
+    private static func isForEvents(_ stored: FacadeSubscription) -> Bool {
+        stored.resource.tree["criteria"]?.string?.hasPrefix(EventSubscription.criteriaPrefix)
+            == true
+    }
+
+    /// - Throws: the same 404 for another subscriber's as for a missing one.
+    private static func own(_ id: String, _ request: FacadeRequest, in view: SearchView) throws
+        -> FacadeSubscription
+    {
+        guard let stored = try FacadeSubscription(id: id, of: request, in: view),
+            isForEvents(stored)
+        else { throw ServiceError(.notFound, "You have no subscription with the ID \(id)") }
+        return stored
+    }
+
+    private static func all(of request: FacadeRequest, in view: SearchView) throws
+        -> [FacadeSubscription]
+    {
+        let type = "Subscription"
+        guard
+            let criterion = try view.criterion(
+                "criteria", EventSubscription.criteriaPrefix, of: type)
+        else { preconditionFailure("R4 defines the search parameter Subscription.criteria") }
+        let found = try view.find(type, [criterion], limit: storedMax + 1)
+        guard found.hits.count <= storedMax, found.stoppedAt == nil else {
+            throw ServiceError(
+                .serviceUnavailable,
+                "The base stores too many event subscriptions. An administrator must delete those that are off"
+            )
+        }
+        return try found.hits.compactMap {
+            try FacadeSubscription($0.resource(in: view), of: request, in: view)
+        }.filter(isForEvents).sorted {
+            $0.resource.record.createRevision < $1.resource.record.createRevision
+        }
+    }
+}

@@ -1,0 +1,132 @@
+import AccessModel
+import Cryptography
+import FHIRCore
+import FHIRServer
+import JSON
+import NHSRecords
+import Primitives
+import RecordModel
+import RecordStore
+
+/// PDS change events, after the Multicast Notification Service (docs/reference/pds.md): routes, errors and the events' form.
+struct EventsAPI: TopicProvider {
+    private static let right = ServiceGrant.demographicsSubscriber
+    /// The same at every node, because receivers deduplicate by `source` and `id`.
+    private static let source = "uk.nhs.personal-demographics-service"
+
+    let base: String
+    let supportsPartitions = false
+    let mount = "/multicast-notification-service"
+    let contentType = "application/json"
+
+    func operation(for request: FacadeRequest) throws -> FacadeOperation {
+        let path = request.path.filter { !$0.isEmpty }
+        let id = path.count == 2 ? path[1] : nil
+        func operation(_ name: String, _ handler: @escaping FacadeOperation.Handler)
+            -> FacadeOperation
+        {
+            FacadeOperation(
+                "pds-subscription-" + name, isWrite: request.method != "GET",
+                resource: id.flatMap { ResourceID.isValid($0) ? "Subscription/\($0)" : nil }
+            ) {
+                try Self.check(request, id: id)
+                return handler
+            }
+        }
+        switch (request.method, path.first, id) {
+        case ("POST", "subscriptions", nil) where path.count == 1:
+            return operation("create") { try await Self.write($1, id: nil, request, $0) }
+        case ("GET", "subscriptions", nil) where path.count == 1:
+            return operation("list") { store, _ in try await Self.list(request, store) }
+        case ("GET", "subscriptions", let id?):
+            return operation("read") { store, _ in try await Self.read(id, request, store) }
+        case ("PUT", "subscriptions", let id?):
+            return operation("update") { try await Self.write($1, id: id, request, $0) }
+        case ("DELETE", "subscriptions", let id?):
+            return operation("delete") { store, _ in try await Self.delete(id, request, store) }
+        default:
+            throw ServiceError(
+                .notFound,
+                "The operations are GET and POST /subscriptions, and GET, PUT and DELETE /subscriptions/ID"
+            )
+        }
+    }
+
+    private static func check(_ request: FacadeRequest, id: String?) throws(ServiceError) {
+        guard
+            request.grant.isUnrestricted
+                || request.grant.services.subscriptionRights.contains(right)
+        else { throw ServiceError(.accessDenied, "This API needs the scope or role \(right)") }
+        try request.requireNoQuery(.badRequest)
+        if let id, !ResourceID.isValid(id) {
+            throw ServiceError(.badRequest, "\(quoted(id)) is not a subscription ID")
+        }
+        if ["POST", "PUT"].contains(request.method) {
+            try request.requireMediaType(
+                ["application/fhir+json", "application/json"], .badRequest)
+        }
+    }
+
+    func response(for error: any Error) -> FacadeResponse {
+        func invalid(_ field: some StringProtocol, _ message: String) -> FacadeResponse {
+            var errors = JSONObject()
+            errors[String(field)] = .string(message)
+            return FacadeResponse(400, ["validationErrors": .object(errors)])
+        }
+        if let fault = error as? EventSubscription.Invalid {
+            return invalid(fault.field, fault.message)
+        }
+        guard let failure = error as? FHIRFailure else {
+            let fault = ServiceError(error, invalid: .badRequest)
+            return FacadeResponse(fault.status, ["errors": .string(fault.diagnostics)])
+        }
+        guard failure.status == 422 else {
+            return FacadeResponse(failure.status, ["errors": .string(failure.diagnostics)])
+        }
+        let field = failure.expression?.split(separator: ".").dropFirst().first
+        return invalid(field ?? "body", failure.diagnostics)
+    }
+
+    func topic(for criteria: String) throws(FHIRFailure) -> SubscriptionTopic? {
+        guard criteria.hasPrefix(EventSubscription.criteriaPrefix) else { return nil }
+        let wanted: Set<PatientEvent>
+        do { wanted = try EventSubscription.events(in: criteria) } catch {
+            throw FHIRFailure(422, .value, error.message, expression: "Subscription.criteria")
+        }
+        return SubscriptionTopic(type: "Patient", right: Self.right) { change, root in
+            try PatientEvent.all(
+                id: change.id, previous: change.previous, written: change.written,
+                latest: change.latest
+            ).filter(wanted.contains).map { try Self.cloudEvent($0, of: change, root: root) }
+        }
+    }
+
+    /// CloudEvents 1.0 in its JSON format. `versionid` is an extension attribute.
+    private static func cloudEvent(_ event: PatientEvent, of change: ResourceChange, root: String)
+        throws(CryptoError) -> JSONValue
+    {
+        [
+            "specversion": "1.0", "id": .string(try id(of: event, change)),
+            "source": .string(source), "type": .string(event.rawValue),
+            "time": .string(Moment.instant(microseconds: change.timestamp.microseconds)),
+            "subject": .string(change.id),
+            "dataref": .string("\(root)\(DemographicsAPI.path)/Patient/\(change.id)"),
+            "versionid": .string("W/\"\(change.position.revision)\""),
+        ]
+    }
+
+    /// A hash in the form of a version 4 UUID. The timestamp tells equal revisions of two clusters apart.
+    private static func id(of event: PatientEvent, _ change: ResourceChange) throws(CryptoError)
+        -> String
+    {
+        let name =
+            "\(event.rawValue) \(change.id) \(change.position.revision) \(change.position.subRevision) "
+            + "\(change.timestamp.microseconds)"
+        var bytes = Array(try Crypto.sha256(Array(name.utf8)).prefix(16))
+        bytes[6] = bytes[6] & 0x0F | 0x40
+        bytes[8] = bytes[8] & 0x3F | 0x80
+        let digits = bytes.map { ($0 < 16 ? "0" : "") + String($0, radix: 16) }
+        let groups: [Range<Int>] = [0..<4, 4..<6, 6..<8, 8..<10, 10..<16]
+        return groups.map { group -> String in digits[group].joined() }.joined(separator: "-")
+    }
+}
