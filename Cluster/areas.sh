@@ -126,6 +126,7 @@ nrl                       -       apart  Tests/NHS/nrl_test.py
 openapi                   -       apart  Tests/NHS/openapi_test.py
 pds                       -       apart  Tests/NHS/pds_test.py
 pds-events                -       apart  Tests/NHS/events_test.py
+scr                       -       apart  Tests/NHS/scr_test.py
 demo,drill                -       apart  Tests/Operations/demo_test.py
 idle-groups               -       alone  Tests/Operations/idle_groups_test.py
 maintenance               -       apart  Tests/Operations/maintenance_test.py
