@@ -365,6 +365,7 @@ private func withHooks(_ test: @Sendable (FHIRClient) async throws -> Void) asyn
 
 /// A facade without routes, whose topic has all of PDS's events.
 private struct PatientTopic: TopicProvider {
+    let openAPI: JSONValue = [:]
     let base = FHIRBase.builtInName
     let mount = "/events"
     let contentType = "application/json"

@@ -15,17 +15,13 @@ package protocol FHIRFacade: Sendable {
     /// Of all its responses.
     var contentType: String { get }
     /// Its OpenAPI document, to which the server adds `servers` and `info.version`.
-    var openAPI: JSONValue? { get }
+    var openAPI: JSONValue { get }
 
     /// Routes a request. It must have no effect, because the caller may not have been admitted.
     func operation(for request: FacadeRequest) throws -> FacadeOperation
 
     /// - Parameter error: one that the facade threw, or a `FHIRFailure` of the server or the store.
     func response(for error: any Error) -> FacadeResponse
-}
-
-extension FHIRFacade {
-    package var openAPI: JSONValue? { nil }
 }
 
 /// The head of a request to a facade.

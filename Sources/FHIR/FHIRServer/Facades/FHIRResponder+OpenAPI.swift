@@ -16,7 +16,7 @@ extension FHIRResponder {
             })
         else { return nil }
         let (head, start) = (RequestHead(request.head), ContinuousClock.now)
-        guard var document = facade.openAPI?.object else { return nil }
+        var document = facade.openAPI.object ?? JSONObject()
         var response: Response
         do throws(FHIRFailure) {
             let url = BaseURL.root(of: try baseURL(request.head, client)) + facade.mount

@@ -2,7 +2,7 @@ import JSON
 import NHSRecords
 
 extension PrescriptionsAPI {
-    var openAPI: JSONValue? {
+    var openAPI: JSONValue {
         APIDescription(
             title: "Electronic Prescription Service, \(side) API", manual: "docs/reference/eps.md",
             errors: [400: [.missingValue, .invalidValue, .notWellFormed, .failureToProcess]],

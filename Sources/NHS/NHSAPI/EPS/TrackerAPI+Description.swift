@@ -2,7 +2,7 @@ import JSON
 import NHSRecords
 
 extension TrackerAPI {
-    var openAPI: JSONValue? {
+    var openAPI: JSONValue {
         let (scopes, found) = (["spine/eps.tracker"], PrescriptionSchemas.tracked)
         let search = APIDescription.Operation(
             id: "searchPrescriptions", route: "GET /RequestGroup",

@@ -4,7 +4,7 @@ import JSON
 import NHSRecords
 
 extension LocatorAPI {
-    var openAPI: JSONValue? {
+    var openAPI: JSONValue {
         let organisation = APIDescription.Parameter.header(
             "NHSD-End-User-Organisation-ODS", "The organisation for which the caller acts",
             .odsCode, isRequired: true)

@@ -4,7 +4,7 @@ import NHSRecords
 extension DemographicsAPI {
     private typealias Operation = APIDescription.Operation
 
-    var openAPI: JSONValue? {
+    var openAPI: JSONValue {
         APIDescription(
             title: "Personal Demographics Service", manual: "docs/reference/pds.md",
             parameters: [

@@ -3,7 +3,7 @@ import JSON
 import NHSRecords
 
 extension EventsAPI {
-    var openAPI: JSONValue? {
+    var openAPI: JSONValue {
         let types = PatientEvent.allCases.map(\.rawValue).joined(separator: "|")
         let channel = Schema.object(
             [

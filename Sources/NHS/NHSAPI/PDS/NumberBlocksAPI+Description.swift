@@ -2,7 +2,7 @@ import JSON
 import NHSRecords
 
 extension NumberBlocksAPI {
-    var openAPI: JSONValue? {
+    var openAPI: JSONValue {
         let name = Schema.pattern("^[0-9]{10}-[0-9]{10}$")
         let block = Schema.object(
             [

@@ -4,7 +4,7 @@ import JSON
 import NHSRecords
 
 extension SummaryAPI {
-    var openAPI: JSONValue? {
+    var openAPI: JSONValue {
         let parameters: [APIDescription.Parameter] = [
             .header("X-Request-ID", "Unique to the request. Keep it when you retry", .uuid),
             .correlationID,
