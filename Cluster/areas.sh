@@ -36,6 +36,7 @@ doctor                    -       apart  Tests/Clients/doctor_test.py
 etcd-snapshot             -       online Tests/Clients/etcd_snapshot_test.py
 etcdctl                   -       apart  Tests/Clients/etcdctl_test.py
 example                   build   online Tests/Clients/example_test.py
+fhir-client               -       apart  Tests/Clients/fhir_client_test.py
 fhir-keys                 -       apart  Tests/Clients/fhir_keys_test.py
 flags                     -       apart  Tests/Clients/flags_test.py
 gateway                   -       apart  Tests/Clients/gateway_test.py
@@ -46,7 +47,7 @@ members                   -       apart  Tests/Clients/member_test.py
 messages                  -       apart  Tests/Clients/messages_test.py
 options                   -       apart  Tests/Clients/options_test.py
 pipeline                  -       apart  Tests/Clients/pipeline_test.py
-prescriptions             build   online Tests/Clients/prescriptions_test.py
+prescriptions             -       apart  Tests/Clients/prescriptions_test.py
 python-etcd3              -       apart  Tests/Clients/python_etcd3_test.py
 queries                   -       apart  Tests/Clients/queries_test.py
 records                   -       apart  Tests/Clients/records_test.py

@@ -10,8 +10,10 @@ from Harness import ROOT
 GUIDES = [
     ROOT / "Sources/Client/SpineClient/SpineClient.docc/Guide.md",
     ROOT / "Sources/Client/SpineTesting/SpineTesting.docc/SpineTesting.md",
+    ROOT / "Sources/Client/SpineFHIR/SpineFHIR.docc/SpineFHIR.md",
 ]
-CODE = ROOT / "Tests/Clients/Guide/ClientGuide.swift"
+# fhir_client_test.py runs the second.
+CODE = [ROOT / "Tests/Clients/Guide/ClientGuide.swift", ROOT / "Tests/Clients/Guide/FHIRGuide.swift"]
 
 
 def run(binaries, cluster, *flags):
@@ -27,9 +29,9 @@ def test_guide_shows_the_compiled_code():
     """The guide's code is what is compiled."""
     blocks = [block for guide in GUIDES for block in re.findall(r"```swift\n(.*?)```", guide.read_text(), re.S)]
     assert len(blocks) >= 12, len(blocks)
-    code = CODE.read_text()
+    code = "".join(path.read_text() for path in CODE)
     for block in blocks:
-        assert textwrap.indent(block, " " * 8) in code, f"not in {CODE.name}:\n{block}"
+        assert textwrap.indent(block, " " * 8) in code, f"not in {CODE[0].parent}:\n{block}"
 
 
 def test_guide_runs_on_this_store(binaries, clusters):
