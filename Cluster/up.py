@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
 from lib.cluster import ClusterError, LocalCluster  # noqa: E402
+from lib.sample import Sample  # noqa: E402
 from lib.secured import EXAMPLE_USERS, SecuredCluster  # noqa: E402
 
 DEFAULT_DIR = Path(__file__).resolve().parent.parent / ".build" / "cluster"
@@ -28,6 +29,7 @@ def main():
     up.add_argument("--base-port", type=int)
     up.add_argument("--tls", action="store_true")
     up.add_argument("--secure", action="store_true")
+    up.add_argument("--sample", action="store_true")
     down = verbs.add_parser("down")
     down.add_argument("--dir", type=Path, default=DEFAULT_DIR)
     down.add_argument("--delete", action="store_true")
@@ -64,6 +66,7 @@ def bring_up(options):
             cluster.wait_serving()
             if isinstance(cluster, SecuredCluster):
                 cluster.enable_access_control()
+            is_new = options.sample and Sample(cluster).load()
         except BaseException:
             cluster.stop([n for n in cluster.nodes if n not in before])
             if any(n.folder.exists() for n in cluster.nodes):
@@ -77,13 +80,21 @@ def bring_up(options):
     elif cluster.secure:
         tls = cluster.certificates
         print(f"TLS: --cacert {tls}/ca.pem --cert {tls}/client.pem --key {tls}/client-key.pem")
+    if options.sample:
+        sample = Sample(cluster)
+        print(f"\n{'Loaded' if is_new else 'Loaded earlier:'} {sample.summary()}")
+        print_examples(sample.examples())
     print(f"Serving. Also in {cluster.folder / 'endpoints.json'}")
 
 
 def describe_access(cluster):
     print(f"\nUsers: root, {', '.join(EXAMPLE_USERS)}. Each has a file {cluster.credentials_file('USER')}")
     print(f"Two-person rule: sign approvals with --signing-key {cluster.approver_key}")
-    for title, command in cluster.examples():
+    print_examples(cluster.examples())
+
+
+def print_examples(examples):
+    for title, command in examples:
         print(f"\n# {title}\n{command}")
     print()
 
@@ -148,7 +159,8 @@ def bring_down(options):
         if options.delete:
             cluster.delete()
             shutil.rmtree(cluster.certificates, ignore_errors=True)
-            shutil.rmtree(cluster.folder / "secrets", ignore_errors=True)
+            for name in ("secrets", "sample"):
+                shutil.rmtree(cluster.folder / name, ignore_errors=True)
             for name in ("endpoints.json", "token", "lock"):
                 (cluster.folder / name).unlink(missing_ok=True)
             try:

@@ -22,9 +22,10 @@ class Server:
     caller to find out. Errors are OSError.
     """
 
-    def __init__(self, base, timeout=60, token=None, tls=None):
-        """tls: an ssl.SSLContext, for https."""
+    def __init__(self, base, timeout=60, token=None, tls=None, source=None):
+        """tls: an ssl.SSLContext, for https. source: the local address to connect from."""
         self.tls = tls
+        self.source = (source, 0) if source else None
         self.authorization = {"Authorization": f"Bearer {token}"} if token else {}
         parts = urlsplit(base)
         self.host, self.port, self.path, self.timeout = (
@@ -39,10 +40,10 @@ class Server:
             sent.setdefault("Content-Type", MEDIA_TYPE)
         if self.connection is None and self.tls:
             self.connection = http.client.HTTPSConnection(self.host, self.port, timeout=self.timeout,
-                                                          context=self.tls)
+                                                          source_address=self.source, context=self.tls)
         elif self.connection is None:
-            self.connection = http.client.HTTPConnection(self.host, self.port,
-                                                         timeout=self.timeout)
+            self.connection = http.client.HTTPConnection(self.host, self.port, timeout=self.timeout,
+                                                         source_address=self.source)
         try:
             self.connection.request(
                 method, f"{self.path}/{path}" if path else self.path, body, sent)

@@ -19,6 +19,10 @@ EXAMPLE_USERS = {"service": ["records"], "operator": ["operator"], "recovery": [
 DEFAULT_LIMITS = ["--rate", "5000", "--watches", "1000", "--bytes", str(64 << 20)]
 
 
+def quoted(*words: object) -> str:
+    return shlex.join(map(str, words))
+
+
 def write_secret(path: Path, line: str) -> None:
     temporary = path.with_name(f"{path.name}.new")
     with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
@@ -145,23 +149,28 @@ class SecuredCluster(LocalCluster):
         subprocess.run(["openssl", "pkey", "-in", self.approver_key, "-pubout", "-out", public], check=True, capture_output=True)
         return public
 
+    def token_command(self, scope: str) -> str:
+        """A shell command that prints a JWT."""
+        return quoted(self.binaries / "spinectl", "fhir", "token", "--signing-key", self.fhir_key, "--scope", scope)
+
+    def curl_command(self, *words: object) -> str:
+        """A shell command that reads a bearer token from its input."""
+        curl = quoted("curl", "-sS", "--fail-with-body", "--cacert", self.certificates / "ca.pem", "-H", "@-", *words)
+        return f"sed 's/^/Authorization: Bearer /' | {curl}"
+
     def examples(self) -> list[tuple[str, str]]:
         """Titles and shell commands for a cluster with TLS and the example users. No secret is an argument."""
-        def quoted(*words: object) -> str:
-            return shlex.join(map(str, words))
-
         def spinectl(user: str, *words: object) -> str:
             return quoted(self.binaries / "spinectl", *words, *self.connection, "--credentials", self.credentials_file(user))
 
         node, ca = self.nodes[0], self.certificates / "ca.pem"
-        curl = f"sed 's/^/Authorization: Bearer /' | {quoted('curl', '-sS', '--fail-with-body', '--cacert', ca, '-H', '@-')}"
-        token = quoted(self.binaries / "spinectl", "fhir", "token", "--signing-key", self.fhir_key, "--scope", "system/*.cruds")
         etcdctl = quoted("etcdctl", "--endpoints", node.client, "--cacert", ca, "put", "greeting", "hello")
-        range_request = quoted("-d", '{"key":"Z3JlZXRpbmc="}', f"{node.client}/v3/kv/range")
+        range_request = self.curl_command("-d", '{"key":"Z3JlZXRpbmc="}', f"{node.client}/v3/kv/range")
+        search = self.curl_command(f"{node.fhir}/Patient")
         return [
             ("Write with etcdctl", f'ETCDCTL_USER="$(cat {quoted(self.credentials_file("service"))})" {etcdctl}'),
             ("Read with spinectl", spinectl("service", "get", "greeting")),
-            ("Read through the JSON gateway", f"{spinectl('service', 'auth', 'token')} | {curl} {range_request}"),
-            ("Search FHIR with a SMART token", f"{token} | {curl} {quoted(f'{node.fhir}/Patient')}"),
+            ("Read through the JSON gateway", f"{spinectl('service', 'auth', 'token')} | {range_request}"),
+            ("Search FHIR with a SMART token", f"{self.token_command('system/*.cruds')} | {search}"),
             ("See who used the record", spinectl("auditor", "audit", "search", "--record", "greeting")),
         ]
