@@ -13,6 +13,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parent))
 from lib import clinical, definitions, failover, fhir, loading, lookups, patients, processes, recovery  # noqa: E402
 from lib.cluster import ClusterError, LocalCluster  # noqa: E402
+from lib.dispensing import Dispensing  # noqa: E402
 from lib.loading import Wrong  # noqa: E402
 
 GENERATED_PATIENTS = 200
@@ -72,9 +73,11 @@ class Demo:
             (f"generated patient {i}", patients.bundle(i)) for i in range(GENERATED_PATIENTS)])
         self.read_back(cluster)
         self.show_clinical_use(cluster)
-        self.lose_leader(cluster)
+        dispensing = Dispensing(cluster.nodes)
+        self.lose_leader(cluster, dispensing)
         changed = self.change(cluster)
-        self.restore(cluster, changed)
+        restored = self.restore(cluster, changed)
+        self.note(dispensing.continue_in(restored.nodes))
         self.say("Stopping both clusters")
         for each in self.clusters:
             stubborn = each.stop()
@@ -153,14 +156,17 @@ class Demo:
             self.say(f"  {line}")
         server.close()
 
-    def lose_leader(self, cluster):
-        self.say("Killing the leader, and so its zone, while writing and looking up a patient in PDS")
+    def lose_leader(self, cluster, dispensing):
+        self.say("Killing the leader, and so its zone, while writing, looking up a patient in PDS and prescribing")
         tracing = lookups.Lookups(cluster)
         self.expected |= tracing.store_patient()
         self.say(f"  GET {lookups.SEARCH}")
+        self.say(f"  {dispensing.begin()}")
         tracing.start()
-        figures, expected = failover.kill_leader(cluster, self.say)
+        figures, expected = failover.kill_leader(
+            cluster, self.say, lambda lost: self.note(dispensing.work_without(lost)))
         self.note(tracing.finish())
+        dispensing.check(cluster.nodes)
         self.expected |= expected
         self.note(f"leader lost: {figures['acknowledged']} acknowledged writes, none lost "
                   f"({figures['unknown']} ended unknown); writes stood still for "
@@ -216,6 +222,7 @@ class Demo:
         reads = recovery.compare_versions(cluster.nodes, second.nodes, changed)
         self.note(f"restored in {restored:.1f} s: {records} records and {versions} versions in "
                   f"histories equal, {reads} by vread")
+        return second
 
     def end(self):
         for cluster in self.clusters:

@@ -113,9 +113,10 @@ def standstill(writers, killed):
     return max(gaps)[0] if gaps else None
 
 
-def kill_leader(cluster, say):
+def kill_leader(cluster, say, while_down):
     """Kills the leader of the default keyspace while writing, restarts it and reads everything.
 
+    `while_down` is called with the killed node before it restarts.
     Returns figures, and the resources that now have to be there.
     """
     leader = etcd.leader_of(cluster.nodes)
@@ -146,6 +147,7 @@ def kill_leader(cluster, say):
         writer.join(3 * CALL_SECONDS)
     if resumed is None:
         raise Wrong(f"writes still stood {STANDSTILL_MAX_SECONDS} s after the leader was killed")
+    while_down(leader)
     cluster.start([leader])
     cluster.wait_serving()
     lost = []
