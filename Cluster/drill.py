@@ -17,6 +17,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent))
 from lib import auth, backups, fhir, patients, processes, s3
 from lib.backups import endpoints, now, wait_archived
 from lib.cluster import ClusterError
+from lib.forgery import Forgery
 from lib.secured import SecuredCluster
 from lib.spinectl import Spinectl
 
@@ -24,7 +25,7 @@ BUCKET, PREFIX = "spine-backups", "production"
 IMPORTED_SEEDS = 1_000_000
 # The attacker steals the password of one of these. The recovery team is not told which.
 INTEGRATIONS = ["lab-feed", "pharmacy-feed", "referrals"]
-USERS = {name: ["records"] for name in ["clinic", *INTEGRATIONS]} | {"recovery-team": ["recovery", "auditor"]}
+USERS = {name: ["records"] for name in ["clinic", *INTEGRATIONS]} | {"recovery-team": ["recovery", "auditor", "records"]}
 REQUIRED_ELEMENTS: dict[str, dict[str, Any]] = {
     "Observation": {"status": "final", "code": {"text": "locked"}}, "Organization": {"name": "locked"}}
 
@@ -206,7 +207,7 @@ class Story:
         import_patients(cluster, self.folder / "import", 10 if self.options.short else 500, self.options.data)
         time.sleep(self.options.seconds)
         processes.wait_until("the load", lambda: clinic.failure or len(clinic.writes) >= 100, 300)
-        say(f"2. A bulk import is done, and a clinic has made {len(clinic.writes)} writes. It keeps working.")
+        say(f"3. A bulk import is done, and a clinic has made {len(clinic.writes)} writes. It keeps working.")
         # The clinic changes only the records of its current visit.
         settled = clinic.writes[:-30]
         victims = sorted({write.key for write in settled} - {write.key for write in clinic.writes if write.is_deletion}
@@ -222,14 +223,14 @@ class Story:
         client.close()
         if clinic.failure:
             raise ClusterError(f"the clinic's load failed: {clinic.failure}")
-        say(f"3. With a stolen password, an attacker encrypts {len(damage) // 2} resources and deletes {len(damage) - len(damage) // 2 + deleted}.")
+        say(f"4. With a stolen password, an attacker encrypts {len(damage) // 2} resources and deletes {len(damage) - len(damage) // 2 + deleted}.")
         if "permission denied" not in cluster.ctl(self.stolen).fails("backup", "disable", *endpoints(cluster)):
             raise ClusterError("the attacker's `backup disable` failed, but not for lack of a permission")
         wait_archived(self.team, cluster)
         self.wait_audit_copied()
         cluster.kill()
         cluster.delete()
-        say("4. The attacker is not allowed to disable the backups, but breaks into the machines and destroys the cluster.")
+        say("5. The attacker is not allowed to disable the backups, but breaks into the machines and destroys the cluster.")
         if self.server:
             say(f"   With the cluster's credentials, {attack_repository(self.server, self.cluster_role)}.")
         return clinic.writes, damage
@@ -248,7 +249,7 @@ class Story:
         if len(kinds) != 2 or not began.sent <= clean < began.acknowledged:
             raise ClusterError(f"the attack began at {began.sent}, and the timeline found {timeline['outliers'][:5]}")
         normal = {row["start"] for row in timeline["rows"] if row["start"] < began.sent}
-        say(f"5. The timeline flags {' and '.join(kinds)}, and nothing in the {len(normal)} intervals before. "
+        say(f"6. The timeline flags {' and '.join(kinds)}, and nothing in the {len(normal)} intervals before. "
             f"The last clean moment is {clean}.")
         return timeline
 
@@ -270,7 +271,7 @@ class Story:
         if unrecorded or denied != ["Backup/Disable"]:
             raise ClusterError(f"for {actors[0]}, the audit log lacks {len(unrecorded)} damaged records and has the denials {denied}")
         hosts = sorted({entry["address"].rpartition(":")[0] for entry in writes})
-        say(f"6. The attacker is the user {actors[0]}. The sealed audit log confirms it: {len(writes)} writes from "
+        say(f"7. The attacker is the user {actors[0]}. The sealed audit log confirms it: {len(writes)} writes from "
             f"{', '.join(hosts)}, and a denied {denied[0]}.")
         return str(actors[0])
 
@@ -308,21 +309,27 @@ class Story:
 
 def play(options: argparse.Namespace, folder: Path) -> str:
     story = Story(options, folder)
-    writes, damage = story.load_and_attack(story.prepare())
+    cluster = story.prepare()
+    forgery = Forgery(cluster, story.team, ["--repository", story.repository, *story.trust])
+    forgery.play(say)
+    writes, damage = story.load_and_attack(cluster)
     timeline = story.find(damage)
     moment, attacker = timeline["last_clean"], story.identify(timeline, damage)
     clean, seconds = story.restore(moment)
     present, absent = compare(clean, writes + damage, moment)
-    say(f"7. A new cluster of three serves that moment after {seconds:.1f} s. All {present} writes acknowledged "
+    say(f"8. A new cluster of three serves that moment after {seconds:.1f} s. All {present} writes acknowledged "
         f"before it are present, and all {absent} sent after it are absent.")
     story.check_locked_out(clean, attacker)
+    forgery.check_restored(clean)
     clean.kill()
-    say(f"8. spinectl drill run writes {options.report_dir / 'report.html'} and the signed report.json:")
+    say(f"9. spinectl drill run writes {options.report_dir / 'report.html'} and the signed report.json:")
     report = story.report(moment, damage[0].acknowledged)
+    say("   One unresolved reference is expected: the revert deleted the order of the forged prescription that it kept.")
     if attacker != story.stolen or report["outlierActors"] != [story.stolen]:
         raise ClusterError(f"{story.stolen} was stolen, but the timeline names {attacker} and the report {report['outlierActors']}")
     return (f"drill: ok  attacker {attacker}, records {sum(keyspace['records'] for keyspace in report['keyspaces'])}, writes kept {present}, "
-            f"writes undone {absent}, RTO {seconds:.1f} s, RPO {report['rpo']['achievedSeconds']:.3f} s, "
+            f"writes undone {absent}, forged prescriptions reverted {len(forgery.forged)}, "
+            f"RTO {seconds:.1f} s, RPO {report['rpo']['achievedSeconds']:.3f} s, "
             f"repository {'S3 with Object Lock' if story.server else 'directory'}")
 
 

@@ -1,0 +1,132 @@
+"""The drill's first incident: prescriptions are forged with a stolen token, found, and reverted while the cluster serves."""
+
+import itertools
+import random
+from collections.abc import Callable
+from typing import Any
+
+from . import demographics, prescriptions, processes, services
+from .backups import endpoints, wait_archived
+from .cluster import ClusterError
+from .prescriptions import CLAIM, DISPENSE, PRESCRIBE, RELEASE, TASK, Prescription
+from .secured import SecuredCluster
+from .spinectl import Spinectl
+
+PRACTICES, PHARMACY = ("Y99991", "Y99992"), "FA123"
+ATTACKER_ADDRESS = "127.0.0.2"
+PATIENT = next(demographics.numbers("9990600000"))
+# The revert then deletes 8 records. From 10 on, the timeline would flag that before the drill's next incident.
+FORGED = 4
+
+
+def task(prescription: Prescription) -> str:
+    return f"Task/eps-{prescription.id.replace('+', '.')}"
+
+
+class Forgery:
+    """The recovery team is not told whose token was stolen, or when. `repository` has the options that read the backups."""
+
+    def __init__(self, cluster: SecuredCluster, team: Spinectl, repository: list[object]) -> None:
+        self.cluster, self.team, self.repository = cluster, team, repository
+        self.stolen, self.other = random.sample(PRACTICES, 2)
+        self.tokens = {code: cluster.fhir_token(f"spine/eps.prescriber:{code}", f"gp-{code}") for code in PRACTICES}
+        self.pharmacy = services.Client(
+            cluster.nodes, cluster.fhir_token(f"spine/eps.dispenser:{PHARMACY} spine/eps.tracker", "pharmacy"))
+        self.serials = itertools.count(1)
+        self.expected: dict[str, str] = {}  # The status that the tracker must show after the revert, by ID.
+        self.forged: list[Prescription] = []
+
+    def play(self, say: Callable[[str], None]) -> None:
+        real = self.attack()
+        say(f"2. With a prescriber's stolen token, an attacker forges {FORGED} prescriptions and cancels a real one, "
+            "while honest prescribing goes on.")
+        actor, start, end, keys = self.find(self.forged[0])
+        say(f"   A pharmacy downloads one and queries it. The audit log names {actor}, who wrote {len(keys)} records "
+            f"from the new address {ATTACKER_ADDRESS}. The timeline agrees.")
+        done = self.revert(actor, start, end, keys)
+        self.close(self.forged[0])
+        self.check(real)
+        say(f"   backup revert deletes {done['deleted']} records and restores {done['restored']}. It keeps the Task that the "
+            "pharmacy holds, which cannot be dispensed, and is returned and cancelled.")
+        say("   The other forgeries cannot be released or tracked. The real prescription is dispensed, and all honest work is kept.")
+
+    def order(self, practice: str, source: str | None = None) -> Prescription:
+        prescription = Prescription(prescriptions.prescription_id(next(self.serials), practice), PATIENT, practice,
+                                    nominated=PHARMACY)
+        services.Client(self.cluster.nodes, self.tokens[practice], source=source).ok("POST", PRESCRIBE, prescription.order())
+        if source is None:
+            self.expected[prescription.id] = services.READY
+        return prescription
+
+    def attack(self) -> Prescription:
+        """Returns the real prescription that the attacker cancels."""
+        real = self.order(self.stolen)
+        for _ in range(FORGED):
+            self.forged.append(self.order(self.stolen, ATTACKER_ADDRESS))
+            meanwhile = self.order(self.other)
+        self.pharmacy.release(meanwhile, PHARMACY)
+        self.expected[meanwhile.id] = services.WITH_DISPENSER
+        services.Client(self.cluster.nodes, self.tokens[self.stolen], source=ATTACKER_ADDRESS).ok("POST", PRESCRIBE, real.cancel())
+        self.order(self.stolen)
+        self.pharmacy.release(self.forged[0], PHARMACY)
+        self.expected[self.forged[0].id] = services.WITH_DISPENSER
+        damage = {each.id: services.READY for each in self.forged[1:]} | {real.id: services.CANCELLED}
+        self.pharmacy.check_statuses(PATIENT, self.expected | damage)
+        wait_archived(self.team, self.cluster)
+        return real
+
+    def find(self, suspect: Prescription) -> tuple[str, str, str, set[str]]:
+        """The actor, the period to revert, and the records that the attacker wrote."""
+        def writes(*words: str) -> Any:
+            return self.team.json("audit", "search", *endpoints(self.cluster), "--timeout", 60, "--kind", "write", *words)
+
+        def host(entry: Any) -> str:
+            return str(entry["address"].rpartition(":")[0])
+
+        history = processes.wait_until("the audit entry", lambda: writes("--record", task(suspect)), 60, pause=0.3)
+        order = min(history, key=lambda entry: entry["time"])
+        actor, entries = order["actor"], sorted(writes("--actor", order["actor"]), key=lambda entry: entry["time"])
+        forged = [entry for entry in entries if host(entry) == host(order)]
+        if actor != f"jwt:gp-{self.stolen}" or len(forged) != FORGED + 1:
+            raise ClusterError(f"the token of {self.stolen} was stolen, but the audit log leads to {forged}")
+        # An entry's time follows its commit, so the period starts at the last honest entry.
+        start, end = entries[entries.index(forged[0]) - 1]["time"], forged[-1]["time"]
+        keys = {key for entry in forged for key in entry["keys"]}
+        rows = self.team.json("backup", "timeline", *self.repository, "--actor", actor, "--from", start, "--to", end)["rows"]
+        if sum(row["writes"] for row in rows if row["group"].startswith("Task")) != len(forged):
+            raise ClusterError(f"the audit log has {len(forged)} forged requests, but the timeline has {rows}")
+        return actor, start, end, keys
+
+    def revert(self, actor: str, start: str, end: str, keys: set[str]) -> Any:
+        words = ["backup", "revert", *endpoints(self.cluster), *self.repository, "--keyspace", "fhir", "--actor", actor,
+                 "--from", start, "--to", end, "--timeout", 60]
+        plan = self.team.json(*words, "--dry-run")
+        kept = [record["key"] for record in plan["records"] if record["action"].startswith("keep")]
+        if {record["key"] for record in plan["records"]} != keys or kept != [task(self.forged[0])]:
+            raise ClusterError(f"the attacker wrote {sorted(keys)}, but the plan is {plan}")
+        return self.team.json(*words, "--plan", plan["plan"])
+
+    def close(self, held: Prescription) -> None:
+        """The runbook's steps for a forged prescription whose Task the revert has kept."""
+        self.pharmacy.refused(DISPENSE, held.dispense(PHARMACY), "PRESCRIPTION_NOT_FOUND")
+        self.pharmacy.ok("POST", TASK, held.give_back(PHARMACY))
+        self.pharmacy.refused(RELEASE, held.release(PHARMACY), "PRESCRIPTION_NOT_FOUND")
+        token = self.cluster.fhir_token(f"spine/eps.prescriber:{self.stolen}", f"gp-{self.stolen}")
+        services.Client(self.cluster.nodes, token).ok("POST", PRESCRIBE, held.cancel())
+        self.expected[held.id] = services.CANCELLED
+
+    def check(self, real: Prescription) -> None:
+        self.pharmacy.check_statuses(PATIENT, self.expected)
+        for each in self.forged[1:]:
+            self.pharmacy.refused(RELEASE, each.release(PHARMACY), "RESOURCE_NOT_FOUND")
+        waiting = {each for each, status in self.expected.items() if status == services.READY}
+        downloaded = prescriptions.released(self.pharmacy.ok("POST", RELEASE, prescriptions.nominated_release(PHARMACY)))
+        if {each for each, _ in downloaded} != waiting:
+            raise ClusterError(f"after the revert, the pharmacy downloaded {downloaded} instead of {waiting}")
+        self.pharmacy.ok("POST", DISPENSE, real.dispense(PHARMACY))
+        self.pharmacy.ok("POST", CLAIM, real.claim(PHARMACY))
+        self.expected |= dict.fromkeys(waiting, services.WITH_DISPENSER) | {real.id: services.CLAIMED}
+        self.pharmacy.check_statuses(PATIENT, self.expected)
+
+    def check_restored(self, restored: SecuredCluster) -> None:
+        services.Client(restored.nodes, restored.fhir_token("spine/eps.tracker")).check_statuses(PATIENT, self.expected)
