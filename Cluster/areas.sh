@@ -25,6 +25,7 @@ s3-faults                 -       apart  Tests/Recovery/s3_faults_test.py
 s3                        -       apart  Tests/Recovery/s3_test.py
 sealed                    -       apart  Tests/Recovery/sealed_test.py
 shard-backups             -       apart  Tests/Recovery/shards_test.py
+bench-prescriptions       -       apart  Tests/Clients/bench_prescriptions_test.py
 bench-scale               -       apart  Tests/Clients/bench_scale_test.py
 bench-spine               -       apart  Tests/Clients/bench_spine_test.py
 benchmarks                -       apart  Tests/Clients/bench_test.py
@@ -60,6 +61,7 @@ spinectl                  -       apart  Tests/Clients/spinectl_test.py
 tls-certificates          -       apart  Tests/Clients/tls_certificate_test.py
 tls-policy                -       apart  Tests/Clients/tls_policy_test.py
 tls                       -       apart  Tests/Clients/tls_test.py
+sample                    -       apart  Tests/Clients/sample_test.py
 up                        -       apart  Tests/Clients/up_test.py
 watches                   -       apart  Tests/Clients/watch_test.py
 stored-data               -       apart  Tests/Compatibility/stored_data_test.py
