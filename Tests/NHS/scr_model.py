@@ -86,7 +86,8 @@ def versions(server, path):
         answer = server.get(f"{path}/_history?{query}")
         if answer.status == 404:
             return []
-        assert answer.status == 200, answer
+        if answer.status != 200:
+            raise OSError(f"the history of {path}: {answer}")
         page = json.loads(answer.body)
         found += [entry["resource"] for entry in page["entry"]]
         query = next((link["url"].partition("?")[2] for link in page["link"] if link["relation"] == "next"), None)

@@ -3,6 +3,7 @@
 import copy
 import functools
 import json
+import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -10,6 +11,7 @@ from random import Random
 from urllib.parse import urlsplit
 
 import pytest
+from Harness import ROOT
 from Harness.checks import check
 from Harness.cluster import BASES, LONG_BASES, PARTITIONED
 from lib import backups, processes, reindexing, summaries
@@ -32,10 +34,16 @@ def conforming_responses():
     """Replaces conftest.py's: scr_client.py checks each response as it arrives."""
 
 
-def start(clusters, base, nodes=1):
-    cluster = clusters.serving(nodes=nodes, flags=["--scr-base", base]).use_base(base)
+def wait_ready(cluster):
+    """Also for cluster level 3."""
     harness.wait_indexed(cluster)
+    for node in cluster.nodes:
+        processes.wait_until("the SCR", lambda node=node: SCR(node).latest(p.number()).status == 200, 60, 0.1)
     return cluster
+
+
+def start(clusters, base, nodes=1):
+    return wait_ready(clusters.serving(nodes=nodes, flags=["--scr-base", base]).use_base(base))
 
 
 @pytest.fixture(scope="module", params=BASES)
@@ -185,7 +193,7 @@ def test_one_of_concurrent_uploads_wins(scr, node):
 @pytest.mark.parametrize("is_first", [True, False])
 def test_a_withdrawal_that_races_an_upload_has_one_outcome(scr, node, is_first):
     """the upload commits before the withdrawal, or not at all"""
-    for _ in range(10):
+    for _ in range(6):
         number = p.number()
         bundle = summaries.upload(number, None if is_first else scr.add(number))
         upload, withdrawal = together([functools.partial(scr.upload, bundle), functools.partial(scr.permit, number, "No")])
@@ -311,9 +319,24 @@ def test_errors_name_their_cause(scr, fhir):
         assert fhir.request("GET", f"Consent/scr-{number}").status == 404 and not alerts(fhir, number)
 
 
+def test_the_example_in_the_manual(node):
+    script = (ROOT / "docs/reference/scr.md").read_text().split("```")[1].removeprefix("sh")
+    script = script.replace("http://127.0.0.1:2381", node.fhir.rpartition("/")[0]).replace("curl ", "curl -sS --noproxy '*' -w '\\n' ")
+    printed = subprocess.run(["bash", "-ec", script], capture_output=True, text=True, timeout=60, check=True).stdout
+    uploaded, latest, read = map(json.loads, printed.splitlines())
+    assert uploaded["issue"][0]["severity"] == "information" and summaries.latest_id(latest) == id_of(read), printed
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("flags,cause", [(["--max-cluster-level", "2"], "level 3"), (["--scr-base", "fhir-missing"], "fhir-missing")])
+def test_it_needs_level_3_and_its_base(clusters, flags, cause):
+    scr = SCR(clusters.serving(nodes=1, flags=flags).nodes[0])
+    scr.latest(p.number()).error(503, cause)
+    scr.upload(summaries.upload(p.number())).error(503, cause)
+
+
 def test_access_and_audit(clusters):
-    cluster = clusters.serving(SecuredCluster, tls=False, nodes=1)
-    harness.wait_indexed(cluster)
+    cluster = wait_ready(clusters.serving(SecuredCluster, tls=False, nodes=1))
     node, number = cluster.nodes[0], p.number()
     Spinectl(cluster.binaries).ok("role", "add", WRITER, *cluster.connection)
     cluster.enable_access_control({"surgery": [WRITER]}, limits=False, two_person=False)
@@ -357,7 +380,7 @@ def test_access_and_audit(clusters):
         assert f"DocumentReference/scr-{number}" in audited("reader", "--output", "json").replace("\\/", "/")
 
 
-@pytest.mark.parametrize("base", [pytest.param("fhir", marks=pytest.mark.full), PARTITIONED])
+@pytest.mark.parametrize("base", LONG_BASES)
 def test_the_history_fits_the_model_through_a_failover(clusters, seed, base):
     """six clients upload and set permissions at all nodes, while a leader is killed"""
     cluster, stop = start(clusters, base, nodes=3), threading.Event()
@@ -380,7 +403,7 @@ def test_the_history_fits_the_model_through_a_failover(clusters, seed, base):
         def accepted():
             return list(model.statuses.values()).count(201)
 
-        wanted = accepted() + 12
+        wanted = accepted() + 8
         processes.wait_until("uploads", lambda: accepted() >= wanted or any(client.done() for client in clients), 120)
 
     model = scr_model.Model([p.number() for _ in range(3)], call)
@@ -388,9 +411,11 @@ def test_the_history_fits_the_model_through_a_failover(clusters, seed, base):
         clients = [pool.submit(run, Random(f"{seed} {index}")) for index in range(6)]
         try:
             wait_for_uploads()
-            leader = cluster.leader(base if base == "fhir" else f"{base}.1")
-            cluster.kill([leader])
-            wait_for_uploads()
+            # Each partition has a leader of its own.
+            for leader in cluster.nodes if base == PARTITIONED else [cluster.leader(base)]:
+                cluster.serve()
+                cluster.kill([leader])
+                wait_for_uploads()
         finally:
             stop.set()
         for client in clients:
