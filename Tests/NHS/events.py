@@ -3,6 +3,7 @@
 import json
 
 from lib.fhir import Server
+from NHS import served
 
 MOUNT = "/multicast-notification-service"
 SUBSCRIBER = "spine/pds.subscriber"
@@ -21,11 +22,12 @@ class Subscriber:
 
     def request(self, method, path="", body=None, headers=None):
         """Returns the status and the parsed body."""
-        server = Server(self.base, token=self.token)
+        server, path = Server(self.base, token=self.token), "subscriptions" + (path and f"/{path}")
         try:
-            answer = server.request(method, "subscriptions" + (path and f"/{path}"), body, headers)
+            answer = server.request(method, path, body, headers)
         finally:
             server.close()
+        assert not served.violations(self.base, method, path, body, headers or {}, answer)
         return answer.status, json.loads(answer.body or "null")
 
     def subscribe(self, *words, **named):

@@ -60,6 +60,8 @@ def _response_violations(description, operation, response):
     described = operation["responses"].get(str(response.status))
     if described is None:
         return ["the status is not described"]
+    if "content" not in described:
+        return ["it has a body"] if response.body else []
     content = described["content"].get(response.headers.get("content-type"))
     if content is None:
         return [f"Content-Type is {response.headers.get('content-type')}"]
