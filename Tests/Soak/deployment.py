@@ -9,6 +9,7 @@ from pathlib import Path
 from random import Random
 
 from Durability import lossyfs
+from FHIR.subscriptions_test import Receiver
 from lib import otlp
 from lib.cluster import Node, free_base_port, http_get
 from lib.secured import SecuredCluster
@@ -20,6 +21,8 @@ from .timing import ELECTION_MILLISECONDS, HEARTBEAT_MILLISECONDS, REQUEST_SECON
 from .waiting import Failure, eventually
 
 VOTERS = 3
+# It is outside the model of reads and writes; pds_events.py checks it.
+PDS_BASE = "fhir-pds"
 # A short log makes members that were away fetch snapshots. The clients log in only once.
 FLAGS = ["--disk-reserve-bytes", "0", "--log-bytes-kept", str(8 << 20), "--auth-token-ttl", "43200",
          "--heartbeat-interval", str(HEARTBEAT_MILLISECONDS), "--election-timeout", str(ELECTION_MILLISECONDS)]
@@ -36,6 +39,8 @@ class Deployment(SecuredCluster):
         self.receiver = otlp.Receiver()
         tracing = ["--otlp-endpoint", self.receiver.url, "--trace-sample-ratio", "0.1"]
         super().__init__(folder, binaries, nodes=VOTERS, base_port=port, flags=[*FLAGS, *TIME_ZONE, *tracing])
+        self.webhook = Receiver()
+        self.flags += ["--pds-base", PDS_BASE, "--fhir-subscription-hosts", self.webhook.address]
         self.chance = chance
         self.voters: list[Node] = list(self.nodes)
         port += 10 * VOTERS

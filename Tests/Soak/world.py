@@ -15,8 +15,9 @@ from lib.backups import make_identity
 from .apis import BASE_PARTITIONS, PARTITIONED, is_partitioned
 from .client import PARTITIONS
 from .connections import Connections, Unavailable
-from .deployment import Deployment
+from .deployment import PDS_BASE, Deployment
 from .model import History, format_time, now, parse_time
+from .pds_events import PDSEvents
 from .timing import ARCHIVE_SECONDS, COMMAND_SECONDS, POLL_SECONDS
 from .waiting import Failure, concurrently, eventually, in_background, require
 from .workload import Workload
@@ -90,6 +91,8 @@ class World:
         self.connections = Connections(deployment, USER)
         self.root_connections = Connections(deployment, "root")
         created = [in_background(partial(self._create, name, name in (SHARDED, PARTITIONED))) for name in CREATED]
+        self._create(PDS_BASE, is_sharded=False)
+        self.pds_events = PDSEvents(self, USER)
         histories = [History("default"), History("fhir"), *(future.result() for future in created)]
         status = self.insist("backup", "enable", "--repository", location, "--recipient", make_identity(self.identity),
                              "--archive-interval", f"{ARCHIVE_SECONDS}s", "--differential-every", f"{15 * ARCHIVE_SECONDS}s")
