@@ -200,6 +200,7 @@ def test_bad_requests_name_their_cause_and_store_nothing(node, receiver):
         assert status == 400 and "at most 20" in answer["errors"] and subscriber.ids() == names
 
 
+@pytest.mark.full
 def test_subscribing_is_refused_below_cluster_level_3(clusters, receiver):
     node = clusters.serving(nodes=1, flags=[*allowing(receiver), "--max-cluster-level", "2"]).nodes[0]
     status, answer = Subscriber(node).request("POST", body=subscription(receiver.url))
