@@ -6,9 +6,10 @@ from urllib.parse import quote, urlencode
 
 from lib import prescriptions as rx
 from lib.fhir import Server
-from NHS import people
+from NHS import people, served
 from NHS.clients import Response
 
+MOUNTS = ("/fhir-prescribing/FHIR/R4", "/fhir-dispensing/FHIR/R4", "/clinical-prescription-tracker")
 _serials = itertools.count(1)
 
 
@@ -67,11 +68,15 @@ class EPS:
 
     def request(self, method, path, body=None, request_id=None, headers=None):
         sent = {"X-Request-ID": request_id or rx.new_id()} | (headers or {})
+        sent = {name: value for name, value in sent.items() if value}
         server = Server(self.root, self.seconds, self.token, self.tls)
         try:
-            answer = server.request(method, path.removeprefix("/"), body, {name: value for name, value in sent.items() if value})
+            answer = server.request(method, path.removeprefix("/"), body, sent)
         finally:
             server.close()
+        for mount in filter(path.startswith, MOUNTS):
+            found = served.violations(self.root + mount, method, path.removeprefix(mount), body, sent, answer)
+            assert not found, found
         return Response(("eps", path), answer.status, answer.headers, answer.body.decode())
 
     def send(self, message, request_id=None):
