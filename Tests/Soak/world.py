@@ -18,6 +18,7 @@ from .connections import Connections, Unavailable
 from .deployment import PDS_BASE, Deployment
 from .model import History, format_time, now, parse_time
 from .pds_events import PDSEvents
+from .summary_records import SummaryRecords
 from .timing import ARCHIVE_SECONDS, COMMAND_SECONDS, POLL_SECONDS
 from .waiting import Failure, concurrently, eventually, in_background, require
 from .workload import Workload
@@ -93,6 +94,7 @@ class World:
         created = [in_background(partial(self._create, name, name in (SHARDED, PARTITIONED))) for name in CREATED]
         self._create(PDS_BASE, is_sharded=False)
         self.pds_events = PDSEvents(self, USER)
+        self.summary_records = SummaryRecords(self, USER)
         histories = [History("default"), History("fhir"), *(future.result() for future in created)]
         status = self.insist("backup", "enable", "--repository", location, "--recipient", make_identity(self.identity),
                              "--archive-interval", f"{ARCHIVE_SECONDS}s", "--differential-every", f"{15 * ARCHIVE_SECONDS}s")
