@@ -163,7 +163,7 @@ class Prescription:
         site = f"urn:uuid:{new_id()}"
         resources = {site: organisation(pharmacy)}
         for item, outcome in zip(self.items, outcomes, strict=False):
-            request = self._item(item, None) | {"id": "item"}
+            request: JSON = self._item(item, None) | {"id": "item"}
             if self.repeats:
                 request["basedOn"] = [{"extension": self._repeat(issue - 1), "display": "The order"}]
             resources[f"urn:uuid:{new_id()}"] = {

@@ -49,7 +49,7 @@ class Traffic:
         self.ordered, self.told, self.nominated = [], defaultdict(list), []
         self.counts, self.stops = Counter(), threading.Event()
         self.pool = ThreadPoolExecutor(3 * len(pharmacies) + len(prescribers))
-        self.running = []
+        self.running, self.is_abandoned = [], False
 
     def start(self):
         self.running = [self.pool.submit(self._repeat, self._prescribe, code) for code in self.prescribers]
@@ -66,6 +66,11 @@ class Traffic:
         self.stops.set()
         for future in self.running:
             future.result()
+
+    def abandon(self):
+        """Ends the clients of a cluster that is gone."""
+        self.is_abandoned = True
+        self.stops.set()
 
     def _repeat(self, work, code):
         """Slow responses slow the clients down, so that they do not overload a busy machine."""
@@ -86,7 +91,7 @@ class Traffic:
                 response = error
                 seconds = min(2 * seconds, 24) if isinstance(error.__cause__, TimeoutError) else seconds
             self.counts["retry"] += 1
-            assert time.monotonic() < deadline, response
+            assert time.monotonic() < deadline and not self.is_abandoned, response
             time.sleep(0.3)
 
     def _send(self, message, chance):

@@ -21,7 +21,7 @@ from .timing import ELECTION_MILLISECONDS, HEARTBEAT_MILLISECONDS, REQUEST_SECON
 from .waiting import Failure, eventually
 
 VOTERS = 3
-# It is outside the model of reads and writes; pds_events.py and summary_records.py check it.
+# It is outside the model of reads and writes; pds_events.py, prescriptions.py and summary_records.py check it.
 PDS_BASE = "fhir-pds"
 # A short log makes members that were away fetch snapshots. The clients log in only once.
 FLAGS = ["--disk-reserve-bytes", "0", "--log-bytes-kept", str(8 << 20), "--auth-token-ttl", "43200",
@@ -40,7 +40,8 @@ class Deployment(SecuredCluster):
         tracing = ["--otlp-endpoint", self.receiver.url, "--trace-sample-ratio", "0.1"]
         super().__init__(folder, binaries, nodes=VOTERS, base_port=port, flags=[*FLAGS, *TIME_ZONE, *tracing])
         self.webhook = Receiver()
-        self.flags += ["--pds-base", PDS_BASE, "--scr-base", PDS_BASE, "--fhir-subscription-hosts", self.webhook.address]
+        self.flags += ["--pds-base", PDS_BASE, "--scr-base", PDS_BASE, "--eps-base", PDS_BASE,
+                       "--fhir-subscription-hosts", self.webhook.address]
         self.chance = chance
         self.voters: list[Node] = list(self.nodes)
         port += 10 * VOTERS

@@ -102,6 +102,7 @@ class Scenario:
         concurrently(*(workload.stop_clients for workload in workloads))
         world.problems += world.pds_events.finish()
         world.problems += world.summary_records.finish()
+        world.problems += world.prescriptions.finish() if world.prescriptions else []
         eventually("the placement of all keyspaces", is_placed, pause=POLL_SECONDS)
         concurrently(*(workload.read_everywhere for workload in workloads))
         concurrently(*(workload.catch_up for workload in workloads))

@@ -18,6 +18,7 @@ from .connections import Connections, Unavailable
 from .deployment import PDS_BASE, Deployment
 from .model import History, format_time, now, parse_time
 from .pds_events import PDSEvents
+from .prescriptions import Prescriptions
 from .summary_records import SummaryRecords
 from .timing import ARCHIVE_SECONDS, COMMAND_SECONDS, POLL_SECONDS
 from .waiting import Failure, concurrently, eventually, in_background, require
@@ -31,7 +32,8 @@ BUCKET = "backups"
 
 class World:
     def __init__(self, folder: Path, binaries: Path, seed: int, uses_s3: bool = False) -> None:
-        self.folder, self.binaries = folder, binaries
+        self.folder, self.binaries, self.seed = folder, binaries, seed
+        self.prescriptions: Prescriptions | None = None
         self.s3 = s3.Server(folder / "s3") if uses_s3 else None
         self.chance = Random(f"{seed} world")
         self.deployment = Deployment(folder, binaries, Random(f"{seed} deployment"))
@@ -95,6 +97,7 @@ class World:
         self._create(PDS_BASE, is_sharded=False)
         self.pds_events = PDSEvents(self, USER)
         self.summary_records = SummaryRecords(self, USER)
+        self.prescriptions = Prescriptions(self, USER, self.seed)
         histories = [History("default"), History("fhir"), *(future.result() for future in created)]
         status = self.insist("backup", "enable", "--repository", location, "--recipient", make_identity(self.identity),
                              "--archive-interval", f"{ARCHIVE_SECONDS}s", "--differential-every", f"{15 * ARCHIVE_SECONDS}s")
@@ -179,6 +182,8 @@ class World:
         self.await_archive(moment)
 
     def shut_down(self) -> None:
+        if self.prescriptions:
+            self.prescriptions.traffic.abandon()
         for workload in self.workloads.values():
             workload.stops_clients.set()
             workload.stops_streams.set()
