@@ -48,7 +48,7 @@ import Testing
                 $0,
                 """
                 \(people),'status':'active','intent':'order','courseOfTherapyType':{'coding':[{'code':'continuous-repeat-dispensing'}]},
-                'dispenseRequest':{'numberOfRepeatsAllowed':\($0 + 1),'performer':\(site("FA001")),'validityPeriod':{'start':'\(start)'}}
+                'dosageInstruction':[{}],'dispenseRequest':{'quantity':{'value':1},'numberOfRepeatsAllowed':\($0 + 1),'performer':\(site("FA001")),'validityPeriod':{'start':'\(start)'}}
                 """)
         }
         return message(

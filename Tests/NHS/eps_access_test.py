@@ -71,8 +71,10 @@ def test_every_step_disclosure_and_denial_is_audited_under_its_patient(cluster):
     as_caller(cluster, f"spine/eps.dispenser:{THEIRS}", "rival").send(second.release(THEIRS)).error(400)
     denied = as_caller(cluster, DISPENSER, "denied")
     denied.view(first.id).error(403)
+    denied.send(second.release(THEIRS)).error(403)
     denied.search(nhsNumber=last).error(403)
     processes.wait_until("the last entry", lambda: events("denied", last), 30, 0.2)
     assert events("audited", first.patient) == {"prescribe", "release", "dispense", "claim", "read"}
+    assert events("denied", second.patient) == {"release"}
     assert events("audited", second.patient) == {"prescribe", "release", "task", "search"}
     assert (events("audited", nobody), events("rival", second.patient), events("denied", first.patient)) == ({"search"}, {"release"}, {"read"})

@@ -19,10 +19,11 @@ LIFE_CYCLE = {
     "dispense": {(before, after) for before in ("0002", "0003") for after in ("0003", "0006", "0007")},
     "withdraw": {(before, after) for before in ("0003", "0006", "0007") for after in ("0002", "0003")},
     "claim": {("0006", "0008"), ("0007", "0009")},
-    "R-0001": {("0001", "0001"), ("0001", "0005")}, "R-0002": {("0002", "0002")}, "R-0003": {("0003", "0003")}}
+    "R-0001": {("0001", "0001"), ("0001", "0005")}, "R-0002": {("0002", "0002")}, "R-0003": {("0003", "0003")},
+    "R-0004": {("0006", "0006"), ("0008", "0008")}}
 TITLES = {"upload": "order", "opened": "open", "Release": "release", "return": "return", "withdrawal": "withdraw",
           "claim": "claim", "Dispense notification": "dispense", "was cancelled": "R-0001", "dispenser active": "R-0003",
-          "With dispenser.": "R-0002"}
+          "With dispenser.": "R-0002", "has been dispensed": "R-0004"}
 RETRY_SECONDS = 180
 
 
@@ -106,7 +107,7 @@ class Traffic:
 
     def _step(self, kind, prescription, issue, code, message, chance):
         response, times = self._send(message, chance)
-        response.ok()
+        assert response.status == 200, response
         self.told[prescription.id].append(Told(kind, issue, code, *times))
         self.counts[kind] += 1
 
@@ -122,8 +123,7 @@ class Traffic:
             status, result = e.outcome(response)
             assert result in ("R-0001", "R-0002", "R-0003", "R-0004") and (status == 200) == (result == "R-0001"), response
             self.counts[result] += 1
-            if result != "R-0004":
-                self.told[prescription.id].append(Told(result, None, code, *times))
+            self.told[prescription.id].append(Told(result, None, code, *times))
 
     def _release(self, code, prescription, chance):
         response, times = self._send(prescription.release(code) if prescription else rx.nominated_release(code), chance)

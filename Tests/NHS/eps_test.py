@@ -33,6 +33,11 @@ def held(eps, **facts):
     return prescription
 
 
+def warning(response):
+    assert response.status == 200 and [issue["severity"] for issue in response.json["issue"]] == ["information", "warning"], response
+    return response.json["issue"][1]["diagnostics"]
+
+
 def changed(message, kind, change):
     message = e.copy(message)
     for resource in e.resources(message, kind):
@@ -107,7 +112,7 @@ def test_every_message_in_every_status(eps):
     undo = {"withdraw": "0002", "amend": "0003"}
     table = {"": ("0001", "R-0001", {"release": "0002", "rival": "0002", "cancel": "0005"}),
              "release": ("0002", "R-0002", {"release": "0002", "return": "0001"} | supply),
-             "release part": ("0003", "R-0003", {"release": "0003"} | supply | undo),
+             "release part": ("0003", "R-0003", {"release": "0003", "part": "0003", "all": "0006"} | undo),
              "release all": ("0006", "R-0004", undo | {"claim": "0008"}), "release none": ("0007", "R-0010", undo | {"claim": "0009"}),
              "release all claim": ("0008", "R-0004", {}), "release none claim": ("0009", "R-0010", {}), "cancel": ("0005", "R-0006", {})}
     for path, (status, cancellation, allowed) in table.items():
@@ -122,6 +127,8 @@ def test_every_message_in_every_status(eps):
             response = eps.send(events(prescription, last)[event])
             if event == "cancel":
                 assert outcome(response) == (200 if cancellation == "R-0001" else 400, cancellation), path
+            elif (status, event) == ("0003", "none"):
+                response.error(400, "PRESCRIPTION_INVALID_LINE_STATE_TRANSITION", "in part")
             elif event in allowed:
                 response.ok()
             else:
@@ -168,6 +175,28 @@ def test_a_pending_cancellation_is_shown_and_takes_effect_at_a_return(eps):
     assert eps.statuses(prescription.id) == "0005"
 
 
+@pytest.mark.parametrize(("supply", "refusal"), [(rx.DISPENSED, "R-0004"), (rx.NOT_DISPENSED, "R-0010")])
+def test_a_refused_cancellation_counts_once_the_notification_is_withdrawn(eps, supply, refusal):
+    prescription = held(eps)
+    eps.ok(notification := prescription.dispense(OURS, [supply]))
+    assert outcome(eps.send(prescription.cancel())) == outcome(eps.send(prescription.cancel())) == (400, refusal)
+    eps.ok(prescription.withdraw(OURS, rx.message_id(notification)), prescription.give_back(OURS))
+    eps.send(prescription.release(THEIRS)).error(*WRONG_STATE, "0005")
+
+
+def test_a_notification_that_is_sent_again_as_a_new_request_is_not_a_second_supply(eps):
+    prescription = held(eps)
+    eps.ok(partial := prescription.dispense(OURS, [rx.PARTIAL]))
+    eps.send(partial).error(400, "INVALID_MESSAGE", rx.message_id(partial))
+    assert len(e.resources(eps.view(prescription.id).json, "MedicationDispense")) == 1
+
+
+def test_each_holder_can_download_its_own_issue_again(eps):
+    prescription = held(eps, repeats=1)
+    eps.ok(first := prescription.dispense(OURS), prescription.release(THEIRS), prescription.withdraw(OURS, rx.message_id(first)))
+    assert [rx.released(eps.ok(prescription.release(code)).json) for code in (OURS, THEIRS)] == [[(prescription.id, 1)], [(prescription.id, 2)]]
+
+
 def test_items_and_the_stated_status_must_agree(eps):
     prescription, line = held(eps, items=2), (400, "PRESCRIPTION_INVALID_LINE_STATE_TRANSITION")
     eps.send(prescription.dispense(OURS, [rx.DISPENSED])).error(*line, "still to be supplied")
@@ -177,6 +206,8 @@ def test_items_and_the_stated_status_must_agree(eps):
     eps.send(rx.Prescription(prescription.id, prescription.patient).dispense(OURS)).error(400, "ITEM_NOT_FOUND")
     eps.ok(prescription.dispense(OURS, [rx.DISPENSED, rx.OWING]))
     eps.send(prescription.dispense(OURS, [rx.PARTIAL, rx.OWING])).error(*line, prescription.items[0])
+    assert "0003" in warning(eps.send(changed(prescription.dispense(OURS), "MedicationDispense",
+                                              lambda each: each["extension"][0]["valueCoding"].update(code="0003"))))
 
 
 def test_withdrawals_and_amendments_undo_only_the_latest(eps):
@@ -211,7 +242,8 @@ def test_repeat_dispensing(eps):
     second = eps.ok(prescription.release(THEIRS))
     assert rx.released(second.json) == [(prescription.id, 2)] and e.item_codes(e.orders(second)[0]) == ["0008", "0006"]
     assert outcome(eps.send(prescription.cancel())) == (400, "R-0002")
-    eps.ok(prescription.claim(code), prescription.dispense(THEIRS, [rx.DISPENSED], issue=2))
+    eps.ok(prescription.claim(code))
+    assert prescription.items[0] in warning(eps.send(prescription.dispense(THEIRS, [rx.DISPENSED], issue=2)))
     assert eps.statuses(prescription.id) == "0008 0006 0005 0005" and eps.download(code) == []
 
 
@@ -270,6 +302,8 @@ BAD_ORDERS = [
     ("MedicationRequest", lambda each: each["groupIdentifier"].update(value="24F5DA-A83008-7EFE6Y"), "FAILURE_TO_PROCESS_MESSAGE", "check character"),
     ("MedicationRequest", lambda each: each["groupIdentifier"].update(value=e.new().id), "INVALID_VALUE", "groupIdentifier"),
     ("MedicationRequest", lambda each: each["identifier"][0].update(value="same"), "INVALID_VALUE", "same identifier"),
+    ("MedicationRequest", lambda each: each.pop("dosageInstruction"), "MISSING_VALUE", "dosageInstruction"),
+    ("MedicationRequest", lambda each: each["dispenseRequest"]["quantity"].update(value=-5), "INVALID_VALUE", "quantity"),
     ("MedicationRequest", lambda each: each.update(intent="plan"), "INVALID_VALUE", "intent"),
     ("MedicationRequest", lambda each: each.update(doNotPerform=True), "INVALID_VALUE", "doNotPerform"),
     ("MedicationRequest", lambda each: each.update(requester={"reference": "urn:uuid:0"}), "MISSING_VALUE", "requester"),

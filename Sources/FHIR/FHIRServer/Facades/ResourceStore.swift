@@ -123,6 +123,20 @@ package struct ResourceStore: Sendable {
             .unavailable(reason: "this API needs cluster level 3 (spinectl upgrade status)"))
     }
 
+    /// Notes the patient of a write for the audit log, in case it is refused or repeated.
+    package func noteWrite(nhsNumber: String) {
+        var clues = PatientClues()
+        clues.add(nhsNumber: nhsNumber)
+        service.audit?.note(clues, isWrite: true)
+    }
+
+    /// The same for the patient of a stored `Type/id`.
+    package func noteWrite(about resource: String) {
+        var clues = PatientClues()
+        clues.add(resource: resource)
+        service.audit?.note(clues, isWrite: true)
+    }
+
     /// As below, for a resource that `search` has returned.
     package func noteRead(_ resource: JSONValue) {
         guard let type = resource["resourceType"]?.string, let id = resource["id"]?.string else {

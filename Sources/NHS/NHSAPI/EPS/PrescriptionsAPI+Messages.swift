@@ -68,9 +68,8 @@ extension PrescriptionsAPI {
         to call: Call, _ prescription: Prescription, order: Resource?, _ store: ResourceStore
     ) -> FacadeResponse {
         let step = prescription.steps[prescription.steps.count - 1]
-        if step.kind == .cancel {
-            return Self.response(
-                to: call, Prescription.outcome(ofCancellation: step), prescription, at: step.time)
+        if let outcome = step.outcome {
+            return Self.response(to: call, outcome, prescription, at: step.time)
         }
         guard case .release = call.message.content, let order else {
             return FacadeResponse(200, PrescriptionResponses.accepted(call.message, prescription))

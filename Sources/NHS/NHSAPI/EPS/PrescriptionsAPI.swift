@@ -77,6 +77,7 @@ struct PrescriptionsAPI: FHIRFacade {
                 let message = try PrescriptionMessage.read(
                     JSONValue(body: bytes, .notWellFormed), at: route.endpoint, zone: store.zone)
                 guard isOpen || own.contains(message.organisation) else {
+                    if let id = message.prescription { store.noteWrite(about: "Task/\(id.taskID)") }
                     throw ServiceError(.accessDenied, needed + message.organisation)
                 }
                 let call = Call(message: message, owner: request.owner, requestID: requestID)

@@ -4,9 +4,11 @@ import NHSRecords
 
 /// A write to a patient's Summary Care Record. With an `X-Request-ID`, it is applied at most once.
 struct SummaryWrite: Sendable {
+    private let number: String
     private let receipt: Receipt?
 
     init(_ request: FacadeRequest, number: String, body: JSONValue) throws {
+        self.number = number
         // The patient is part of the identity, because a partitioned base binds a receipt's key to one partition.
         receipt = try request.header("X-Request-ID").map {
             try Receipt(identity: ["scr", request.owner, $0.lowercased(), number], content: [body])
@@ -21,6 +23,7 @@ struct SummaryWrite: Sendable {
         to store: ResourceStore,
         _ decide: () async throws -> (changes: ResourceStore.Changes, id: String)
     ) async throws {
+        store.noteWrite(nhsNumber: number)
         for _ in 0..<ServiceError.attemptsMax {
             if try await isApplied(in: store) { return }
             var decision: (changes: ResourceStore.Changes, id: String)

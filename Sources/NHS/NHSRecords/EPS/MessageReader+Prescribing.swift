@@ -102,6 +102,10 @@ extension MessageReader {
                 .invalidValue, "MedicationRequest.status must be 'active', without doNotPerform")
         }
         let dosages = request.items("dosageInstruction")
+        _ = try required(dosages.first, "MedicationRequest.dosageInstruction")
+        guard case .number(let digits)? = request["dispenseRequest"]?["quantity"]?["value"],
+            let quantity = Double(digits), quantity > 0
+        else { throw ServiceError(.invalidValue, "dispenseRequest.quantity must be above 0") }
         guard dosages.count < 2 || dosages.allSatisfy({ $0["sequence"] != nil }) else {
             throw ServiceError(
                 .missingValue, "Each of several dosageInstructions needs a sequence number")

@@ -34,7 +34,7 @@ extension Prescription {
         steps = [received.step(.order, first)]
     }
 
-    /// - Returns: the outcome of a cancellation, which adds a step only if it is new.
+    /// - Returns: the outcome of a cancellation, which adds a step only if it is the item's first.
     @discardableResult
     package mutating func apply(_ received: Received) throws(ServiceError) -> LifeCycle
         .Cancellation?
@@ -69,7 +69,15 @@ extension Prescription {
         case .dispense(let report, let replaced):
             var before = issue
             if let replaced { before = try withdrawn(replaced, from: issue) }
-            let next = try dispensed(report, from: before)
+            let earlier = Array(notifications(of: issue.number).dropLast(replaced == nil ? 0 : 1))
+            let next = try dispensed(report, from: before, after: earlier)
+            // The published examples give successive notifications one identifier.
+            if next == before, earlier.contains(where: { $0.subject == message.id }) {
+                throw ServiceError(
+                    .invalidMessage,
+                    "The notification \(message.id ?? "") has been recorded. A further supply needs a new identifier"
+                )
+            }
             steps.append(
                 received.step(replaced == nil ? .dispense : .amend, next, subject: message.id))
             if !next.status.isHeld { openIssue(after: issue.number, received) }
@@ -77,12 +85,6 @@ extension Prescription {
             steps.append(received.step(.claim, try claimed(claim, issue), subject: message.id))
         }
         return nil
-    }
-
-    /// The outcome of a cancellation that has added a step.
-    package static func outcome(ofCancellation step: Step) -> LifeCycle.Cancellation {
-        step.status == .withDispenser
-            ? .markedWithDispenser : step.status == .active ? .markedActive : .done
     }
 
     private func moved(_ issue: Issue, by event: LifeCycle.Event, _ verb: String)
@@ -106,7 +108,11 @@ extension Prescription {
     }
 
     private func release(_ received: Received) throws(ServiceError) -> Step {
-        let issue = currentIssue(at: received.time)
+        // After a withdrawal, two issues can be unfinished.
+        let own = (1...issueCount).lazy.map { self.issue($0, at: received.time) }.first {
+            $0.status.isHeld && holder(of: $0.number)?.organisation == received.message.organisation
+        }
+        let issue = own ?? currentIssue(at: received.time)
         if issue.status.isHeld {
             try requireHolder(issue, received)
             return received.step(.download, try moved(issue, by: .download, "released"))
@@ -171,7 +177,9 @@ extension Prescription {
         return next
     }
 
-    private func dispensed(_ report: PrescriptionMessage.Dispense, from issue: Issue)
+    private func dispensed(
+        _ report: PrescriptionMessage.Dispense, from issue: Issue, after earlier: [Step]
+    )
         throws(ServiceError) -> Issue
     {
         var next = try moved(issue, by: report.event, "dispensed")
@@ -187,16 +195,17 @@ extension Prescription {
                 )
             }
         }
-        let hasSupplied = next.items.contains(.dispensed)
+        let hasSupplied =
+            next.items.contains(.dispensed) || earlier.contains { $0.items.contains(.partial) }
         let contradiction: String? =
             if next.status == .active {
                 nil
             } else if next.items.contains(where: \.isOpen) {
                 "an item is still to be supplied"
             } else if next.status == .notDispensed {
-                hasSupplied ? "an item has been dispensed" : nil
+                hasSupplied ? "an item has been dispensed, at least in part" : nil
             } else {
-                hasSupplied || issue.items.contains(.partial) ? nil : "no item has been dispensed"
+                hasSupplied ? nil : "no item has been dispensed"
             }
         if let contradiction {
             throw ServiceError(
@@ -256,28 +265,28 @@ extension Prescription {
         let isLive = (current.number...issueCount).contains {
             issue($0, at: received.time).items[index].isOpen
         }
-        let earlier = cancellation(of: index)
-        guard isLive else {
-            switch current.items[index] {
-            case .dispensed: return .dispensed
-            case .notDispensed: return .notDispensed
-            case .expired: return .expired
-            default: return .alreadyCancelled
+        let outcome: LifeCycle.Cancellation =
+            switch (isLive, current.status, current.items[index]) {
+            case (true, .withDispenser, _): .markedWithDispenser
+            case (true, .active, _): .markedActive
+            case (true, _, _): .done
+            case (_, _, .dispensed): .dispensed
+            case (_, _, .notDispensed): .notDispensed
+            case (_, _, .expired): .expired
+            default: .alreadyCancelled
             }
-        }
-        if let earlier, earlier.organisation != received.message.organisation {
-            return .markedByAnother
+        if let earlier = cancellation(of: index) {
+            let isAnother = earlier.organisation != received.message.organisation
+            return isLive && isAnother ? .markedByAnother : outcome
         }
         // A step never holds `postDated`, which depends on the time.
-        var kept = current
-        if kept.status == .postDated { kept.status = .toBeDispensed }
-        var step = received.step(.cancel, kept, subject: item)
-        step.reason = reason
-        guard earlier == nil else { return Self.outcome(ofCancellation: step) }
+        var step = received.step(.cancel, current, subject: item)
+        if step.status == .postDated { step.status = .toBeDispensed }
+        (step.reason, step.outcome) = (reason, outcome)
         steps.append(step)
         let next = issue(current.number, at: max(received.time, validity.lowerBound))
         (steps[steps.count - 1].status, steps[steps.count - 1].items) = (next.status, next.items)
-        return Self.outcome(ofCancellation: step)
+        return outcome
     }
 
     /// The end of the day, in UTC, before the same date so many months later.

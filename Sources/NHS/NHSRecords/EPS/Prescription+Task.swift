@@ -99,6 +99,7 @@ extension Prescription {
             part("result", result.joined(separator: " ")),
             step.request.map { part("request", "\($0.key) \($0.digest)") },
             step.subject.map { part("subject", $0) }, step.reason.map { part("reason", $0) },
+            step.outcome.map { part("outcome", $0.rawValue) },
         ]
         let message: JSONValue =
             step.request.map { ["reference": .string("Bundle/\($0.bundle)")] } ?? [
@@ -121,7 +122,8 @@ extension Prescription {
             kind: kind, issue: issue, status: status,
             items: fields[2].split(separator: ",").compactMap { ItemStatus(rawValue: String($0)) },
             organisation: fields[3], time: time, subject: parts("subject", of: output).first,
-            reason: parts("reason", of: output).first)
+            reason: parts("reason", of: output).first,
+            outcome: parts("outcome", of: output).first.flatMap(LifeCycle.Cancellation.init))
         guard let request = parts("request", of: output).first?.split(separator: " ") else {
             return kind == .open ? step : nil
         }

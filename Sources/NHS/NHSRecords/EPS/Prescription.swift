@@ -53,6 +53,7 @@ package struct Prescription: Equatable, Sendable {
         package var subject: String?
         /// The code of a cancellation's reason.
         package var reason: String?
+        package var outcome: LifeCycle.Cancellation?
     }
 
     /// One issue at one time.
@@ -111,7 +112,7 @@ package struct Prescription: Equatable, Sendable {
             .first { $0.status.isWaiting || $0.status.isHeld } ?? issue(opened, at: now)
     }
 
-    /// The step that asked to cancel an item.
+    /// The step that asked to cancel an item. It counts even if it was refused, since a withdrawal can reopen the item.
     package func cancellation(of item: Int) -> Step? {
         steps.first { $0.kind == .cancel && $0.subject == items[item].id }
     }

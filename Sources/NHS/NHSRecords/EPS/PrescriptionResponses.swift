@@ -6,19 +6,36 @@ package enum PrescriptionResponses {
     package static func accepted(_ message: PrescriptionMessage, _ prescription: Prescription)
         -> JSONValue
     {
-        let time = prescription.steps[prescription.steps.count - 1].time
-        var warning: String?
+        let step = prescription.steps[prescription.steps.count - 1]
+        let time = step.time
+        var warnings: [String] = []
         if message.patient != prescription.patient {
-            warning =
+            warnings.append(
                 "The claim's NHS number is not that of the prescription. It has been stored with the prescription's"
-        } else if case .order = message.content, time >= prescription.validity.upperBound {
-            warning = "The prescription's validityPeriod has ended, so it cannot be released"
+            )
+        }
+        if step.kind == .order, time >= prescription.validity.upperBound {
+            warnings.append("The prescription's validityPeriod has ended, so it cannot be released")
+        }
+        if case .dispense = message.content {
+            for (index, status) in step.items.enumerated()
+            where (status.isOpen || status == .dispensed)
+                && prescription.cancellation(of: index) != nil
+            {
+                warnings.append(
+                    "The prescriber has asked to cancel the item \(prescription.items[index].id)")
+            }
+            if step.status == .active, !step.items.contains(where: \.isOpen) {
+                warnings.append(
+                    "Every item is finished, but the status is 0003. It must become 0006 or 0007 before a claim"
+                )
+            }
         }
         let issues: [JSONValue] =
             [["severity": "information", "code": "informational"]]
-            + (warning.map {
-                [["severity": "warning", "code": "business-rule", "diagnostics": .string($0)]]
-            } ?? [])
+            + warnings.map {
+                ["severity": "warning", "code": "business-rule", "diagnostics": .string($0)]
+            }
         return [
             "resourceType": "OperationOutcome", "meta": ["lastUpdated": EPSTerms.instant(time)],
             "issue": .array(issues),

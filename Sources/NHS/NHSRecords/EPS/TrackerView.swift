@@ -211,7 +211,7 @@ package struct TrackerView {
             switch step.kind {
             case .order: "Prescription upload successful"
             case .open: "Repeat issue opened"
-            case .cancel: Prescription.outcome(ofCancellation: step).display
+            case .cancel: step.outcome?.display ?? "Cancellation"
             case .release, .download: "Release Request successful"
             case .giveBack: "Dispense proposal return successful"
             case .dispense: "Dispense notification successful"
