@@ -1,17 +1,13 @@
 """`Cluster/run flame-graph`: where a running node spends its processor time, drawn (docs/operations/profiling.md)."""
 
 import argparse
-import subprocess
 import sys
-import tempfile
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "Cluster"))
 from lib import flames, processes  # noqa: E402
 
 BUILD = Path(__file__).resolve().parent.parent / ".build"
-# A second, for each thread; no divisor of what timers go by.
-SAMPLES = 499
 
 
 def main():
@@ -48,7 +44,7 @@ def draw(options):
         if not program:
             raise ValueError(f"there is no process {pid}")
         print(f"Recording {program}, process {pid}, for {options.seconds:g} s", flush=True)
-        title, text = f"{program}, {options.seconds:g} s", record(pid, options)
+        title, text = f"{program}, {options.seconds:g} s", flames.record([pid], options.seconds, options.copy_stacks)
     found = flames.stacks(text)
     if not found:
         raise ValueError("no samples: it has used no processor time, or these are not stacks of `perf script "
@@ -66,23 +62,6 @@ def pid_of(folder):
     if pid is None or not processes.is_running(pid, folder.resolve() / "data"):
         raise ValueError(f"no node runs in {folder}: start one with Cluster/run up, or say its --pid")
     return pid
-
-
-def record(pid, options):
-    """Stacks of all threads of a process, as text."""
-    with tempfile.TemporaryDirectory() as folder:
-        data = Path(folder) / "perf.data"
-        run(["perf", "record", "--quiet", "--freq", SAMPLES, "--call-graph",
-             "dwarf" if options.copy_stacks else "fp", "--pid", pid, "--output", data, "--", "sleep",
-             options.seconds])
-        return run(["perf", "script", "--input", data, "--fields", flames.FIELDS, "--no-inline"])
-
-
-def run(words):
-    answer = subprocess.run([str(word) for word in words], capture_output=True, text=True, errors="replace")
-    if answer.returncode != 0:
-        raise ValueError(f"{words[0]} {words[1]}: {answer.stderr.strip() or 'the process has ended'}")
-    return answer.stdout
 
 
 if __name__ == "__main__":

@@ -8,9 +8,12 @@ import html
 import re
 import shutil
 import subprocess
+import tempfile
 import zlib
-from pathlib import PurePath
+from pathlib import Path, PurePath
 
+# A second, for each thread; no divisor of what timers go by.
+SAMPLES = 499
 # The fields to ask `perf script` for.
 FIELDS = "comm,ip,sym,dso"
 FRAME = re.compile(r"\s+[0-9a-f]+ (.*) \((.*)\)$")
@@ -31,6 +34,23 @@ for (const chosen of frames) chosen.onclick = () => {
   }
 };
 """ % NARROWEST
+
+
+def record(pids, seconds, copy_stacks=False):
+    """Stacks of all threads of some processes, as text."""
+    with tempfile.TemporaryDirectory() as folder:
+        data = Path(folder) / "perf.data"
+        run(["perf", "record", "--quiet", "--freq", SAMPLES, "--call-graph",
+             "dwarf" if copy_stacks else "fp", "--pid", ",".join(map(str, pids)), "--output", data, "--", "sleep",
+             seconds])
+        return run(["perf", "script", "--input", data, "--fields", FIELDS, "--no-inline"])
+
+
+def run(words):
+    answer = subprocess.run([str(word) for word in words], capture_output=True, text=True, errors="replace")
+    if answer.returncode != 0:
+        raise ValueError(f"{words[0]} {words[1]}: {answer.stderr.strip() or 'the process has ended'}")
+    return answer.stdout
 
 
 def stacks(text):
