@@ -99,6 +99,24 @@ unpack_etcd() {
     fi
 }
 
+# Unpacks Debian 13's etcd 3.5 into .build/etcd-3.5, for the benchmarks. It has package lists of its own, so that
+# the system's sources stay as they are.
+unpack_etcd_3_5() {
+    local place="$ROOT/.build/etcd-3.5"
+    [ ! -x "$place/usr/bin/etcd" ] || return 0
+    echo "Unpacking Debian 13's etcd-server into $place"
+    rm -rf "$place"
+    mkdir -p "$place/apt/lists/partial"
+    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian trixie main" \
+        >"$place/apt/sources.list"
+    local apt=(timeout 300 apt-get -qq -o "Dir::Etc::SourceList=$place/apt/sources.list" -o Dir::Etc::SourceParts=-
+        -o "Dir::State::Lists=$place/apt/lists" -o Dir::State::status=/dev/null -o "Dir::Cache=$place/apt"
+        -o Acquire::Languages=none -o APT::Sandbox::User=root)
+    (cd "$place/apt" && "${apt[@]}" update && "${apt[@]}" download etcd-server &&
+        dpkg-deb --extract ./*.deb unpacked && unpacked/usr/bin/etcd --version >/dev/null && mv unpacked/usr ..) &&
+        rm -r "$place/apt"
+}
+
 # Puts conda-forge's S3 server into .build/minio, unless there is one. Fails without micromamba.
 install_minio() {
     [ ! -x "$ROOT/.build/minio/bin/minio" ] && ! command -v minio >/dev/null || return 0

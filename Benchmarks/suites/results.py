@@ -9,6 +9,8 @@ import sys
 import time
 from pathlib import Path
 
+from .stores import ETCD
+
 ROOT = Path(__file__).resolve().parent.parent.parent
 MEMORY_FILE_SYSTEMS = {"tmpfs", "ramfs"}
 
@@ -70,7 +72,7 @@ def commit():
 
 def etcd_version():
     try:
-        answer = subprocess.run(["etcd", "--version"], capture_output=True, text=True)
+        answer = subprocess.run([ETCD, "--version"], capture_output=True, text=True)
     except FileNotFoundError:
         return "no etcd"
     return answer.stdout.splitlines()[0].replace(" Version:", "")

@@ -8,7 +8,9 @@ from pathlib import Path
 from lib import etcd, processes
 from lib.cluster import ClusterError, LocalCluster, http_get
 
-ETCD = "/usr/bin/etcd"
+# Where `Cluster/run bench` unpacks etcd 3.5. Debian 12's own is 3.4.
+UNPACKED_ETCD = Path(__file__).resolve().parents[2] / ".build" / "etcd-3.5" / "usr" / "bin" / "etcd"
+ETCD = str(UNPACKED_ETCD) if UNPACKED_ETCD.exists() else "/usr/bin/etcd"
 # With a million keys etcd reads its whole database and log before it serves.
 ETCD_SERVING_SECONDS_MAX = 600
 REST_SECONDS = 0.5
