@@ -15,7 +15,8 @@ ROOT = Path(__file__).resolve().parent.parent
 SUITES = {"head-to-head": "head_to_head", "fail-over": "fail_over", "limits": "limits", "native": "native",
           "overload": "overload", "records": "records", "catch-up": "catch_up", "micro": "micro", "timing": "timing",
           "fhir": "fhir", "search": "search", "recovery": "recovery", "backups": "backups", "security": "security", "spine": "spine", "scale": "scale",
-          "partitions": "partitions", "audit": "audit", "tracing": "tracing", "prescriptions": "prescriptions"}
+          "partitions": "partitions", "audit": "audit", "tracing": "tracing", "prescriptions": "prescriptions",
+          "national": "national"}
 SERVERS = ["etcd", "spined"]
 
 

@@ -25,6 +25,7 @@ s3-faults                 -       apart  Tests/Recovery/s3_faults_test.py
 s3                        -       apart  Tests/Recovery/s3_test.py
 sealed                    -       apart  Tests/Recovery/sealed_test.py
 shard-backups             -       apart  Tests/Recovery/shards_test.py
+bench-national            -       apart  Tests/Clients/bench_national_test.py
 bench-prescriptions       -       apart  Tests/Clients/bench_prescriptions_test.py
 bench-scale               -       apart  Tests/Clients/bench_scale_test.py
 bench-spine               -       apart  Tests/Clients/bench_spine_test.py

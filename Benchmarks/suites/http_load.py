@@ -6,6 +6,7 @@ Requests are encoded before a measurement and responses are parsed after it, so 
 import re
 import selectors
 import socket
+import ssl
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack
@@ -34,9 +35,12 @@ def encode(method: str, target: str, headers: dict[str, str], body: bytes = b"")
 class Connection:
     """A keep-alive connection with at most one request in flight."""
 
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, tls: ssl.SSLContext | None = None) -> None:
+        self.port = port
         self.socket = socket.create_connection((HOST, port), RESPONSE_SECONDS_MAX)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_hostname=HOST)
         self.received = b""
         self.sent_at = 0.0
 
@@ -52,7 +56,7 @@ class Connection:
         data = self.socket.recv(65536)
         seconds = time.perf_counter() - self.sent_at
         if not data:
-            raise ClusterError("the server closed a connection before its response was complete")
+            raise ConnectionError("the server closed a connection before its response was complete")
         self.received += data
         head, separator, body = self.received.partition(b"\r\n\r\n")
         if not separator:

@@ -107,6 +107,9 @@ class Population:
     def telecom_id(self, person: int) -> str:
         return self.details(person)[0][16:24]
 
+    def mobile(self, person: int) -> str:
+        return phone(self.details(person)[1][10])
+
     def resource(self, person: int) -> str:
         """The Patient as compact JSON. A template, because `json.dumps` would take a large share of the load's CPU."""
         ids, draws = self.details(person)

@@ -2,6 +2,7 @@
 
 import json
 import random
+import ssl
 import time
 import uuid
 from collections.abc import Callable, Sequence
@@ -32,16 +33,17 @@ class Request:
     person: int
     encoded: bytes
     is_right: Callable[[Json], bool]
+    statuses: tuple[int, ...] = (200,)
 
 
 def checked(requests: Sequence[Request], responses: Sequence[http_load.Response]) -> list[Json]:
-    """The bodies. Raises unless each response is a 200 with the expected content."""
+    """The bodies. Raises unless each response has the expected status and content."""
     bodies = []
     for request, response in zip(requests, responses, strict=True):
         try:
             bodies.append(json.loads(response.body))
-            is_right = response.status == 200 and request.is_right(bodies[-1])
-        except (ValueError, LookupError):
+            is_right = response.status in request.statuses and request.is_right(bodies[-1])
+        except (ValueError, LookupError, TypeError, StopIteration):
             is_right = False
         if not is_right:
             raise ClusterError(f"wrong response to {request.encoded.splitlines()[0].decode()}: "
@@ -63,11 +65,11 @@ class Workload:
         # The new number of each updated patient.
         self.phones: dict[int, str] = {}
 
-    def load(self, base: str) -> None:
+    def load(self, base: str, tls: ssl.SSLContext | None = None) -> None:
         def send(start: int) -> None:
             people = range(start, min(start + BUNDLE_PATIENTS, self.size))
             body = self.people.bundle(people)
-            with closing(fhir.Server(base, http_load.RESPONSE_SECONDS_MAX)) as server:
+            with closing(fhir.Server(base, http_load.RESPONSE_SECONDS_MAX, tls=tls)) as server:
                 for _ in range(BUNDLE_ATTEMPTS_MAX):
                     response = server.post("", body, Prefer="return=minimal")
                     if response.status not in (503, 504):
@@ -108,7 +110,7 @@ class Workload:
         return self.is_patient(person, patient) and self.phones[person] in [each["value"] for each in patient["telecom"]]
 
     def update(self, person: int) -> Request:
-        """A new mobile number. Each patient is updated at most once, so the version is that of the load."""
+        """A new mobile number. `versions` must have the patient's version, which it has until the first update."""
         self.phones[person] = spine_people.phone(self.chance.getrandbits(32))
         patches = [{"op": "replace", "path": "/telecom/0/id", "value": self.people.telecom_id(person)},
                    {"op": "replace", "path": "/telecom/0/value", "value": self.phones[person]}]

@@ -18,22 +18,22 @@ def spinectl(program, *words, expect_success=True):
     return (result.stdout + result.stderr).strip()
 
 
-def compare_keyspaces(left, right):
+def compare_keyspaces(left, right, connect=lambda node, keyspace: etcd.Client(node.endpoint, keyspace), page=100):
     """Every key of each keyspace: value, create and mod revision, version. Returns their number.
 
     The restored cluster (`right`) must resume above every revision that the source has issued.
     """
     count = 0
     for keyspace in KEYSPACES:
-        ours, theirs = (etcd.Client(node.endpoint, keyspace) for node in (left, right))
+        ours, theirs = (connect(node, keyspace) for node in (left, right))
         revisions = [c.get(b"x")["header"]["revision"] for c in (ours, theirs)]
         name = keyspace or "default"
         if not revisions[0] < revisions[1] < 2 ** 53:
             raise Wrong(f"keyspace {name}: the source is at revision {revisions[0]}, but the restored "
                         f"cluster resumed at {revisions[1]}")
-        pages = [client.all(page=100) for client in (ours, theirs)]
+        pages = [client.all(page=page) for client in (ours, theirs)]
         while True:
-            first, second = (next(page, None) for page in pages)
+            first, second = (next(keys, None) for keys in pages)
             if first != second:
                 raise Wrong(f"keyspace {name}: {first!r:.300} was restored as {second!r:.300}")
             if first is None:

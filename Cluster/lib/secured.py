@@ -96,9 +96,9 @@ class SecuredCluster(LocalCluster):
         """A token for gRPC's `token` metadata, or for an Authorization header."""
         return self.ctl(user).ok("auth", "token", *self.connection).stdout.strip()
 
-    def fhir_token(self, scope: str = "system/*.cruds", subject: str = "local") -> str:
-        """A JWT that is valid for an hour."""
-        words = ["fhir", "token", "--signing-key", self.fhir_key, "--scope", scope, "--subject", subject]
+    def fhir_token(self, scope: str = "system/*.cruds", subject: str = "local", seconds: int = 3600) -> str:
+        """A JWT that is valid for so many seconds."""
+        words = ["fhir", "token", "--signing-key", self.fhir_key, "--scope", scope, "--subject", subject, "--lifetime", seconds]
         return Spinectl(self.binaries).ok(*words).stdout.strip()
 
     def enable_access_control(self, users: dict[str, list[str]] | None = None, auditing: str = "all",

@@ -1,0 +1,183 @@
+"""The national mix of PDS, prescriptions, summaries, pointers and clinical FHIR at a fixed rate, on three zones with
+every protection on, at two sizes: its CPU beside etcd's, its latency, the highest rate, a lost zone and a restore."""
+
+import argparse
+import gc
+import math
+import shutil
+import statistics
+import time
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from lib import flames, processes
+from lib.cluster import ClusterError
+
+from . import latency_chart, load, national_report, spine, spine_people, stores
+from .national_cluster import ARCHIVE_SECONDS, NationalCluster
+from .national_phases import Figures, Subject, summary
+from .national_requests import National
+from .results import Results
+
+SHARED = ("quick",)
+ETCD_CLIENTS, ETCD_KEYS = 256, 100_000
+
+
+@dataclass(frozen=True)
+class Plan:
+    sizes: tuple[int, ...]
+    rate: float
+    rounds: int
+    examined: slice
+    """The sizes that have the phases after the steady one."""
+    steps_max: int
+    """Of the search for the highest rate."""
+    # Seconds. `steady` is one round; `fault` is each of before, during and after the loss of a zone.
+    steady: float
+    lead_in: float
+    etcd: float
+    kind: float
+    step: float
+    fault: float
+
+
+PLAN = Plan((15_000, 150_000), 300, rounds=2, examined=slice(0, 2), steps_max=8, steady=3 * ARCHIVE_SECONDS,
+            lead_in=ARCHIVE_SECONDS, etcd=5, kind=1, step=5, fault=7)
+QUICK_PLAN = Plan((1_000, 10_000), 300, rounds=1, examined=slice(1, 2), steps_max=4, steady=ARCHIVE_SECONDS, lead_in=1,
+                  etcd=2, kind=0.3, step=2, fault=3)
+
+
+def positive(text: str) -> float:
+    if not 1 <= float(text) < math.inf:
+        raise argparse.ArgumentTypeError("give a number of at least 1")
+    return float(text)
+
+
+def add_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--sizes", type=spine.sizes,
+                        help=f"two numbers of patients, with a comma ({PLAN.sizes}; quick: {QUICK_PLAN.sizes})")
+    parser.add_argument("--rate", type=positive, help=f"requests per second ({PLAN.rate})")
+    parser.add_argument("--steady-seconds", type=positive,
+                        help=f"of each round of the steady phase ({PLAN.steady}; quick: {QUICK_PLAN.steady})")
+    parser.add_argument("--seed", type=int, default=1, help="of the population and the requests (1)")
+    parser.add_argument("--profile", action="store_true",
+                        help="add a round of the steady phase at the larger size, and draw a flame graph of all members")
+
+
+def run(options: argparse.Namespace, results: Results) -> None:
+    plan = QUICK_PLAN if options.quick else PLAN
+    plan = replace(plan, sizes=tuple(options.sizes or plan.sizes), rate=options.rate or plan.rate,
+                   steady=options.steady_seconds or plan.steady)
+    if options.profile and not shutil.which("perf"):
+        raise ClusterError("--profile needs perf, from the package linux-perf")
+    folder = options.dir.resolve() / "national"
+    shutil.rmtree(folder, ignore_errors=True)
+    began = time.monotonic()
+
+    def say(what: str) -> None:
+        print(f"[{time.monotonic() - began:4.0f} s] {what}", flush=True)
+
+    people = spine_people.Population(plan.sizes[-1], options.seed)
+    # A garbage collection would show up in the latencies.
+    gc.freeze()
+    gc.disable()
+    subjects: list[Subject] = []
+    figures: list[Figures] = [{"patients": size, "rate": plan.rate, "seed": options.seed} for size in plan.sizes]
+    timelines: list[latency_chart.Timeline] = []
+    try:
+        for size in plan.sizes:
+            say(f"Loading {size:,} patients")
+            cluster = NationalCluster(folder / str(size), options.bin)
+            subjects.append(Subject(cluster, National(people, size, cluster.tokens),
+                                    lambda: sum(each.cluster.cpu() for each in subjects)))
+            prepare(subjects[-1])
+        audited = [(each.sent, each.cluster.audit_entries()) for each in subjects]
+        say("The steady phase, in turns with etcd")
+        puts = measure_steady(options, plan, subjects, stores.Store(folder / "etcd", stores.ETCD))
+        if options.profile:
+            say("The profile")
+            profile(plan, subjects[-1], results.path.with_suffix(".flames.svg"))
+        say("Verifying the protections")
+        for subject, own, (sent, entries) in zip(subjects, figures, audited):
+            own["protections"] = subject.cluster.verify_protections(subject.sent - sent, entries, subject.last_read)
+        for subject, own, idle in zip(subjects, figures, idle_cores(subjects)):
+            own |= summary(subject.steady) | {"idle_cores": idle}
+        examined = list(zip(subjects, figures))[plan.examined]
+        for subject, own in examined:
+            say(f"Each kind of request, {own['patients']:,} patients")
+            own["kinds"] = subject.measure_kinds(plan.rate, plan.kind, own["idle_cores"])
+            say(f"The highest rate, {own['patients']:,} patients")
+            own["highest"] = subject.find_highest_rate(plan.rate, plan.step, plan.steps_max)
+        for subject, own in examined:
+            timelines.append(timeline := latency_chart.Timeline(f"{own['patients']:,} patients, {plan.rate:,g} requests/s"))
+            say(f"Losing a zone, {own['patients']:,} patients")
+            own["zone_loss"] = subject.lose_zone(plan.rate, plan.fault, timeline)
+            say(f"Restoring, {own['patients']:,} patients")
+            clean = NationalCluster(folder / f"{own['patients']}-restored", options.bin)
+            own["restore"] = subject.restore(clean, plan.rate, plan.fault, timeline)
+            clean.kill()
+    finally:
+        gc.enable()
+        processes.end_all(folder)
+        shutil.rmtree(folder, ignore_errors=True)
+    for subject, own in zip(subjects, figures):
+        results.add(f"{own['patients']} patients", checked_responses=subject.sent, **own)
+    results.add("etcd", **puts)
+    chart = results.path.with_suffix(".latency.svg")
+    chart.write_text(latency_chart.svg(timelines))
+    say(f"Done: all {sum(each.sent for each in subjects):,} responses were right\n")
+    national_report.report(results, figures, puts, plan.step)
+    print(f"Latency over time: {chart}")
+
+
+def prepare(subject: Subject) -> None:
+    cluster = subject.cluster
+    cluster.serve()
+    subject.workload.load(cluster.nodes[0].fhir, cluster.tls)
+    subject.workload.seed(subject.send)
+    cluster.cpu_at_rest()
+    # A restart flushes the memtables, so that the smaller cluster also reads from table files.
+    cluster.stop()
+    cluster.serve()
+    cluster.protect()
+
+
+def measure_steady(options: argparse.Namespace, plan: Plan, subjects: list[Subject], etcd: stores.Store) -> Figures:
+    """Takes turns, because the machine's speed drifts. Returns etcd's figures."""
+    etcd.start()
+    puts = []
+    for index in range(plan.rounds):
+        for subject in subjects[::-1] if index % 2 else subjects:
+            subject.steady.append(subject.measure_mix(plan.rate, plan.lead_in, plan.steady))
+            puts.append(load.measure(options.tools, etcd, "put", ETCD_CLIENTS, keys=ETCD_KEYS, seconds=plan.etcd, warm_up=1))
+    etcd.stop()
+    return {"clients": ETCD_CLIENTS, "cpu_us": statistics.fmean(each["server_cpu_us"] for each in puts),
+            "rate": statistics.fmean(each["rate"] for each in puts), "rounds_cpu_us": [each["server_cpu_us"] for each in puts]}
+
+
+def idle_cores(subjects: list[Subject]) -> list[float]:
+    """Heartbeats, timers and an empty archive segment."""
+    for each in subjects:
+        each.cluster.cpu_at_rest()
+    before = [each.cluster.cpu() for each in subjects]
+    time.sleep(ARCHIVE_SECONDS)
+    return [(each.cluster.cpu() - cpu) / ARCHIVE_SECONDS for each, cpu in zip(subjects, before)]
+
+
+def profile(plan: Plan, subject: Subject, output: Path) -> None:
+    """In a round of its own, because sampling costs the servers CPU."""
+    recordings: list[Future[str]] = []
+    pids = [node.pid for node in subject.cluster.nodes]
+    with ThreadPoolExecutor(1) as pool:
+        subject.run_mix(plan.rate, plan.lead_in + plan.steady,
+                        [(plan.lead_in, lambda: recordings.append(pool.submit(flames.record, pids, plan.steady)))])
+    try:
+        stacks = recordings[0].result()
+    except ValueError as error:
+        raise ClusterError(f"--profile: {error}") from error
+    if not (found := flames.stacks(stacks)):
+        raise ClusterError("--profile: perf recorded no samples")
+    output.with_suffix(".txt").write_text(stacks)
+    output.write_text(flames.svg(flames.demangled(found), f"three members, {subject.workload.size:,} patients"))
+    print(f"  {len(found):,} samples: {output}, drawn from {output.with_suffix('.txt').name}", flush=True)

@@ -1,0 +1,64 @@
+"""The tables of the national benchmark."""
+
+from collections.abc import Sequence
+from typing import Any
+
+from .national_phases import P99_SECONDS_MAX, Figures
+from .national_requests import MIX
+from .results import Results, print_bars, table
+from .spine import ratio
+
+ROWS = {
+    "server CPU per request, all members, µs": "cpu_us",
+    "p50, ms": "p50_ms",
+    "p99, ms": "p99_ms",
+    "retries": "retries",
+    "generator, cores": "generator_cores",
+    "idle servers, cores": "idle_cores",
+    "highest rate that holds, requests/s": "highest.rate",
+    "server CPU per request at that rate, µs": "highest.cpu_us",
+    "zone lost: p50, ms": "zone_loss.p50_ms",
+    "zone lost: p99, ms": "zone_loss.p99_ms",
+    "zone lost and back: slowest request, ms": "zone_loss.slowest_ms",
+    "zone lost and back: retries": "zone_loss.retries",
+    "restore until three members serve, s": "restore.seconds",
+    "restored keys that equal the source's (all)": "restore.keys_compared",
+    "reads of the run's writes after the restore": "restore.reads_checked",
+}
+
+
+def figure(own: Figures, path: str) -> Any:
+    """None if its phase was left out at this size."""
+    phase, _, name = path.rpartition(".")
+    return (own.get(phase, {}) if phase else own).get(name)
+
+
+def report(results: Results, sizes: Sequence[Figures], etcd: Figures, step_seconds: float) -> None:
+    small, large = sizes
+    titles = [f"{own['patients']:,}" for own in sizes]
+    results.print_context()
+    table(["verified on, at both sizes", f"evidence at {titles[-1]} patients"], list(large["protections"].items()))
+    print(f"The mix at {large['rate']:,g} requests/s, spread over three members. Latency counts from when a request was due.\n")
+    table(["patients", *titles], [[title, *(figure(own, path) for own in sizes)] for title, path in ROWS.items()])
+    print(f"A rate holds if, for {step_seconds:g} s, p99 is at most {P99_SECONDS_MAX * 1000:.0f} ms and nothing is retried.")
+    for title, own in zip(titles, sizes):
+        if "highest" in own:
+            print(f"- The limit at {title} patients: {own['highest']['limit']}.")
+        if not own["holds"]:
+            print(f"- **The steady rate did not hold** at {title} patients: give a lower --rate.")
+    print(f"\nCPU is that of each kind alone, less the idle servers'. The other columns are for {titles[-1]} patients, "
+          "and latencies are those within the mix.\n")
+    total = sum(share * large["kinds"][kind]["cpu_us"] for kind, share in MIX.items())
+    table(["request", "% of the mix", *(f"CPU at {title}, µs" for title in titles), "% of the CPU", "p50, ms", "p99, ms"],
+          [[kind, MIX[kind], *(figure(own.get("kinds", {}), f"{kind}.cpu_us") for own in sizes),
+            ratio(100 * MIX[kind] * each["cpu_us"], total), each["p50_ms"], each["p99_ms"]] for kind, each in large["kinds"].items()])
+    version = results.context["etcd"]
+    print(f"{version} on three members, without TLS or authentication: {etcd['cpu_us']:,.0f} µs of CPU per put, at "
+          f"{etcd['rate']:,.0f} puts/s from {etcd['clients']} clients.")
+    if not version.startswith("etcd 3.5."):
+        print("**The target is stated for etcd 3.5**, which `Cluster/run bench` unpacks if it can reach Debian's archive.")
+    print()
+    print_bars([*((f"CPU of a request over etcd's of a put, {title} patients", own["cpu_us"] / etcd["cpu_us"], "<=", 1.5)
+                  for title, own in zip(titles, sizes)),
+                (f"CPU of a request at {large['patients'] / small['patients']:g} times the population",
+                 ratio(large["cpu_us"], small["cpu_us"]), "<=", 1.2)])
