@@ -4,7 +4,6 @@ import math
 import os
 import signal
 import time
-from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -63,7 +62,7 @@ def summary(windows: Sequence[Window]) -> Figures:
 def limit_of(failed: Figures | None, cores: int) -> str:
     """What stopped the lowest rate that failed."""
     if failed is None:
-        return "not reached"
+        return "not reached: every rate that was tried held"
     if failed["generator_cores"] >= SATURATED or failed["generator_late_p99_ms"] > P99_SECONDS_MAX * 1000 / 2:
         return (f"the generator, which used {failed['generator_cores']:.2f} cores and was "
                 f"{failed['generator_late_p99_ms']:.0f} ms late at p99")
@@ -142,16 +141,18 @@ class Subject:
     def measure_kinds(self, rate: float, seconds: float, idle_cores: float) -> dict[str, Figures]:
         """Each kind alone, until the servers rest, less what they use when idle. Latencies are those within the mix."""
         count, figures = min(math.ceil(rate * seconds), self.workload.size), {}
-        for kind in MIX:
-            requests = self.workload.phase([kind] * count, self.send)
-            with Sender(self.cluster.target, UNMEASURED_CONNECTIONS) as sender:
+        with Sender(self.cluster.target) as sender:
+            self.cluster.cpu_at_rest()
+            # In this order, each step of a prescription finds its predecessor done, and nothing else is sent.
+            for kind in MIX:
+                requests = self.workload.phase([kind] * count, self.send)
                 before, began = self.cluster.cpu(), time.monotonic()
                 run = sender.send([each.encoded for each in requests], rate)
                 cpu = self.cluster.cpu_at_rest() - before - idle_cores * (time.monotonic() - began)
-            self._check(requests, run)
-            latencies = [latency for window in self.steady for each, latency in zip(window.kinds, window.latencies) if each == kind]
-            figures[kind] = {"cpu_us": max(0, cpu) / count * 1e6, "requests": count,
-                             **(latency_figures(latencies) if latencies else {"p50_ms": None, "p99_ms": None})}
+                self._check(requests, run)
+                mixed = [latency for window in self.steady for each, latency in zip(window.kinds, window.latencies) if each == kind]
+                figures[kind] = {"cpu_us": max(0, cpu) / count * 1e6, "requests": count,
+                                 **(latency_figures(mixed) if mixed else {"p50_ms": None, "p99_ms": None})}
         return figures
 
     def find_highest_rate(self, rate: float, seconds: float, steps_max: int) -> Figures:
@@ -181,7 +182,7 @@ class Subject:
         timeline.events += [(seconds, f"zone {leader.zone} lost"), (2 * seconds, f"zone {leader.zone} back")]
         during = [latency for due, latency in samples if seconds <= due < 2 * seconds]
         return latency_figures(during) | {"slowest_ms": max(latency for _, latency in samples) * 1000,
-                                          "retries": run.retries.total(), "retries_by_cause": Counter(run.retries)}
+                                          "retries": run.retries.total(), "retries_by_cause": run.retries}
 
     def restore(self, clean: NationalCluster, rate: float, seconds: float, timeline: Timeline) -> Figures:
         """Replaces the cluster with `clean`, restored from its archive, and resumes the load there."""
