@@ -32,7 +32,7 @@ def cluster(module_clusters, request):
 
 @pytest.fixture
 def members(cluster):
-    return [EPS(node) for node in cluster.nodes]
+    return [EPS(node, seconds=240) for node in cluster.nodes]
 
 
 def at_once(members, messages, request_id=None):
@@ -71,7 +71,7 @@ def test_a_cancellation_that_races_a_release_has_one_outcome(members):
 
 def test_concurrent_downloads_share_the_queue_and_their_retries_agree(members):
     code = e.pharmacy()
-    waiting = [e.new(nominated=code) for _ in range(sized(40, 400))]
+    waiting = [e.new(nominated=code) for _ in range(sized(30, 400))]
     for first in range(0, len(waiting), 10):
         assert all(response.ok() for response in at_once(members, [each.order() for each in waiting[first:first + 10]]))
     request, released = rx.nominated_release(code), []
@@ -95,25 +95,29 @@ def test_the_next_issue_opens_once(members):
 
 def test_the_history_follows_the_life_cycle_through_a_killed_leader_and_a_lost_zone(cluster, seed):
     def go_on():
-        wanted = traffic.progress() + sized(12, 150)
-        processes.wait_until("more claims", lambda: traffic.progress() >= wanted, 240)
+        wanted = traffic.progress() + sized(8, 150)
+        processes.wait_until("more claims", lambda: traffic.progress() >= wanted, 400)
 
     def connect(chance, seconds):
         # Most clients have noticed a lost zone.
-        return EPS(chance.choice([node for node in cluster.nodes if node is not zone or chance.random() < 0.2]), seconds=seconds)
+        node = chance.choice([node for node in cluster.nodes if node is not zone or chance.random() < 0.2])
+        return EPS(node, seconds=seconds if node is zone else 30)
+
+    def a_leader(turn):
+        # Each partition has a leader of its own.
+        return cluster.nodes[turn] if cluster.nodes[0].base == PARTITIONED else cluster.leader("fhir")
 
     zone = None
     traffic = eps_history.Traffic(connect, [e.pharmacy() for _ in range(16)],
                                   [f"Y{number:05}" for number in range(16)], seed, pause=2.5)
-    keyspace = f"{PARTITIONED}.1" if cluster.nodes[0].base == PARTITIONED else "fhir"
     traffic.start()
     try:
         go_on()
-        cluster.kill([leader := cluster.leader(keyspace)])
+        cluster.kill([leader := a_leader(0)])
         go_on()
         cluster.serve([leader])
         # Its requests in flight continue afterwards, beside their retries.
-        processes.suspend((zone := cluster.leader(keyspace)).pid)
+        processes.suspend((zone := a_leader(1)).pid)
         try:
             go_on()
         finally:

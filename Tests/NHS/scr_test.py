@@ -365,6 +365,8 @@ def test_access_and_audit(clusters):
         SCR(node, cluster.fhir_token(WRITER, "other")).permit(number, "No", headers).ok(201)
     with check("every disclosure, write and refusal for lack of consent is audited under the NHS number"):
         refused = SCR(node, cluster.fhir_token(WRITER, "refused"))
+        for _ in range(2):
+            SCR(node, cluster.fhir_token(WRITER, "repeated")).permit(number, "No", headers).ok(201)
         refused.read(number, new_id()).error(403, "consent")
         refused.upload(summaries.upload(number)).error(403, "consent")
 
@@ -375,6 +377,7 @@ def test_access_and_audit(clusters):
         # A member stores its entries in order, a moment after the responses.
         processes.wait_until("the last entry", lambda: "FHIR/scr-upload" in audited("refused", "--kind", "denied"), 30, 0.2)
         assert "FHIR/scr-read" in audited("refused", "--kind", "denied")
+        assert audited("repeated").count("FHIR/scr-set-permission") == 2
         entries = audited("writer")
         assert all(f"FHIR/scr-{name}" in entries for name in ("latest", "read", "upload", "set-permission", "alert")), entries
         assert f"DocumentReference/scr-{number}" in audited("reader", "--output", "json").replace("\\/", "/")
