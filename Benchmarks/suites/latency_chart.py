@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 WIDTH, PANEL_HEIGHT = 900, 290
-LEFT, RIGHT, TOP, BOTTOM = 70, 20, 72, 42
+LEFT, RIGHT, TOP, BOTTOM = 84, 20, 72, 42
 LINES = {50: "#005eb8", 99: "#d5281b"}
 # Each point covers so many seconds.
 INTERVAL = 0.5

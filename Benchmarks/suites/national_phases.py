@@ -199,7 +199,7 @@ class Subject:
         # The time of the checks is left out.
         start = timeline.stretches[-1][-1][0]
         timeline.outages.append((start, start + restoring, f"restore, {restoring:.0f} s"))
-        timeline.events += [(start, "all zones lost")]
+        timeline.events += [(start, "load stopped")]
         timeline.stretches.append([(start + restoring + index / rate, each.seconds) for index, each in enumerate(run.responses)])
         return {"seconds": restoring, "keys_compared": keys, "reads_checked": len(reads),
                 **latency_figures([each.seconds for each in run.responses])}

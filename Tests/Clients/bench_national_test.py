@@ -141,11 +141,12 @@ def test_the_chart_has_a_stall_at_its_event():
 
 
 def test_a_wrong_response_fails_the_run(binaries, folder):
-    """The run expects other postcodes than it has loaded."""
+    """The run expects other postcodes than it has loaded. To save time, it sends the mix as soon as it has loaded."""
     script = ("import bench, suites.spine_people as people; "
               "people.Population.postcode = lambda self, person: 'ZZ9 9ZZ'; "
-              "import suites.national as suite; suite.prepare = lambda subject, prepare=suite.prepare: "
-              "(prepare(subject), subject.run_mix(20, 1)); bench.main()")
+              "import suites.national as suite; suite.NationalCluster.protect = lambda self: None; "
+              "suite.prepare = lambda subject, prepare=suite.prepare: (prepare(subject), subject.run_mix(20, 1)); "
+              "bench.main()")
     result = subprocess.run(
         [sys.executable, "-c", script, "national", "--bin", binaries, "--dir", folder / "data", "--results", folder / "lines",
          "--rest-share", "0.3", *TINY], cwd=ROOT / "Benchmarks", capture_output=True, text=True, timeout=500, check=False)
