@@ -14,7 +14,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "Cluster"))
-from lib import prescriptions  # noqa: E402
+from lib import prescriptions
 
 INSTRUMENTED = ("JSON", "XMLReading", "FHIRCore", "FHIRPath", "FHIRValidation",
                 "AccessModel", "FHIRSearch", "NHSRecords")
