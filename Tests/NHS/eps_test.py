@@ -159,6 +159,14 @@ def test_a_claim_under_another_number_warns_and_stays_out_of_that_record(eps, no
     assert stored["entry"][0]["resource"]["patient"]["identifier"]["value"] == prescription.patient and other not in json.dumps(stored)
 
 
+def test_a_step_keeps_the_labels_that_an_administrator_has_set(eps, node):
+    prescription, label = held(eps), {"system": "http://terminology.hl7.org/CodeSystem/v3-Confidentiality", "code": "R"}
+    fhir, path = FHIR(node), f"Task/eps-{prescription.id.replace('+', '.')}"
+    fhir.put(fhir.get(path) | {"meta": {"security": [label]}})
+    eps.ok(prescription.dispense(OURS))
+    assert (fhir.get(path)["status"], fhir.get(path)["meta"]["security"]) == ("completed", [label])
+
+
 def test_a_pending_cancellation_is_shown_and_takes_effect_at_a_return(eps):
     prescription = held(eps, items=2)
     assert outcome(eps.send(prescription.cancel())) == outcome(eps.send(prescription.cancel())) == (400, "R-0002")

@@ -122,7 +122,7 @@ struct NominatedDownload {
                     try next.apply(received)
                     guard
                         try await StoredPrescription.commit(
-                            next, after: received, replacing: stored.version, to: store)
+                            next, after: received, replacing: stored, to: store)
                     else { continue }
                     done = next
                 }

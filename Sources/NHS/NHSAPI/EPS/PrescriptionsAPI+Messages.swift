@@ -14,6 +14,8 @@ extension PrescriptionsAPI {
             case .release, .dispense: true
             default: false
             }
+        // An order's ID is nearly always new, so it needs no read.
+        if let created = try await create(call, id, receipt, store) { return created }
         for _ in 0..<ServiceError.attemptsMax {
             let (stored, order) = try await store.read { view -> (StoredPrescription?, Resource?) in
                 let stored = try StoredPrescription(id, in: view)
@@ -23,15 +25,8 @@ extension PrescriptionsAPI {
                 return (stored, try StoredPrescription.message(of: first, in: view))
             }
             guard let stored else {
-                guard case .order(let content) = message.content, let patient = message.patient
-                else { throw Self.notFound(id, message) }
-                let received = call.received(receipt, at: store.milliseconds, for: patient, store)
-                let new = Prescription(content, id: id, received)
-                if try await StoredPrescription.commit(
-                    new, after: received, replacing: nil, to: store)
-                {
-                    return response(to: call, new, order: nil, store)
-                }
+                guard case .order = message.content else { throw Self.notFound(id, message) }
+                if let created = try await create(call, id, receipt, store) { return created }
                 continue
             }
             var prescription = stored.prescription
@@ -54,13 +49,28 @@ extension PrescriptionsAPI {
                 return try await refusal(error, received, prescription, store)
             }
             if try await StoredPrescription.commit(
-                prescription, after: received, replacing: stored.version, to: store),
+                prescription, after: received, replacing: stored, to: store),
                 let done = try prescription.after(request: receipt.name, digest: receipt.digest)
             {
                 return response(to: call, done, order: order, store)
             }
         }
         throw ServiceError.contended
+    }
+
+    /// nil if the message is no order, or its ID is in use.
+    private func create(
+        _ call: Call, _ id: PrescriptionID, _ receipt: Receipt, _ store: ResourceStore
+    )
+        async throws -> FacadeResponse?
+    {
+        guard case .order(let order) = call.message.content, let patient = call.message.patient
+        else { return nil }
+        let received = call.received(receipt, at: store.milliseconds, for: patient, store)
+        let new = Prescription(order, id: id, received)
+        guard try await StoredPrescription.commit(new, after: received, replacing: nil, to: store)
+        else { return nil }
+        return response(to: call, new, order: nil, store)
     }
 
     /// - Parameter prescription: its last step is the call's.

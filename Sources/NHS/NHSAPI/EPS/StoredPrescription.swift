@@ -46,23 +46,27 @@ struct StoredPrescription: Sendable {
 
     /// Stores a prescription and the message that has changed it, in one log entry.
     ///
-    /// - Parameter version: nil for a new prescription.
-    /// - Returns: false if the prescription is no longer at that version.
+    /// - Parameter old: nil for a new prescription.
+    /// - Returns: false if the prescription has changed since.
     static func commit(
         _ prescription: Prescription, after received: Prescription.Received,
-        replacing version: Revision?, to store: ResourceStore
+        replacing old: StoredPrescription?, to store: ResourceStore
     ) async throws -> Bool {
         var changes = ResourceStore.Changes()
         let bundle = received.request.bundle
         try changes.create(
             received.message.bundle(id: bundle, patient: prescription.patient), type: "Bundle",
             id: bundle)
-        changes.require(key(prescription.id), at: version)
-        try changes.put(prescription.task, type: "Task", id: prescription.id.taskID, method: "PUT")
+        changes.require(key(prescription.id), at: old?.version)
+        // With a version in `meta`, the FHIR layer takes the labels from here, and does not read the Task again.
+        let meta = (old?.resource.tree["meta"] ?? [:]).with("versionId", "0")
+        try changes.put(
+            prescription.task.with("meta", meta), type: "Task", id: prescription.id.taskID,
+            method: "PUT")
         do { return try await store.commit(changes) != nil } catch {
             // A partitioned base reports another patient's order with this ID as a change of patient.
             let task = key(prescription.id)
-            let mayBeTaken = error.status == 422 && version == nil
+            let mayBeTaken = error.status == 422 && old == nil
             if mayBeTaken, try await store.read({ try $0.record(task) != nil }) { return false }
             throw error
         }

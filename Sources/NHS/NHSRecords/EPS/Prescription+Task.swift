@@ -52,7 +52,6 @@ extension Prescription {
                 "start": EPSTerms.instant(validity.lowerBound),
                 "end": EPSTerms.instant(validity.upperBound - 1),
             ],
-            "authoredOn": EPSTerms.instant(order.time),
             "requester": EPSTerms.organisation(order.organisation),
             "output": .array(steps.map(Self.output)),
         ]
