@@ -30,6 +30,7 @@ def main():
     up.add_argument("--tls", action="store_true")
     up.add_argument("--secure", action="store_true")
     up.add_argument("--sample", action="store_true")
+    up.add_argument("flags", nargs="*")
     down = verbs.add_parser("down")
     down.add_argument("--dir", type=Path, default=DEFAULT_DIR)
     down.add_argument("--delete", action="store_true")
@@ -58,6 +59,9 @@ def bring_up(options):
                            "choose another --dir")
     with locked(options.dir):
         before = [n for n in cluster.nodes if n.running()]
+        if options.flags and len(before) == len(cluster.nodes):
+            raise ClusterError("the nodes are running, so they cannot get new flags: run `Cluster/run down` first")
+        cluster.flags += options.flags
         try:
             started = cluster.start()
             if started:

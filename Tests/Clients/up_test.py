@@ -40,6 +40,13 @@ def directory(folder):
     command("down", "--dir", path, "--delete")
 
 
+def test_flags_reach_the_nodes(binaries, directory):
+    words = ["--bin", binaries, "--dir", directory, "--nodes", 1, "--base-port", free_base_port(1), "--", "--eps-base", "fhir-eps"]
+    command("up", *words)
+    assert b"\0--eps-base\0fhir-eps\0" in Path(f"/proc/{rows(directory)[0]['pid']}/cmdline").read_bytes()
+    assert "cannot get new flags" in command("up", *words, code=1)
+
+
 def test_up_and_down(binaries, directory):
     port = free_base_port(3)
     with check("up starts three zones and says where they are"):
