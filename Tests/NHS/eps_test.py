@@ -4,8 +4,10 @@ import json
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from Harness.cluster import BASES
+from Harness.cluster import BASES, PARTITIONED
 from lib import prescriptions as rx
+from lib import reindexing
+from lib.fhir import Server
 from NHS import descriptions, people
 from NHS import eps_client as e
 from NHS.clients import FHIR
@@ -408,3 +410,31 @@ def test_a_base_named_fhir_dispensing_works_beside_the_api(clusters):
     assert eps.request("GET", "/fhir-dispensing/metadata").json["resourceType"] == "CapabilityStatement"
     assert eps.request("GET", f"/fhir-dispensing/Task/eps-{prescription.id.replace('+', '.')}").json["status"] == "accepted"
     assert FHIR(node).get("Task?_summary=count")["total"] == 0
+
+
+@pytest.mark.full
+def test_it_needs_cluster_level_3(clusters):
+    eps, prescription = EPS(clusters.serving(nodes=1, flags=["--max-cluster-level", "2"]).nodes[0]), e.new()
+    eps.send(prescription.order()).error(503, naming="level 3")
+    for response in (eps.view(prescription.id), eps.search(nhsNumber=prescription.patient)):
+        response.error(408, naming="level 3")
+
+
+@pytest.mark.full
+def test_prescriptions_move_into_a_partitioned_base(clusters):
+    cluster, code, request_id = clusters.serving(nodes=1, flags=["--eps-base", "fhir"]), e.pharmacy(), rx.new_id()
+    node, taken, waiting = cluster.nodes[0], [e.new(nominated=code, repeats=1) for _ in range(8)], [e.new(nominated=code) for _ in range(8)]
+    eps = EPS(node)
+    eps.ok(*(each.order() for each in taken))
+    download = eps.send(rx.nominated_release(code), request_id).ok()
+    eps.ok(*(each.order() for each in waiting))
+    cluster.ok("keyspace", "partition", "fhir", "--into", PARTITIONED, "--partitions", 4, "--replicas", 1)
+    cluster.changed[node.name]["--eps-base"] = node.base = PARTITIONED
+    cluster.restart(node)
+    reindexing.wait_complete(Server(node.fhir), 60)
+    assert eps.send(rx.nominated_release(code), request_id).text == download.text
+    for each in taken:
+        eps.send(rx.Prescription(each.id, people.number()).order()).error(400, "DUPLICATE_PRESCRIPTION_ID")
+        eps.ok(each.dispense(code), each.claim(code))
+        assert list(rx.statuses(eps.search(nhsNumber=each.patient).ok().json).values()) == ["0008", "0001"]
+    assert sorted(eps.download(code)) == sorted([(each.id, 2) for each in taken] + [(each.id, 1) for each in waiting])
