@@ -19,7 +19,7 @@ def cluster(module_clusters, spinectl):
     cluster.wait_serving()
     spinectl.ok("role", "add", DISPENSER, *cluster.connection)
     cluster.enable_access_control({"chemist": [DISPENSER]}, limits=False, two_person=False)
-    return cluster
+    return e.ready(cluster, cluster.fhir_token(TRACKER))
 
 
 def as_caller(cluster, scope, subject="local"):

@@ -5,6 +5,7 @@ import json
 from urllib.parse import quote, urlencode
 
 from lib import prescriptions as rx
+from lib import processes
 from lib.fhir import Server
 from NHS import people, served
 from NHS.clients import Response
@@ -98,6 +99,14 @@ class EPS:
 
     def download(self, code):
         return rx.released(self.ok(rx.nominated_release(code)).json)
+
+
+def ready(cluster, token=None):
+    """A new cluster serves before its level has risen to 3."""
+    for node in cluster.nodes:
+        eps = EPS(node, token)
+        processes.wait_until("EPS", lambda eps=eps: eps.search(nhsNumber="9990000018").status == 200, 60)
+    return cluster
 
 
 def copy(message):

@@ -20,7 +20,7 @@ from NHS.harness import together
 def start(clusters, base):
     cluster = clusters.serving(nodes=3, flags=["--eps-base", base]).use_base(base)
     harness.wait_indexed(cluster)
-    return cluster
+    return e.ready(cluster)
 
 
 @pytest.fixture(scope="module", params=LONG_BASES)
@@ -152,7 +152,7 @@ def test_prescriptions_and_retries_survive_a_restore(clusters, spinectl, folder)
     restored = harness.start(clusters)
     spinectl.ok("snapshot", "restore", *endpoints(restored), folder / "backup")
     harness.wait_indexed(restored)
-    eps = EPS(restored.nodes[0])
+    eps = EPS(e.ready(restored).nodes[0])
     assert eps.send(rx.nominated_release(code), request_id).text == download.text
     eps.ok(held.dispense(code))
     assert eps.download(code) == [(waiting.id, 1), (held.id, 2)]

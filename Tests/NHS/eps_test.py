@@ -21,7 +21,7 @@ published = pytest.mark.skipif(not descriptions.PUBLISHED.is_dir(), reason="prov
 @pytest.fixture(scope="module", params=BASES)
 def node(module_clusters, request):
     flags = ["--eps-base", request.param, "--fhir-referential-integrity"]
-    return module_clusters.serving(nodes=1, flags=flags).use_base(request.param).nodes[0]
+    return e.ready(module_clusters.serving(nodes=1, flags=flags).use_base(request.param)).nodes[0]
 
 
 @pytest.fixture
@@ -383,7 +383,7 @@ def test_the_tracker_pages_through_a_long_history(eps):
 
 
 def test_a_prescription_whose_order_is_gone_is_not_supplied_and_holds_up_no_other(module_clusters):
-    node = module_clusters.serving(nodes=1).nodes[0]
+    node = e.ready(module_clusters.serving(nodes=1)).nodes[0]
     eps, fhir, code = EPS(node), FHIR(node), e.pharmacy()
     forged, damaged, sound = (e.new(nominated=code) for _ in range(3))
     eps.ok(forged.order(), damaged.order(), sound.order())
@@ -405,6 +405,7 @@ def test_a_base_named_fhir_dispensing_works_beside_the_api(clusters):
     eps = EPS(node)
     eps.send(prescription.release(OURS)).error(503, naming="fhir-dispensing")
     cluster.ok("keyspace", "create", "fhir-dispensing", "--replicas", 1)
+    e.ready(cluster)
     eps.ok(prescription.order(), prescription.release(OURS))
     assert eps.request("PUT", "/fhir-dispensing/Patient/a", {"resourceType": "Patient", "id": "a"}).status == 201
     assert eps.request("GET", "/fhir-dispensing/metadata").json["resourceType"] == "CapabilityStatement"
@@ -422,7 +423,7 @@ def test_it_needs_cluster_level_3(clusters):
 
 @pytest.mark.full
 def test_prescriptions_move_into_a_partitioned_base(clusters):
-    cluster, code, request_id = clusters.serving(nodes=1, flags=["--eps-base", "fhir"]), e.pharmacy(), rx.new_id()
+    cluster, code, request_id = e.ready(clusters.serving(nodes=1, flags=["--eps-base", "fhir"])), e.pharmacy(), rx.new_id()
     node, taken, waiting = cluster.nodes[0], [e.new(nominated=code, repeats=1) for _ in range(8)], [e.new(nominated=code) for _ in range(8)]
     eps = EPS(node)
     eps.ok(*(each.order() for each in taken))
@@ -438,3 +439,15 @@ def test_prescriptions_move_into_a_partitioned_base(clusters):
         eps.ok(each.dispense(code), each.claim(code))
         assert list(rx.statuses(eps.search(nhsNumber=each.patient).ok().json).values()) == ["0008", "0001"]
     assert sorted(eps.download(code)) == sorted([(each.id, 2) for each in taken] + [(each.id, 1) for each in waiting])
+
+
+def test_a_damaged_plan_is_an_error_and_not_an_empty_download(clusters):
+    cluster, code, request_id = e.ready(clusters.serving(nodes=1)), e.pharmacy(), rx.new_id()
+    eps, records = EPS(cluster.nodes[0]), cluster.client(keyspace="fhir")
+    eps.ok(e.new(nominated=code).order())
+    eps.send(rx.nominated_release(code), request_id).ok()
+    stored, = records.get(b"$request/", range_end=b"$request0")["kvs"]
+    plan = json.loads(stored["value"])
+    for value in (json.dumps(plan | {"tasks": [{"id": "x"}]}), json.dumps(plan | {"time": None}), "{"):
+        records.put(stored["key"], value.encode())
+        eps.send(rx.nominated_release(code), request_id).error(500, naming="damaged")

@@ -24,18 +24,27 @@ struct Receipt: Sendable {
         digest = try Self.hash(identity.map(JSONValue.string) + content)
     }
 
+    /// Not a refusal, which would tell the caller that nothing was written.
+    var damaged: ServiceError {
+        ServiceError(
+            .internalError,
+            "The stored receipt $request/\(name) is damaged, so this request may have been applied. An administrator must revert it"
+        )
+    }
+
     /// The id and version of the resource that the request wrote; nil if it has not been applied.
     func outcome(in view: SearchView) throws -> (id: String, version: Revision)? {
         guard let (members, version) = try content(in: view) else { return nil }
-        guard let id = members["id"]?.string else { throw ServiceError.reusedRequestID }
+        guard let id = members["id"]?.string else { throw damaged }
         return (id, version)
     }
 
     /// What the request stored in its receipt; nil if it has not been applied.
     func content(in view: SearchView) throws -> (members: JSONValue, version: Revision)? {
         guard let record = try view.record(key) else { return nil }
-        guard let stored = try? JSONParser.parse(record.value), stored["digest"]?.string == digest
-        else { throw ServiceError.reusedRequestID }
+        guard let stored = try? JSONParser.parse(record.value), stored["digest"]?.string != nil
+        else { throw damaged }
+        guard stored["digest"]?.string == digest else { throw ServiceError.reusedRequestID }
         return (stored, record.modRevision)
     }
 

@@ -133,4 +133,10 @@ public struct EPSReceipt: Sendable {
     public var messageID: String
     /// The server's OperationOutcome.
     public var response: FHIRJSON
+
+    /// Show these to the user. One may say that the prescriber has asked to cancel an item that was supplied.
+    public var warnings: [String] {
+        response["issue"].elements.filter { $0["severity"] == "warning" }
+            .compactMap { $0["diagnostics"].string }
+    }
 }

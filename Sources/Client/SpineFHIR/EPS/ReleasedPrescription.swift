@@ -16,6 +16,8 @@ public struct ReleasedPrescription: Sendable {
         public var quantity: FHIRDecimal? {
             request["dispenseRequest"]["quantity"]["value"].decimal
         }
+        /// False if it is cancelled, has no repeats left in this issue, or an earlier notification has finished it.
+        public var isToBeSupplied: Bool { request["status"] == "active" }
         /// The prescriber has cancelled it: do not supply it.
         public var isCancelled: Bool { request["status"] == "cancelled" }
         /// The prescriber has asked to cancel it since this pharmacy first downloaded it.

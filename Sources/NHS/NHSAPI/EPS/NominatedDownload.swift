@@ -60,12 +60,16 @@ struct NominatedDownload {
     private func plan(_ receipt: Receipt, count: Int) async throws -> Plan {
         for _ in 0..<ServiceError.attemptsMax {
             if let stored = try await store.read({ try receipt.content(in: $0) })?.members {
+                guard let time = stored["time"]?.string.flatMap({ Int64($0) }),
+                    let tasks = stored["tasks"]?.array
+                else { throw receipt.damaged }
                 return Plan(
-                    time: stored["time"]?.string.flatMap { Int64($0) } ?? 0,
-                    candidates: stored.items("tasks").compactMap { task in
-                        task["id"]?.string.flatMap(PrescriptionID.init).map {
-                            ($0, task["version"]?.string ?? "")
-                        }
+                    time: time,
+                    candidates: try tasks.map { task in
+                        guard let id = task["id"]?.string.flatMap(PrescriptionID.init),
+                            let version = task["version"]?.string
+                        else { throw receipt.damaged }
+                        return (id, version)
                     })
             }
             let plan = try await newPlan(count: count)

@@ -82,7 +82,7 @@ struct Prescriptions {
         for prescription in release.prescriptions {
             _ = try await eps.send(.dispense(prescription, by: pharmacy))
             _ = try await eps.send(.claim(prescription, by: pharmacy))
-            let medicines = prescription.items.filter { !$0.isCancelled }.compactMap(\.medicine)
+            let medicines = prescription.items.filter(\.isToBeSupplied).compactMap(\.medicine)
             say("\(prescription.id) dispensed: \(medicines.joined(separator: ", "))")
         }
     }
