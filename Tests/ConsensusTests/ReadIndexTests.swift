@@ -150,6 +150,86 @@ import Testing
         #expect(cluster.checker.violations == [])
     }
 
+    @Test(arguments: [(3, false), (4, true), (5, true)])
+    func aFollowersRequestReplacesTheRoundIfItCompletesAQuorum(voters: Int, needsRound: Bool) {
+        let cluster = Cluster(voters)
+        cluster.elect(1)
+        cluster.sent = []
+        cluster.read(1, at: 2)
+        cluster.settle()
+        #expect(cluster[2].readsReady.map(\.token) == [1])
+        #expect(Self.heartbeats(in: cluster, to: 3).isEmpty != needsRound)
+        #expect(cluster.checker.violations == [])
+    }
+
+    @Test func aDeposedLeaderAndOneOfFiveAnswerNoRead() {
+        let cluster = Cluster(5)
+        cluster.elect(1)
+        let crosses = { (message: RaftMessage) in
+            (message.from.rawValue <= 2) != (message.to.rawValue <= 2)
+        }
+        cluster.isolate(1)
+        cluster.isolate(2)
+        cluster.elect(3)
+        cluster.propose("b", at: 3)
+        cluster.settle()
+        cluster.heal()
+        cluster.read(1, at: 2)
+        cluster.settle(losing: crosses)
+        #expect(cluster.leaders == [1, 3])
+        #expect(cluster[2].readsReady == [])
+    }
+
+    @Test func aLearnersRequestConfirmsNothing() {
+        let cluster = Cluster(3)
+        cluster.elect(1)
+        let learner = cluster.join()
+        cluster.change(cluster.learner(learner), at: 1)
+        cluster.tickAll(times: 4)
+        #expect(cluster.learners(at: learner) == [4])
+        cluster.isolate(2)
+        cluster.isolate(3)
+        cluster.read(1, at: learner)
+        cluster.settle()
+        #expect(cluster[learner].readsReady == [])
+        cluster.heal()
+        cluster.tickAll(times: 2)
+        #expect(cluster[learner].readsReady.map(\.token) == [1])
+    }
+
+    /// It may have voted in a later term, and forgotten that.
+    @Test func aRegisteringFollowersRequestConfirmsNothing() {
+        let cluster = Cluster(3, registers: true)
+        cluster.elect(1)
+        cluster.isolate(3)
+        cluster.crash(2)
+        cluster.start(2)
+        cluster.tick(1, times: 2)
+        cluster.settle()
+        cluster.read(1, at: 2)
+        cluster.settle()
+        #expect(cluster.raft(2).standing == .registering)
+        #expect(
+            !cluster.sent { if case .readIndexRequest = $0 { true } else { false } }.isEmpty)
+        #expect(cluster[2].readsReady == [])
+    }
+
+    @Test func aFollowersReadWaitsForTheTermsFirstCommit() {
+        let cluster = Cluster(3)
+        let isAcknowledgement = { (message: RaftMessage) -> Bool in
+            if case .appendResponse = message.kind { true } else { false }
+        }
+        while cluster.leaders.isEmpty {
+            cluster.tick(1)
+            cluster.settle(losing: isAcknowledgement)
+        }
+        cluster.read(1, at: 2)
+        cluster.settle(losing: isAcknowledgement)
+        #expect(cluster[2].readsReady == [])
+        cluster.tickAll(times: 4)
+        #expect(cluster[2].readsReady == [ReadReady(token: 1, index: LogIndex(1))])
+    }
+
     @Test func aLostQuestionIsAskedAgain() {
         let cluster = Cluster(3)
         cluster.elect(1)

@@ -210,6 +210,8 @@ import PeerProtocol
             .heartbeatResponse(round: 3), .commitNotice(commitIndex: LogIndex(8)),
             .readIndexRequest(context), .readIndexResponse(context, .ready(LogIndex(8))),
             .readIndexResponse(context, .refused(.leadershipLost)), .staleTerm, .timeoutNow,
+            .readIndexRequest(
+                ReadContext(replica: ReplicaID(2), incarnation: 3, sequence: 4, confirmsTerm: true)),
             .voteRequest(
                 VoteRequest(lastIndex: LogIndex(9), lastTerm: Term(2), isTransfer: true)),
             .registration(

@@ -37,6 +37,18 @@ extension RaftGroup {
         startRound()
     }
 
+    /// A follower's request is newer than its reads, and so counts as its response to a round. If it and the leader are
+    /// a quorum, no round is needed (decision 0048).
+    mutating func receivedReadIndexRequest(_ context: ReadContext, from peer: ReplicaID) {
+        // Asked of a replica that leads no more, or not yet: the asker tries again.
+        guard leadership != nil else { return }
+        guard context.confirmsTerm, hasCommittedInTerm,
+            configuration.voters.outcome({ $0 == replica || $0 == peer }) == .won
+        else { return leaderRead([.follower(context)]) }
+        leadership!.noteRequest()
+        answer(.follower(context), .ready(log.commitIndex))
+    }
+
     mutating func releaseHeldReads() {
         guard hasCommittedInTerm, !leadership!.heldReads.isEmpty else { return }
         let held = leadership!.heldReads
@@ -124,7 +136,8 @@ extension RaftGroup {
             !forwarded.waiting.isEmpty
         else { return }
         let context = ReadContext(
-            replica: replica, incarnation: incarnation, sequence: forwarded.nextSequence)
+            replica: replica, incarnation: incarnation, sequence: forwarded.nextSequence,
+            confirmsTerm: standing == .trusted)
         forwarded.nextSequence += 1
         forwarded.outstanding = ForwardedReads.Batch(context: context, reads: forwarded.waiting)
         forwarded.waiting.removeAll()

@@ -66,9 +66,7 @@ extension RaftGroup {
             receivedHeartbeatResponse(round: round, hibernates: hibernates, from: peer)
         case .commitNotice(let commitIndex):
             if heardLeader(peer) { followCommit(commitIndex, from: peer) }
-        case .readIndexRequest(let context):
-            // Asked of a replica that leads no more, or not yet: the asker tries again.
-            if leadership != nil { leaderRead([.follower(context)]) }
+        case .readIndexRequest(let context): receivedReadIndexRequest(context, from: peer)
         case .readIndexResponse(let context, let result):
             receivedReadIndex(result, for: context)
         case .staleTerm:

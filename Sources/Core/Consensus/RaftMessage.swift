@@ -146,12 +146,18 @@ package struct Heartbeat: Hashable, Sendable {
 package struct ReadContext: Hashable, Sendable {
     package var replica: ReplicaID
     package var incarnation: UInt64
+    /// Below 2⁶³.
     package var sequence: UInt64
+    /// The follower is trusted, so its request proves that it was in no later term after the reads had come.
+    package var confirmsTerm: Bool
 
-    package init(replica: ReplicaID, incarnation: UInt64, sequence: UInt64) {
+    package init(
+        replica: ReplicaID, incarnation: UInt64, sequence: UInt64, confirmsTerm: Bool = false
+    ) {
         self.replica = replica
         self.incarnation = incarnation
         self.sequence = sequence
+        self.confirmsTerm = confirmsTerm
     }
 }
 

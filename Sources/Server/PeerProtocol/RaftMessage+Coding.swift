@@ -219,16 +219,21 @@ extension VoteRequest {
 }
 
 extension ReadContext {
+    /// The top bit of the sequence number. Earlier releases return it unread.
+    private static let confirmsTermBit: UInt64 = 1 << 63
+
     fileprivate func encode(into writer: inout ByteWriter) {
         writer.write(replica.rawValue)
         writer.write(incarnation)
-        writer.write(sequence)
+        writer.write(confirmsTerm ? sequence | Self.confirmsTermBit : sequence)
     }
 
     fileprivate init(from reader: inout ByteReader) throws(DecodingFailure) {
         self.init(
             replica: ReplicaID(try reader.read("replica")),
             incarnation: try reader.read("incarnation"), sequence: try reader.read("sequence"))
+        confirmsTerm = sequence & Self.confirmsTermBit != 0
+        sequence &= ~Self.confirmsTermBit
     }
 }
 
