@@ -97,7 +97,8 @@ final class TestCluster {
         let logger = Logger(label: name) { _ in SwiftLogNoOpLogHandler() }
         let loops = MultiThreadedEventLoopGroup.singleton
         let node = try Node.open(
-            try configuration(name), eventLoops: loops, logger: logger, fatal: fatal)
+            try configuration(name), eventLoops: loops, peerLoop: loops.next(), logger: logger,
+            fatal: fatal)
         try await node.start()
         let methods = EtcdService(store: NodeStore(node)).methods
             .merging(RecoveryService(store: NodeStore(node), logger: logger).methods) { first, _ in

@@ -51,13 +51,14 @@ package final class Node: Sendable {
     ///
     /// - Parameters:
     ///   - joining: what `ClusterJoining` found, for a first start in a running cluster.
+    ///   - peerLoop: carries all connections of the peer protocol, so that a turn responds on the thread that read.
     ///   - removed: called once when the member has been removed from the cluster: to be stopped in
     ///     order, and not to be started again. Without it that is `fatal`.
     ///   - fatal: called once from any thread when the node cannot go on (a failed sync,
     ///     a state machine that cannot apply): the process must end, and may then be started again.
     package static func open(
         _ configuration: NodeConfiguration, joining: ClusterOrigin? = nil,
-        eventLoops: any EventLoopGroup, logger: Logger,
+        eventLoops: any EventLoopGroup, peerLoop: any EventLoop, logger: Logger,
         removed: (@Sendable (String) -> Void)? = nil,
         fatal: @escaping @Sendable (String) -> Void
     ) throws(ConfigurationError) -> Node {
@@ -69,12 +70,13 @@ package final class Node: Sendable {
             logger: logger, fatal: fatal)
         return try Node(
             context, storage: storage, recovered: recovered, eventLoops: eventLoops,
-            removed: removed ?? fatal)
+            peerLoop: peerLoop, removed: removed ?? fatal)
     }
 
     private init(
         _ context: NodeContext, storage: NodeStorage, recovered: NodeStorage.Recovered,
-        eventLoops: any EventLoopGroup, removed: @escaping @Sendable (String) -> Void
+        eventLoops: any EventLoopGroup, peerLoop: any EventLoop,
+        removed: @escaping @Sendable (String) -> Void
     ) throws(ConfigurationError) {
         self.context = context
         self.storage = storage
@@ -135,7 +137,7 @@ package final class Node: Sendable {
             security: configuration.peerSecurity?.client,
             eventLoops: eventLoops, logger: context.logger
         ) { own.hello(to: $0, in: context.origin.cluster) }
-        let transport = PeerTransport(context, own: own, eventLoops: eventLoops)
+        let transport = PeerTransport(context, own: own, eventLoops: peerLoop)
         replicator = Replicator(
             context, storage: storage, groups: groups, seed: generator.next(), transport: transport,
             stateGuard: stateGuard)

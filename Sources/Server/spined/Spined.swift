@@ -207,6 +207,7 @@ struct Spined: AsyncParsableCommand {
 
         let eventLoopCount = 2
         let eventLoops = MultiThreadedEventLoopGroup(numberOfThreads: eventLoopCount)
+        let peerLoops = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         let listeners = [
             ("--listen-peer-urls", configuration.peerListeners),
             ("--listen-client-urls", configuration.clientListeners),
@@ -216,7 +217,7 @@ struct Spined: AsyncParsableCommand {
         configuration.setProcessLimits(
             requestMemoryBytes: limits.requestMemoryBytes, cgroupBytes: LimitOptions.cgroupBytes,
             metricsListeners: metricsURLs.count, fhirListeners: fhirURLs.count,
-            eventLoops: eventLoopCount, logger: logger)
+            eventLoops: eventLoopCount + 1, logger: logger)
         let isJoining =
             configuration.joinsExisting || RejoinMark.exists(in: configuration.dataDirectory)
         let manager = ServiceManager(logger: logger)
@@ -225,7 +226,8 @@ struct Spined: AsyncParsableCommand {
             configuration, eventLoops: eventLoops, logger: logger)
         let (raise, format, directory) = (signals.raise, log.format, configuration.dataDirectory)
         let node = try Node.open(
-            configuration, joining: joining, eventLoops: eventLoops, logger: logger,
+            configuration, joining: joining, eventLoops: eventLoops, peerLoop: peerLoops.next(),
+            logger: logger,
             removed: { why in
                 format.say("stopping: \(why)", level: .notice)
                 // systemd would end a service that has said that it is stopping.
@@ -303,6 +305,7 @@ struct Spined: AsyncParsableCommand {
         exporting.cancel()
         await exporting.value
         await exporter?.flush()
+        try await peerLoops.shutdownGracefully()
         try await eventLoops.shutdownGracefully()
         return signal == 0 && RejoinMark.exists(in: directory)
     }
