@@ -52,16 +52,16 @@ struct Key {
         return sequence() > other.sequence();
     }
 
-    /// The four bytes from `offset` on as a number, zeros standing for what the user key lacks. Of two
+    /// The eight bytes from `offset` on as a number, zeros standing for what the user key lacks. Of two
     /// keys that are the same up to there, the one with the lower number comes first.
-    uint32_t digits(size_t offset) const {
+    uint64_t digits(size_t offset) const {
         if (offset >= count) return 0;
         // Never reads too far: eight other bytes follow the user key.
-        uint32_t value;
+        uint64_t value;
         memcpy(&value, bytes + offset, sizeof value);
-        value = __builtin_bswap32(value);
+        value = __builtin_bswap64(value);
         const size_t rest = count - offset;
-        return rest >= sizeof value ? value : value & ~(~uint32_t(0) >> (8 * rest));
+        return rest >= sizeof value ? value : value & ~(~uint64_t(0) >> (8 * rest));
     }
 };
 
@@ -138,10 +138,10 @@ class Node {
         uint32_t low = level == 0 ? 0 : 1;
         uint32_t high = count();
         const uint32_t common = common_.get();
-        const uint32_t digits = key.digits(common);
+        const uint64_t digits = key.digits(common);
         while (low < high) {
             const uint32_t middle = (low + high) / 2;
-            const uint32_t found = digits_[middle].get();
+            const uint64_t found = digits_[middle].get();
             const bool is_before = found == digits || common == unknown
                 ? first_of(entry(middle))->key().precedes(key)
                 : found < digits;
@@ -181,11 +181,11 @@ class Node {
     static constexpr uint32_t unknown = UINT32_MAX;
 
     /// Nobody looks at those of a branch's first entry, which may be without a first row.
-    uint32_t digits(uint32_t place, void *entry, uint32_t common) const {
+    uint64_t digits(uint32_t place, void *entry, uint32_t common) const {
         return level > 0 && place == 0 ? 0 : first_of(entry)->key().digits(common);
     }
 
-    void set(uint32_t place, void *entry, uint32_t digits) {
+    void set(uint32_t place, void *entry, uint64_t digits) {
         entries_[place].set(entry);
         digits_[place].set(digits);
         if (place == count()) count_.set(place + 1);
@@ -196,7 +196,7 @@ class Node {
     /// So many bytes are the same in all user keys that belong here.
     Shared<uint32_t> common_{0};
     /// What follows them in the first key of each entry: most searches get by without the keys.
-    Shared<uint32_t> digits_[capacity];
+    Shared<uint64_t> digits_[capacity];
     /// `Link` in a leaf, else `Node`.
     Shared<void *> entries_[capacity];
 };
