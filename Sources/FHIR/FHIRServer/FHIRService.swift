@@ -8,7 +8,8 @@ import RecordModel
 /// The FHIR interactions over a record store, without HTTP. Each is a file of its own.
 struct FHIRService: Sendable {
     var records: any RecordService
-    var settings: FHIRServerSettings
+    /// A request copies its service many times, and the settings hold dozens of references.
+    private var shared: SharedSettings
     var newID: @Sendable () -> String
     var access = FHIRAccess.unrestricted
     /// nil unless a gatekeeper has admitted the request.
@@ -18,6 +19,36 @@ struct FHIRService: Sendable {
     /// For the checks that only warn. The entries of a batch share it.
     var impliedRulesBudget: ValidationBudget?
     var snapshot = PartitionSnapshot()
+
+    private final class SharedSettings: Sendable {
+        let settings: FHIRServerSettings
+
+        init(_ settings: FHIRServerSettings) { self.settings = settings }
+    }
+
+    init(
+        records: any RecordService, settings: FHIRServerSettings,
+        newID: @escaping @Sendable () -> String
+    ) {
+        self.records = records
+        shared = SharedSettings(settings)
+        self.newID = newID
+    }
+
+    var settings: FHIRServerSettings {
+        _read { yield shared.settings }
+        set { shared = SharedSettings(newValue) }
+    }
+
+    /// The same base for no caller: without confinement, auditing and budgets.
+    var anonymous: FHIRService {
+        var service = self
+        (service.access, service.audit, service.snapshot) = (
+            .unrestricted, nil, PartitionSnapshot()
+        )
+        (service.validationBudget, service.impliedRulesBudget) = (nil, nil)
+        return service
+    }
 
     var limits: FHIRLimits { settings.limits }
 

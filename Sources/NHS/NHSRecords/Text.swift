@@ -4,9 +4,16 @@ extension StringProtocol {
 
     /// In the form of RFC 4122, in either case.
     package var isUUID: Bool {
-        let groups = split(separator: "-", omittingEmptySubsequences: false)
-        return groups.map(\.utf8.count) == [8, 4, 4, 4, 12]
-            && groups.joined().allSatisfy { $0.isASCII && $0.isHexDigit }
+        let bytes: [UInt8] = Array(String(self).utf8)
+        return bytes.count == 36
+            && bytes.indices.allSatisfy { index in
+                switch index {
+                case 8, 13, 18, 23: bytes[index] == UInt8(ascii: "-")
+                default:
+                    (0x30...0x39).contains(bytes[index])
+                        || (0x61...0x66).contains(bytes[index] | 0x20)
+                }
+            }
     }
 
     /// One or more of the letters A to Z.

@@ -56,7 +56,8 @@ package struct PatientMentions {
             }
             for member in object.members { visit(member.value, name: member.name) }
         case .string(let text)
-        where text.utf8.starts(with: "Patient/".utf8) || text.utf8.starts(with: "http".utf8):
+        where text.utf8.starts(with: "Patient/".utf8)
+            || text.utf8.starts(with: "http".utf8) && text.utf8.contains(UInt8(ascii: "P")):
             let unversioned = text.utf8.prefix { $0 != UInt8(ascii: "|") }
             switch ReferenceTarget(String(decoding: unversioned, as: UTF8.self)) {
             case .relative("Patient", let id, _), .absolute(_, "Patient", let id, _): ids.insert(id)

@@ -58,8 +58,7 @@ final class RequestAudit: Sendable {
     init(_ gatekeeper: any FHIRGatekeeper, _ admission: FHIRAdmission, on service: FHIRService) {
         self.gatekeeper = gatekeeper
         self.admission = admission
-        self.service = FHIRService(
-            records: service.records, settings: service.settings, newID: service.newID)
+        self.service = service.anonymous
     }
 
     /// Notes the patients that a request, or an entry of a bundle, asks about.

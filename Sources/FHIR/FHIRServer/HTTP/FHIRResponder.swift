@@ -52,13 +52,17 @@ struct FHIRResponder: HTTPResponder {
             peer: service.settings.proxies.client(
                 behind: context.channel.remoteAddress, forwardedFor: request.headers[.forwardedFor])
         )
-        return await monitoring(request, from: client) {
-            if let rejection = rejectionByOrigin(of: request, from: client) { return rejection }
-            if let description = openAPIResponse(to: request, from: client) { return description }
-            guard let bases = service.settings.bases else {
-                return await respond(to: request, from: client)
+        return await EventLoopExecutor.leave(unless: RequestHead(request.head).isSmall) {
+            await monitoring(request, from: client) {
+                if let rejection = rejectionByOrigin(of: request, from: client) { return rejection }
+                if let description = openAPIResponse(to: request, from: client) {
+                    return description
+                }
+                guard let bases = service.settings.bases else {
+                    return await respond(to: request, from: client)
+                }
+                return await route(request, among: bases, from: client)
             }
-            return await route(request, among: bases, from: client)
         }
     }
 
@@ -115,7 +119,9 @@ struct FHIRResponder: HTTPResponder {
                 let caller = FHIRCaller(
                     peer: peer, requestID: requestID, admission: admitted.service.audit?.admission)
                 response = await FHIRCaller.$current.withValue(caller) {
-                    await admitted.audited(valid, head, &upload, &encoder)
+                    await EventLoopExecutor.leave(unless: valid.isOfOneResource) {
+                        await admitted.audited(valid, head, &upload, &encoder)
+                    }
                 }
             }
         } catch {
@@ -239,8 +245,11 @@ struct FHIRResponder: HTTPResponder {
                     try encoder.checkAcceptable(request)
                 }
                 let answer = try await service.perform(request, from: client)
-                response = try encoder.response(
-                    answer, to: request, memory: memory, client: client)
+                response = try await EventLoopExecutor.leave(
+                    unless: answer.bytesRead <= EventLoopExecutor.briefBytesMax
+                ) { () throws(FHIRFailure) in
+                    try encoder.response(answer, to: request, memory: memory, client: client)
+                }
             } catch {
                 service.audit?.noteFailure(error, of: request)
                 response = encoder.response(error)
@@ -250,6 +259,18 @@ struct FHIRResponder: HTTPResponder {
         // The response to a write is the only record of its outcome, so it is never dropped.
         return try response.reserved(
             in: memory, client: client, mayDrop: method == .get || route.isSearchByPost)
+    }
+}
+
+extension FHIRRequest {
+    /// A read, vread, create or update.
+    fileprivate var isOfOneResource: Bool {
+        switch route {
+        case .instance: method == .get || method == .put
+        case .version: true
+        case .type: method == .post
+        default: false
+        }
     }
 }
 

@@ -22,11 +22,15 @@ struct FHIRStream: Sendable {
             let compressor = isGzip ? GzipCompressor() : nil
             let overhead = isGzip ? GzipCompressor.stateBytes : 0
             do {
-                while let chunk = try await FHIRCaller.$current.withValue(caller, operation: next) {
-                    reservation.forceResize(to: chunk.count + overhead)
-                    try await slicing.write(
-                        ByteBuffer(bytes: compressor?.compress(chunk, isLast: false) ?? chunk))
-                    reservation.forceResize(to: 0)
+                try await EventLoopExecutor.leave {
+                    while let chunk = try await FHIRCaller.$current.withValue(
+                        caller, operation: next)
+                    {
+                        reservation.forceResize(to: chunk.count + overhead)
+                        try await slicing.write(
+                            ByteBuffer(bytes: compressor?.compress(chunk, isLast: false) ?? chunk))
+                        reservation.forceResize(to: 0)
+                    }
                 }
                 if let compressor {
                     try await slicing.write(

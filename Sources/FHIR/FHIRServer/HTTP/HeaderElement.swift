@@ -6,6 +6,12 @@ struct HeaderElement: Sendable {
     var parameters: [String: String] = [:]
 
     init(_ text: some StringProtocol) {
+        let text = String(text)
+        guard text.utf8.contains(where: { $0 == UInt8(ascii: ";") || $0 == UInt8(ascii: "=") })
+        else {
+            name = Self.trimmed(text).lowercased()
+            return
+        }
         for (index, part) in Self.split(text, at: ";").enumerated() {
             guard let equals = part.firstIndex(of: "=") else {
                 if index == 0 { name = part.lowercased() }
@@ -17,7 +23,8 @@ struct HeaderElement: Sendable {
     }
 
     static func list(_ header: String?) -> [HeaderElement] {
-        split(header ?? "", at: ",").filter { !$0.isEmpty }.map { HeaderElement($0) }
+        guard let header else { return [] }
+        return split(header, at: ",").filter { !$0.isEmpty }.map { HeaderElement($0) }
     }
 
     /// The weight, from 0 to 1.
@@ -30,6 +37,7 @@ struct HeaderElement: Sendable {
 
     /// Splits outside quoted strings, and trims the parts.
     static func split(_ text: some StringProtocol, at separator: Unicode.Scalar) -> [String] {
+        guard text.utf8.contains(UInt8(ascii: separator)) else { return [trimmed(text)] }
         var isQuoted = false
         var isEscaped = false
         return Array(text.utf8).split(omittingEmptySubsequences: false) { byte in
@@ -45,7 +53,12 @@ struct HeaderElement: Sendable {
     }
 
     private static func trimmed(_ text: some StringProtocol) -> String {
-        var rest = String(text).drop(while: \.isWhitespace)
+        let text = String(text)
+        let visible: ClosedRange<UInt8> = 0x21...0x7E
+        if visible.contains(text.utf8.first ?? 0), visible.contains(text.utf8.last ?? 0) {
+            return text
+        }
+        var rest = text.drop(while: \.isWhitespace)
         while rest.last?.isWhitespace == true { rest.removeLast() }
         return String(rest)
     }

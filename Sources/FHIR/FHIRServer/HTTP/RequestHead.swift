@@ -4,10 +4,10 @@ import HTTPTypes
 
 extension HTTPField.Name {
     /// FHIR R4 "RESTful API", conditional create.
-    static var ifNoneExist: Self { Self("If-None-Exist")! }
-    static var prefer: Self { Self("Prefer")! }
+    static let ifNoneExist = Self("If-None-Exist")!
+    static let prefer = Self("Prefer")!
     /// RFC 7234 §5.5.
-    static var warning: Self { Self("Warning")! }
+    static let warning = Self("Warning")!
     static let requestID = Self("X-Request-Id")!
     /// `Binary.securityContext` of raw content.
     static let securityContext = Self("X-Security-Context")!
@@ -47,10 +47,9 @@ struct RequestHead: Sendable {
 
     /// The base that the path names. The built-in base also takes the facades' paths, and those that name nothing.
     var baseName: String {
-        let segments = path.prefix { $0 != "?" }.split(
-            separator: "/", maxSplits: 2, omittingEmptySubsequences: false)
-        guard segments.count > 1,
-            let first = try? PercentCoding.decode(segments[1], plusIsSpace: false),
+        let segment = path.utf8.prefix { $0 != UInt8(ascii: "?") }
+            .drop { $0 != UInt8(ascii: "/") }.dropFirst().prefix { $0 != UInt8(ascii: "/") }
+        guard let first = try? PercentCoding.decode(Substring(segment), plusIsSpace: false),
             first.hasPrefix(FHIRBase.builtInName + "-")
         else { return FHIRBase.builtInName }
         return first
@@ -74,6 +73,13 @@ struct RequestHead: Sendable {
 
     var hasBody: Bool {
         fields[.transferEncoding] != nil || fields[.contentLength].map { Int($0) != 0 } ?? false
+    }
+
+    /// Whether the head shows that the body, if there is one, takes little time to parse and validate.
+    var isSmall: Bool {
+        fields[.transferEncoding] == nil && fields[.contentEncoding] == nil
+            && fields[.contentLength].map { Int($0) ?? .max } ?? 0
+                <= EventLoopExecutor.briefBytesMax
     }
 
     /// The client's `X-Request-Id`, if it is safe to repeat in a header and in a log.

@@ -2,6 +2,7 @@ import RecordStore
 import FHIRSearch
 import AccessModel
 import FHIRCore
+import JSON
 import Primitives
 import RecordModel
 
@@ -16,7 +17,11 @@ extension FHIRService {
                 try content($0.newestVersion(key), type, id, request)
             }
         }
-        if let record = try await record(key) { return try content(record, request) }
+        if let record = try await record(key) {
+            return try await rendering(record) { () throws(FHIRFailure) in
+                try content(record, request)
+            }
+        }
         guard let newest = try await lastVersion(of: key) else {
             throw FHIRFailure(404, .notFound, "\(type)/\(id) is not known")
         }
@@ -46,7 +51,9 @@ extension FHIRService {
                     of: KeptResource.key(type, id), before: revision.next),
                 found.modRevision == revision
             else { throw unknown }
-            return try content(found, type, id, request)
+            return try await rendering(found.content) { () throws(FHIRFailure) in
+                try content(found, type, id, request)
+            }
         }
         let found: RecordVersion?
         do {
@@ -61,7 +68,17 @@ extension FHIRService {
             throw FHIRFailure(error)
         }
         guard let found else { throw unknown }
-        return try content(found, type, id, request)
+        return try await rendering(found.content) { () throws(FHIRFailure) in
+            try content(found, type, id, request)
+        }
+    }
+
+    private func rendering(_ record: Record?, _ body: () throws(FHIRFailure) -> FHIRAnswer)
+        async throws(FHIRFailure) -> FHIRAnswer
+    {
+        let bytes: Int = record?.value.count ?? 0
+        return try await EventLoopExecutor.leave(
+            unless: bytes <= EventLoopExecutor.briefBytesMax, body)
     }
 
     private func content(
@@ -79,7 +96,14 @@ extension FHIRService {
     private func content(
         _ record: Record, _ request: FHIRRequest
     ) throws(FHIRFailure) -> FHIRAnswer {
-        audit?.noteRead(record)
+        var parsed: JSONValue?
+        defer {
+            if let parsed {
+                audit?.noteRead(record.key, parsed.object)
+            } else {
+                audit?.noteRead(record)
+            }
+        }
         var answer = FHIRAnswer(status: 200)
         answer.version = record.modRevision
         answer.lastModified = record.timestamp
@@ -95,7 +119,8 @@ extension FHIRService {
             guard !shape.isCountOnly else {
                 throw FHIRFailure(400, .value, "_summary=count applies only to a search")
             }
-            answer.body = shape.apply(to: try KeptResource.rendered(record))
+            let resource: JSONValue = try KeptResource.rendered(record)
+            (parsed, answer.body) = (resource, shape.apply(to: resource))
         }
         return answer
     }

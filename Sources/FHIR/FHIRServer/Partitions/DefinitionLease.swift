@@ -88,8 +88,7 @@ final class DefinitionLease: Sendable {
             return state
         }
         guard let known else { return }
-        let service = FHIRService(
-            records: requester.records, settings: requester.settings, newID: requester.newID)
+        let service = requester.anonymous
         Task.detached { [self] in
             var next = known
             do {

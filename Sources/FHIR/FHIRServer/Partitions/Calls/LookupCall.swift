@@ -42,8 +42,7 @@ struct LookupCall: PartitionCall {
         { walks[patient, default: []].append((index, type, base)) }
         for (patient, asked) in walks {
             // A record is walked in its newest state, and without confinement.
-            let newest = FHIRService(
-                records: partition.records, settings: partition.settings, newID: partition.newID)
+            let newest = partition.anonymous
             let found: [Set<Bytes>] = try await newest.withView(linearizable: false) { view in
                 try asked.map {
                     try view.patientRecords(base: $0.base).keys(of: $0.type, for: patient)

@@ -140,7 +140,7 @@ extension FHIRService {
         if record == nil {
             // Neither the order of the criteria nor the caller may decide where the exclusion is kept.
             let sorted = items.sorted { ($0.name, $0.value) < ($1.name, $1.value) }
-            let anyone = FHIRService(records: records, settings: settings, newID: newID)
+            let anyone = anonymous
             stillAll.exclusion = Exclusion(
                 names: [Bytes("\(type)?\(PercentCoding.encode(sorted))".utf8)],
                 keptIn: anyone.leadPartition(.type(type), sorted)
