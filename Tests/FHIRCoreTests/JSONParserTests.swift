@@ -26,6 +26,37 @@ import Testing
         #expect(try parse(" [\(lexeme)] ").serialized() == Array("[\(lexeme)]".utf8))
     }
 
+    /// The parser and the writer examine eight bytes at a time.
+    @Test func everyByteIsRecognisedAtEveryOffset() throws {
+        for offset in 0..<18 {
+            let (before, after) = (String(repeating: "#", count: offset), " ]é!~~~~~~~")
+            for byte in UInt8.min...UInt8.max {
+                let found = failure(Array("\"\(before)".utf8) + [byte] + "\(after)\"".utf8)
+                let expected: JSONParseError? =
+                    switch byte {
+                    case ..<0x20: .init(reason: .controlCharacter(byte), offset: offset + 1)
+                    case 0x22: .init(reason: .trailingBytes, offset: offset + 3)
+                    case 0x5C: .init(reason: .invalidEscape, offset: offset + 1)
+                    case 0x80...: .init(reason: .invalidUTF8, offset: offset + 1)
+                    default: nil
+                    }
+                #expect(found == expected)
+                let value = JSONValue.string(before + String(Unicode.Scalar(byte)) + after)
+                #expect(try JSONParser.parse(value.serialized()) == value)
+            }
+        }
+    }
+
+    @Test func textsAroundTheSizeOfTheWritersBufferAreWhole() throws {
+        for count in Array(1010...1030) + [2047, 5000] {
+            let long = String(repeating: "x", count: count)
+            let text = #"{"a":"\#(long)\u0001\u001f\n","\#(long)":[1,true,null]}"#
+            var bytes = Array("kept".utf8)
+            try parse(text).write(into: &bytes)
+            #expect(bytes == Array(("kept" + text).utf8))
+        }
+    }
+
     @Test(arguments: [
         "01", "-01", "00", "+1", ".5", "1.", "1.e1", "1e", "1e+", "-", "--1", "0x1", "1.2.3",
         "Infinity", "NaN", "1_0", "1e1.5", "１",

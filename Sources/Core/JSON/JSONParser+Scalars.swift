@@ -39,29 +39,19 @@ extension JSONParser {
     mutating func parseString() throws(JSONParseError) -> String {
         position += 1
         let start = position
-        while position < bytes.count {
-            let byte = bytes[position]
-            if byte == UInt8(ascii: "\"") {
-                let text = try validated(bytes[start..<position], from: start)
-                position += 1
-                return text
-            }
-            if byte == UInt8(ascii: "\\") { return try parseEscapedString(from: start) }
-            if byte < 0x20 { throw failure(.controlCharacter(byte)) }
-            position += 1
-        }
-        throw failure(.unexpectedEnd)
-    }
-
-    private func validated(
-        _ slice: Slice<UnsafeBufferPointer<UInt8>>, from start: Int
-    ) throws(JSONParseError) -> String {
+        position = bytes.endOfPlainText(from: start)
+        guard position < bytes.count else { throw failure(.unexpectedEnd) }
+        let byte = bytes[position]
+        if byte == UInt8(ascii: "\\") { return try parseEscapedString(from: start) }
+        if byte < 0x20 { throw failure(.controlCharacter(byte)) }
+        let plain = UnsafeBufferPointer(rebasing: bytes[start..<position])
         // `String(validating:)` is not specialised, and costs more than the rest of a short string.
-        if slice.allSatisfy({ $0 < 0x80 }) {
-            return String(decoding: UnsafeBufferPointer(rebasing: slice), as: UTF8.self)
+        if plain.reduce(0, |) >= 0x80 {
+            let valid = UTF8Scan.validPrefix(of: plain)
+            if valid < plain.count { throw failure(.invalidUTF8, at: start + valid) }
         }
-        if let text = String(validating: slice, as: UTF8.self) { return text }
-        throw failure(.invalidUTF8, at: start + UTF8Scan.validPrefix(of: slice))
+        position += 1
+        return String(decoding: plain, as: UTF8.self)
     }
 
     /// At the first backslash of a string that began at `start`.
@@ -148,6 +138,28 @@ extension JSONParser {
             position += 1
         }
         return code
+    }
+}
+
+extension UnsafeBufferPointer<UInt8> {
+    /// The offset of the next quote, backslash or control character, or else the end.
+    @inline(__always)
+    func endOfPlainText(from start: Int) -> Int {
+        let ones: UInt64 = 0x0101_0101_0101_0101
+        var at = start
+        while at + 8 <= count {
+            let word = UInt64(
+                littleEndian: UnsafeRawBufferPointer(self).loadUnaligned(
+                    fromByteOffset: at, as: UInt64.self))
+            // A subtraction sets the top bit of a byte that is too small. Its borrow affects only later bytes.
+            let (quotes, backslashes) = (word ^ (ones &* 0x22), word ^ (ones &* 0x5C))
+            let below = (word &- ones &* 0x20) | (quotes &- ones) | (backslashes &- ones)
+            let found = below & ~word & (ones &* 0x80)
+            if found != 0 { return at + found.trailingZeroBitCount / 8 }
+            at += 8
+        }
+        while at < count, self[at] >= 0x20, self[at] != 0x22, self[at] != 0x5C { at += 1 }
+        return at
     }
 }
 

@@ -174,9 +174,12 @@ package struct JSONParser {
             skipWhitespace()
             if !take(UInt8(ascii: ":")) { throw unexpected() }
             skipWhitespace()
-            members.append(JSONObject.Member(name, try parseValue(depth: depth)))
+            let value = try parseValue(depth: depth)
             skipWhitespace()
-            if take(UInt8(ascii: "}")) { return JSONObject(members) }
+            let isLast = take(UInt8(ascii: "}"))
+            if members.isEmpty, !isLast { members.reserveCapacity(4) }
+            members.append(JSONObject.Member(name, value))
+            if isLast { return JSONObject(members) }
             if !take(UInt8(ascii: ",")) { throw unexpected() }
         }
     }

@@ -1,5 +1,6 @@
 /// A JSON value kept without loss: numbers are the text that was written (FHIR R4 "JSON", decimals
 /// keep their precision), objects keep the order of their members, strings are exact.
+@usableFromInline
 package enum JSONValue: Sendable {
     case object(JSONObject)
     case array([JSONValue])
@@ -11,27 +12,29 @@ package enum JSONValue: Sendable {
 }
 
 extension JSONValue {
-    package var object: JSONObject? {
+    @inlinable package var object: JSONObject? {
         if case .object(let object) = self { return object }
         return nil
     }
 
-    package var array: [JSONValue]? {
+    @inlinable package var array: [JSONValue]? {
         if case .array(let array) = self { return array }
         return nil
     }
 
-    package var string: String? {
+    @inlinable package var string: String? {
         if case .string(let string) = self { return string }
         return nil
     }
 
     /// The member of an object; nil for what is no object.
-    package subscript(name: String) -> JSONValue? { object?[name] }
+    @inlinable package subscript(name: String) -> JSONValue? { object?[name] }
 }
 
 /// Members in their written order. No two have the same name.
+@usableFromInline
 package struct JSONObject: Sendable {
+    @usableFromInline
     package struct Member: Sendable {
         package var name: String
         package var value: JSONValue
@@ -51,6 +54,7 @@ package struct JSONObject: Sendable {
     }
 
     /// Setting a value keeps the member's place, or appends; setting nil removes.
+    @usableFromInline
     package subscript(name: String) -> JSONValue? {
         get { index(of: name).map { members[$0].value } }
         set {
@@ -66,6 +70,8 @@ package struct JSONObject: Sendable {
     /// Replaces the member where it is, or puts it directly after another one, or first.
     package mutating func set(_ name: String, to value: JSONValue, after earlier: String?) {
         if let at = index(of: name) {
+            // The members are usually shared, and a write would copy them.
+            if case .string = value, members[at].value == value { return }
             members[at].value = value
         } else {
             let at = earlier.flatMap { index(of: $0) }.map { $0 + 1 } ?? 0
@@ -74,7 +80,14 @@ package struct JSONObject: Sendable {
     }
 
     package func index(of name: String) -> Int? {
-        members.firstIndex { sameScalars($0.name, name) }
+        members.withUnsafeBufferPointer { members in
+            members.indices.first { sameScalars(members[$0].name, name) }
+        }
+    }
+
+    /// Changes a value in place.
+    package mutating func setValue(at index: Int, to value: JSONValue) {
+        members[index].value = value
     }
 
     /// Gives every value to the closure, in order, and keeps what it returns.
@@ -87,11 +100,31 @@ package struct JSONObject: Sendable {
 
 /// Equality of what would be written: Swift's own string equality is canonical equivalence, which
 /// takes a composed and a decomposed accent for the same.
+@inlinable @inline(__always)
 package func sameScalars(_ a: String, _ b: String) -> Bool {
-    a == b && a.utf8.elementsEqual(b.utf8)
+    a.utf8.count == b.utf8.count && sameBytes(a, b)
+}
+
+/// The strings have the same length.
+@usableFromInline
+func sameBytes(_ a: String, _ b: String) -> Bool {
+    let contiguous = a.utf8.withContiguousStorageIfAvailable { a in
+        b.utf8.withContiguousStorageIfAvailable { b in a.indices.allSatisfy { a[$0] == b[$0] } }
+    }
+    return (contiguous ?? nil) ?? a.utf8.elementsEqual(b.utf8)
+}
+
+extension String {
+    /// Several times as fast as `utf8.contains(where:)`, which decodes an index for each byte.
+    @inlinable @inline(__always)
+    package func containsByte(where test: (UInt8) -> Bool) -> Bool {
+        utf8.withContiguousStorageIfAvailable { $0.contains(where: test) }
+            ?? utf8.contains(where: test)
+    }
 }
 
 extension JSONValue: Equatable {
+    @usableFromInline
     package static func == (a: JSONValue, b: JSONValue) -> Bool {
         switch (a, b) {
         case (.object(let a), .object(let b)): return a == b
@@ -107,6 +140,7 @@ extension JSONValue: Equatable {
 
 /// The same members in the same order.
 extension JSONObject: Equatable {
+    @usableFromInline
     package static func == (a: JSONObject, b: JSONObject) -> Bool {
         a.members.count == b.members.count
             && zip(a.members, b.members).allSatisfy {
@@ -118,11 +152,11 @@ extension JSONObject: Equatable {
 extension JSONValue: ExpressibleByStringLiteral, ExpressibleByArrayLiteral,
     ExpressibleByDictionaryLiteral, ExpressibleByBooleanLiteral, ExpressibleByIntegerLiteral
 {
-    package init(stringLiteral value: String) { self = .string(value) }
-    package init(booleanLiteral value: Bool) { self = .bool(value) }
-    package init(integerLiteral value: Int) { self = .number(String(value)) }
-    package init(arrayLiteral elements: JSONValue...) { self = .array(elements) }
-    package init(dictionaryLiteral elements: (String, JSONValue)...) {
+    @inlinable package init(stringLiteral value: String) { self = .string(value) }
+    @inlinable package init(booleanLiteral value: Bool) { self = .bool(value) }
+    @usableFromInline package init(integerLiteral value: Int) { self = .number(String(value)) }
+    @usableFromInline package init(arrayLiteral elements: JSONValue...) { self = .array(elements) }
+    @usableFromInline package init(dictionaryLiteral elements: (String, JSONValue)...) {
         self = .object(JSONObject(elements.map { JSONObject.Member($0.0, $0.1) }))
     }
 }

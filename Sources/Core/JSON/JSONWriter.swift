@@ -16,74 +16,124 @@ extension JSONValue {
     package func write(
         into bytes: inout [UInt8], _ layout: JSONLayout = .compact, level: Int = 0
     ) {
-        switch self {
-        case .null: bytes.append(contentsOf: "null".utf8)
-        case .bool(true): bytes.append(contentsOf: "true".utf8)
-        case .bool(false): bytes.append(contentsOf: "false".utf8)
-        case .number(let lexeme): bytes.append(contentsOf: lexeme.utf8)
-        case .string(let text): Self.write(text, into: &bytes)
+        withUnsafeTemporaryAllocation(of: UInt8.self, capacity: JSONWriter.bufferBytes) { buffer in
+            var writer = JSONWriter(layout: layout, buffer: buffer)
+            swap(&writer.output, &bytes)
+            writer.write(self, level: level)
+            writer.flush()
+            swap(&writer.output, &bytes)
+        }
+    }
+}
+
+/// Collects the many short pieces of a text in a buffer, since each append to an array checks its uniqueness.
+private struct JSONWriter {
+    /// The most that Swift allocates on the stack.
+    static var bufferBytes: Int { 1024 }
+
+    let layout: JSONLayout
+    let buffer: UnsafeMutableBufferPointer<UInt8>
+    var used = 0
+    var output: [UInt8] = []
+
+    mutating func write(_ value: JSONValue, level: Int) {
+        switch value {
+        case .null: put(verbatim: "null")
+        case .bool(let value): put(verbatim: value ? "true" : "false")
+        case .number(let lexeme): put(verbatim: lexeme)
+        case .string(let text): put(quoted: text)
         case .array(let values):
-            bytes.append(UInt8(ascii: "["))
-            for (index, value) in values.enumerated() {
-                if index > 0 { bytes.append(UInt8(ascii: ",")) }
-                Self.newLine(into: &bytes, layout, level + 1)
-                value.write(into: &bytes, layout, level: level + 1)
+            put("[")
+            for index in values.indices {
+                if index > 0 { put(",") }
+                newLine(level + 1)
+                write(values[index], level: level + 1)
             }
-            if !values.isEmpty { Self.newLine(into: &bytes, layout, level) }
-            bytes.append(UInt8(ascii: "]"))
+            if !values.isEmpty { newLine(level) }
+            put("]")
         case .object(let object):
-            bytes.append(UInt8(ascii: "{"))
-            for (index, member) in object.members.enumerated() {
-                if index > 0 { bytes.append(UInt8(ascii: ",")) }
-                Self.newLine(into: &bytes, layout, level + 1)
-                Self.write(member.name, into: &bytes)
-                bytes.append(UInt8(ascii: ":"))
-                if layout == .pretty { bytes.append(UInt8(ascii: " ")) }
-                member.value.write(into: &bytes, layout, level: level + 1)
+            put("{")
+            for index in object.members.indices {
+                if index > 0 { put(",") }
+                newLine(level + 1)
+                put(quoted: object.members[index].name)
+                put(":")
+                if layout == .pretty { put(" ") }
+                write(object.members[index].value, level: level + 1)
             }
-            if !object.members.isEmpty { Self.newLine(into: &bytes, layout, level) }
-            bytes.append(UInt8(ascii: "}"))
+            if !object.members.isEmpty { newLine(level) }
+            put("}")
         }
     }
 
-    private static func newLine(into bytes: inout [UInt8], _ layout: JSONLayout, _ level: Int) {
+    mutating func flush() {
+        output.append(contentsOf: UnsafeBufferPointer(rebasing: buffer[..<used]))
+        used = 0
+    }
+
+    @inline(__always)
+    private mutating func put(_ character: Unicode.Scalar) {
+        if used == buffer.count { flush() }
+        buffer[used] = UInt8(truncatingIfNeeded: character.value)
+        used += 1
+    }
+
+    private mutating func put(bytes: UnsafeBufferPointer<UInt8>) {
+        guard bytes.count <= buffer.count - used else {
+            flush()
+            return output.append(contentsOf: bytes)
+        }
+        UnsafeMutableRawBufferPointer(UnsafeMutableBufferPointer(rebasing: buffer[used...]))
+            .copyMemory(from: UnsafeRawBufferPointer(bytes))
+        used += bytes.count
+    }
+
+    private mutating func put(verbatim text: String) {
+        var text = text
+        text.withUTF8 { put(bytes: $0) }
+    }
+
+    @inline(__always)
+    private mutating func newLine(_ level: Int) {
         guard layout == .pretty else { return }
-        bytes.append(UInt8(ascii: "\n"))
-        for _ in 0..<level { bytes.append(contentsOf: [0x20, 0x20]) }
+        put("\n")
+        for _ in 0..<2 * level { put(" ") }
     }
 
-    private static func write(_ text: String, into bytes: inout [UInt8]) {
-        bytes.append(UInt8(ascii: "\""))
-        var copy = text
-        copy.withUTF8 { utf8 in
-            var plainStart = 0
-            for at in utf8.indices {
-                let byte = utf8[at]
-                guard byte < 0x20 || byte == UInt8(ascii: "\"") || byte == UInt8(ascii: "\\")
-                else { continue }
-                bytes.append(contentsOf: utf8[plainStart..<at])
-                writeEscape(of: byte, into: &bytes)
-                plainStart = at + 1
+    private mutating func put(quoted text: String) {
+        put("\"")
+        text.withBytes { utf8 in
+            var start = 0
+            while start < utf8.count {
+                let end = utf8.endOfPlainText(from: start)
+                put(bytes: UnsafeBufferPointer(rebasing: utf8[start..<end]))
+                if end < utf8.count { put(escaped: utf8[end]) }
+                start = end + 1
             }
-            bytes.append(contentsOf: utf8[plainStart...])
         }
-        bytes.append(UInt8(ascii: "\""))
+        put("\"")
     }
 
-    private static func writeEscape(of byte: UInt8, into bytes: inout [UInt8]) {
-        bytes.append(UInt8(ascii: "\\"))
+    private mutating func put(escaped byte: UInt8) {
+        put("\\")
         switch byte {
-        case 0x08: bytes.append(UInt8(ascii: "b"))
-        case 0x09: bytes.append(UInt8(ascii: "t"))
-        case 0x0A: bytes.append(UInt8(ascii: "n"))
-        case 0x0C: bytes.append(UInt8(ascii: "f"))
-        case 0x0D: bytes.append(UInt8(ascii: "r"))
-        case 0..<0x20:
-            bytes.append(contentsOf: "u00".utf8)
-            let digits = Array("0123456789abcdef".utf8)
-            bytes.append(digits[Int(byte >> 4)])
-            bytes.append(digits[Int(byte & 0xF)])
-        default: bytes.append(byte)
+        case 0x08: put("b")
+        case 0x09: put("t")
+        case 0x0A: put("n")
+        case 0x0C: put("f")
+        case 0x0D: put("r")
+        case 0..<0x20: put(verbatim: (byte < 0x10 ? "u000" : "u00") + String(byte, radix: 16))
+        default: put(Unicode.Scalar(byte))
+        }
+    }
+}
+
+extension String {
+    /// As `withUTF8`, without the copy of the string that a mutating method needs.
+    @inline(__always)
+    fileprivate func withBytes(_ body: (UnsafeBufferPointer<UInt8>) -> Void) {
+        if utf8.withContiguousStorageIfAvailable(body) == nil {
+            Array(utf8).withUnsafeBufferPointer(body)
         }
     }
 }
