@@ -1,3 +1,5 @@
+import JSON
+
 /// The resource types that FHIR R4 4.0.1 defines.
 package enum ResourceType {
     /// In alphabetical order.
@@ -6,26 +8,29 @@ package enum ResourceType {
 
     private static let names = Set(all)
 
-    package static func exists(_ name: some StringProtocol) -> Bool {
+    package static func exists(_ name: String) -> Bool {
         // String equality is canonical equivalence: U+212A KELVIN SIGN would equal "K".
-        names.contains(String(name)) && name.utf8.allSatisfy { $0 < 0x80 }
+        names.contains(name) && name.utf8.allSatisfy { $0 < 0x80 }
     }
+
+    package static func exists(_ name: Substring) -> Bool { exists(String(name)) }
 }
 
 /// A resource's logical id: 1 to 64 of `A-Z a-z 0-9 - .` (FHIR R4 "Data Types", id).
 package enum ResourceID {
     package static let charactersMax = 64
 
-    package static func isValid(_ id: some StringProtocol) -> Bool {
-        // Callers in other modules would otherwise iterate through witness tables.
-        let utf8 = String(id).utf8
+    package static func isValid(_ id: Substring) -> Bool { isValid(String(id)) }
+
+    package static func isValid(_ id: String) -> Bool {
+        let utf8 = id.utf8
         guard utf8.count >= 1, utf8.count <= charactersMax else { return false }
-        return utf8.allSatisfy { byte in
+        return !id.containsByte { byte in
             switch byte {
             case UInt8(ascii: "A")...UInt8(ascii: "Z"), UInt8(ascii: "a")...UInt8(ascii: "z"),
                 UInt8(ascii: "0")...UInt8(ascii: "9"), UInt8(ascii: "-"), UInt8(ascii: "."):
-                true
-            default: false
+                false
+            default: true
             }
         }
     }

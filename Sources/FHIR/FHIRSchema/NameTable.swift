@@ -3,40 +3,37 @@
 /// `Dictionary` compares strings by canonical equivalence, so U+212A KELVIN SIGN would match "K",
 /// and its keyed hash is slow. Only trusted names are inserted here, so a plain hash is safe.
 struct NameTable<Value: Sendable>: Sendable {
-    private struct Slot {
-        var hash: UInt32 = 0
-        /// An index into `names` and `values`; negative if the slot is free.
-        var index: Int32 = -1
+    private struct Entry {
+        var hash: UInt32
+        var name: String
+        var value: Value
     }
 
-    private var slots: [Slot]
-    private let names: [String]
-    private let values: [Value]
+    /// One array, since threads contend for the reference count of each that a lookup uses.
+    private var slots: [Entry?]
 
     /// If a name occurs twice, lookups return its first value.
     init(_ entries: [(String, Value)] = []) {
-        names = entries.map { $0.0 }
-        values = entries.map { $0.1 }
         var capacity = 2
-        while capacity <= entries.count * 2 { capacity *= 2 }
-        slots = Array(repeating: Slot(), count: capacity)
-        for (index, name) in names.enumerated() {
+        while capacity <= entries.count * 3 / 2 { capacity *= 2 }
+        slots = Array(repeating: nil, count: capacity)
+        for (name, value) in entries {
             let hash = Self.hash(name)
             var at = Int(hash) & (capacity - 1)
-            while slots[at].index >= 0 { at = (at + 1) & (capacity - 1) }
-            slots[at] = Slot(hash: hash, index: Int32(index))
+            while slots[at] != nil { at = (at + 1) & (capacity - 1) }
+            slots[at] = Entry(hash: hash, name: name, value: value)
         }
     }
 
     subscript(name: String) -> Value? {
         let hash = Self.hash(name)
         var at = Int(hash) & (slots.count - 1)
-        while case let slot = slots[at], slot.index >= 0 {
+        while let found = slots[at]?.hash {
             // The stored names are ASCII, so an equivalent name of the same length is identical.
-            if slot.hash == hash, case let index = Int(slot.index),
-                names[index].utf8.count == name.utf8.count, names[index] == name
+            if found == hash, let entry = slots[at], entry.name.utf8.count == name.utf8.count,
+                entry.name == name
             {
-                return values[index]
+                return entry.value
             }
             at = (at + 1) & (slots.count - 1)
         }
@@ -45,15 +42,9 @@ struct NameTable<Value: Sendable>: Sendable {
 
     /// FNV-1a.
     private static func hash(_ name: String) -> UInt32 {
-        var name = name
-        return name.withUTF8 { bytes in
-            var hash: UInt32 = 2_166_136_261
-            var at = 0
-            while at < bytes.count {
-                hash = (hash ^ UInt32(bytes[at])) &* 16_777_619
-                at += 1
-            }
-            return hash
+        func hash(_ bytes: some Sequence<UInt8>) -> UInt32 {
+            bytes.reduce(2_166_136_261) { ($0 ^ UInt32($1)) &* 16_777_619 }
         }
+        return name.utf8.withContiguousStorageIfAvailable { hash($0) } ?? hash(name.utf8)
     }
 }

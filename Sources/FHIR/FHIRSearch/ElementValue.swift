@@ -21,8 +21,8 @@ enum ElementValue {
     /// A contained resource that a reference names, or the first entry of a Bundle.
     case embedded(FHIRNode)
     case date(TimeSpan)
-    case number(NumberSpan)
-    case quantity(NumberSpan, QuantityUnit)
+    indirect case number(NumberSpan)
+    indirect case quantity(NumberSpan, QuantityUnit)
     case position(latitude: Double, longitude: Double)
     /// The values of each component within one element.
     case composite([[ElementValue]])

@@ -107,9 +107,14 @@ package struct IndexDefinition: Sendable {
         }
         let type = node.type.name
         var terms = [Term.all(of: type)]
-        for parameter in Parameter.standard(of: type) + (custom[type] ?? []) {
-            for value in parameter.values(in: node, zone: zone) {
-                Term.add(value, id: parameter.id, withWords: writesWords, to: &terms)
+        terms.reserveCapacity(32)
+        var values: [ElementValue] = []
+        for parameters in [Parameter.standard(of: type), custom[type] ?? []] {
+            for parameter in parameters {
+                parameter.findValues(in: node, zone: zone, &values)
+                while let value = values.popLast() {
+                    Term.add(value, id: parameter.id, withWords: writesWords, to: &terms)
+                }
             }
         }
         if type == "Patient" { terms += TraceTerms.terms(of: resource) }
@@ -132,11 +137,11 @@ package struct IndexDefinition: Sendable {
             switch json {
             case .array(let values): for value in values { visit(value, name) }
             case .object(let object):
-                if name == "resource", object["resourceType"] != nil { return }
+                if sameScalars(name, "resource"), object["resourceType"] != nil { return }
                 for member in object.members { visit(member.value, member.name) }
-            case .string(let text) where name == "reference":
-                if case .relative(let type, let id, _) = ReferenceTarget(text) {
-                    keys.append(Bytes("\(type)/\(id)".utf8))
+            case .string(let text) where sameScalars(name, "reference"):
+                if case .relative(let type, let id, let version) = ReferenceTarget(text) {
+                    keys.append(Bytes((version == nil ? text : "\(type)/\(id)").utf8))
                 }
             default: break
             }

@@ -10,49 +10,81 @@ extension Parameter {
     /// - Parameter zone: matters only for dates.
     func values(in resource: FHIRNode, zone: LocalZone = .utc) -> [ElementValue] {
         var values: [ElementValue] = []
+        findValues(in: resource, zone: zone, &values)
+        return values
+    }
+
+    /// - Parameter values: empty. Its capacity serves for one parameter after another.
+    func findValues(in resource: FHIRNode, zone: LocalZone, _ values: inout [ElementValue]) {
         var contained = ContainedResources()
         for item in Self.items(paths, in: resource, &contained) {
-            if kind == .composite {
-                let parts = components.map { component in
-                    var values: [ElementValue] = []
-                    for part in Self.items(component.paths, in: item.node, &contained) {
-                        Self.add(part, as: component.kind, zone, to: &values, &contained)
-                    }
-                    return values
-                }
-                if !parts.contains(where: \.isEmpty) { values.append(.composite(parts)) }
-            } else {
+            if kind != .composite {
                 Self.add(item, as: kind, zone, to: &values, &contained)
+            } else if let parts = parts(of: item.node, zone, &contained) {
+                values.append(.composite(parts))
             }
         }
-        guard isPhonetic else { return values }
-        return values.flatMap { value -> [ElementValue] in
+        guard isPhonetic else { return }
+        values = values.flatMap { value -> [ElementValue] in
             guard let text = value.string else { return [] }
             return Soundex.codes(of: text).map { .token(system: "", code: $0) }
         }
     }
 
+    /// The values of each component; nil if one has none.
+    private func parts(
+        of element: FHIRNode?, _ zone: LocalZone, _ contained: inout ContainedResources
+    ) -> [[ElementValue]]? {
+        func values(at index: Int) -> [ElementValue] {
+            var values: [ElementValue] = []
+            for part in Self.items(components[index].paths, in: element, &contained) {
+                Self.add(part, as: components[index].kind, zone, to: &values, &contained)
+            }
+            return values
+        }
+        // The first reference decides which contained resources are listed, so their order must stay.
+        guard !hasReferenceComponent, let end = components.indices.last else {
+            let parts = components.indices.map(values)
+            return parts.contains { $0.isEmpty } ? nil : parts
+        }
+        // The last component is usually one type of a choice, and absent.
+        let last = values(at: end)
+        guard !last.isEmpty else { return nil }
+        let parts = components.indices.map { $0 == end ? last : values(at: $0) }
+        return parts.contains { $0.isEmpty } ? nil : parts
+    }
+
     private static func items(
         _ paths: [Path], in context: FHIRNode?, _ contained: inout ContainedResources
-    ) -> [FHIRPathValue] {
-        var environment = FHIRPathEnvironment()
-        environment.resolve = FHIRNode.placeholder(forReference:)
-        environment.unionKeepsDuplicates = true
-        var items: [FHIRPathValue] = []
-        for path in paths {
-            // An expression fails only on an invalid resource, which stays searchable by its other parameters.
-            guard let found = try? path.expression.evaluate(on: context, in: environment) else {
-                continue
-            }
+    ) -> FHIRPathCollection {
+        var items = FHIRPathCollection()
+        for at in paths.indices {
+            let found =
+                context.flatMap { paths[at].direct?.follow(from: $0) }
+                ?? evaluate(paths[at].expression, on: context)
             for item in found {
-                if let node = item.node, node.type.name == "Extension" {
-                    items += node.children(named: "value")
-                } else if path.referenceType.map({ mayPoint(item, to: $0, &contained) }) ?? true {
+                if let node = item.node, node.type === extensionType {
+                    for value in node.children(named: "value") { items.append(value) }
+                } else if paths[at].referenceType.map({ mayPoint(item, to: $0, &contained) })
+                    ?? true
+                {
                     items.append(item)
                 }
             }
         }
         return items
+    }
+
+    private static let extensionType = Schema.r4.type(named: "Extension")
+
+    private static func evaluate(_ expression: FHIRPathExpression, on context: FHIRNode?)
+        -> FHIRPathCollection
+    {
+        var environment = FHIRPathEnvironment()
+        environment.resolve = FHIRNode.placeholder(forReference:)
+        environment.unionKeepsDuplicates = true
+        // An expression fails only on an invalid resource, which stays searchable by its other parameters.
+        return (try? expression.evaluate(on: context, in: environment)) ?? []
     }
 
     private static func mayPoint(
@@ -131,16 +163,16 @@ extension Parameter {
         func add(_ system: String?, _ code: String?) {
             let (system, code) = (system ?? "", code ?? "")
             // Index terms use U+0000, which FHIR strings cannot hold, as a separator.
-            guard !(system.isEmpty && code.isEmpty), !system.utf8.contains(0),
-                !code.utf8.contains(0)
+            guard !(system.isEmpty && code.isEmpty), !system.containsByte(where: { $0 == 0 }),
+                !code.containsByte(where: { $0 == 0 })
             else { return }
             values.append(.token(system: system, code: code))
         }
         func addTexts(_ concept: JSONValue) {
-            let displays = (concept["coding"]?.array ?? [concept]).map { $0["display"] }
-            for text in displays + [concept["text"]] {
-                if let text = text?.string { values.append(.text(text)) }
+            for coding in concept["coding"]?.array ?? [concept] {
+                if let text = coding["display"]?.string { values.append(.text(text)) }
             }
+            if let text = concept["text"]?.string { values.append(.text(text)) }
         }
         let json = item.json
         switch (json, type) {
@@ -277,5 +309,13 @@ private struct ContainedResources {
 
 extension ExactDecimal {
     /// The nearest Double; rounding never reverses the order of two numbers.
-    var approximation: Double { Double("\(isNegative ? "-" : "")\(magnitude)e\(exponent)") ?? 0 }
+    var approximation: Double {
+        guard magnitude < 1 << 53, abs(exponent) <= 22 else {
+            return Double("\(isNegative ? "-" : "")\(magnitude)e\(exponent)") ?? 0
+        }
+        // Both operands are exact, so the one operation rounds correctly (Clinger, 1990).
+        let digits = Double(Int64(magnitude) * (isNegative ? -1 : 1))
+        let power = (0..<abs(exponent)).reduce(1.0) { power, _ in power * 10 }
+        return exponent < 0 ? digits / power : digits * power
+    }
 }

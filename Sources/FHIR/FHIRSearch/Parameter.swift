@@ -18,6 +18,7 @@ package final class Parameter: Sendable {
     let id: Bytes
     let paths: [Path]
     let components: [(kind: Kind, paths: [Path])]
+    let hasReferenceComponent: Bool
 
     init(_ spec: ParameterSpec, id: Bytes) throws(FHIRPathError) {
         type = spec.type
@@ -27,13 +28,22 @@ package final class Parameter: Sendable {
         targets = spec.targets
         isPhonetic = spec.isPhonetic
         self.id = id
-        paths = try Path.compile(spec.expression, for: spec.type)
+        paths = try Path.compile(
+            spec.expression, for: spec.type, on: Schema.r4.resourceType(named: spec.type))
+        // Of several operands, the components are resolved for the first.
+        let element = paths.first?.direct?.resultType
         var components: [(Kind, [Path])] = []
         for component in spec.components {
             components.append(
-                (component.kind, try Path.compile(component.expression, for: spec.type)))
+                (
+                    component.kind,
+                    try Path.compile(component.expression, for: spec.type, on: element)
+                ))
         }
         self.components = components
+        hasReferenceComponent = components.contains { kind, paths in
+            kind == .reference || paths.contains { $0.referenceType != nil }
+        }
     }
 
     /// Defined by a stored SearchParameter, not by R4.
@@ -56,6 +66,7 @@ package final class Parameter: Sendable {
     /// One operand of a parameter's union.
     struct Path: Sendable {
         var expression: FHIRPathExpression
+        var direct: DirectPath?
         /// Replaces a final `where(resolve() is Type)`, which would drop references that have only an identifier.
         var referenceType: String?
         /// The types of the element, if the operand is only a path of names: empty if R4 has no such element.
@@ -67,7 +78,11 @@ package final class Parameter: Sendable {
         var isSingle = false
 
         /// R4 has one expression for all types that share a parameter. The operands for other types are dropped.
-        static func compile(_ text: String, for type: String) throws(FHIRPathError) -> [Path] {
+        ///
+        /// - Parameter context: the type of the nodes that the operands will be evaluated on, if it is known.
+        static func compile(_ text: String, for type: String, on context: TypeDefinition?)
+            throws(FHIRPathError) -> [Path]
+        {
             var paths: [Path] = []
             for operand in operands(of: text) {
                 let root = String(operand.drop { $0 == "(" }.prefix { $0.isLetter })
@@ -79,9 +94,12 @@ package final class Parameter: Sendable {
                     referenceType = String(text[filter.upperBound...].dropLast())
                     text = String(text[..<filter.lowerBound])
                 }
+                let expression = try FHIRPathExpression(text)
                 paths.append(
                     Path(
-                        expression: try FHIRPathExpression(text), referenceType: referenceType,
+                        expression: expression,
+                        direct: context.flatMap { DirectPath(expression, on: $0) },
+                        referenceType: referenceType,
                         elementTypes: elementTypes(at: text, in: type),
                         requiredBinding: element(at: text, in: type)?.requiredBinding,
                         isSingle: isSingle(text, in: type)))

@@ -45,13 +45,19 @@ enum Term {
     /// Every resource of the type has it.
     static func all(of type: String) -> Bytes { [typeByte(type), typeOrdinal] }
 
-    static func referring(to key: Bytes) -> Bytes { [anyReference] + key }
+    static func referring(to key: Bytes) -> Bytes {
+        var term = Bytes()
+        term.reserveCapacity(1 + key.count)
+        term.append(anyReference)
+        term += key
+        return term
+    }
 
     static func make(
         _ id: Bytes, _ tag: Tag, _ first: some Sequence<UInt8> = [], _ second: String? = nil
     ) -> Bytes {
         var term = Bytes()
-        term.reserveCapacity(64)
+        term.reserveCapacity(id.count + 2 + first.underestimatedCount + (second?.utf8.count ?? 0))
         term += id
         term.append(tag.rawValue)
         term += first

@@ -11,8 +11,8 @@ typealias UTF8Bytes = UnsafeBufferPointer<UInt8>
 
 extension String {
     func withBytes<Result>(_ body: (UTF8Bytes) -> Result) -> Result {
-        var text = self
-        return text.withUTF8(body)
+        // `withUTF8` needs a copy of the string.
+        utf8.withContiguousStorageIfAvailable(body) ?? Array(utf8).withUnsafeBufferPointer(body)
     }
 
     /// Like `hasPrefix`, but compares bytes, so a combining mark after the prefix does not matter.

@@ -97,8 +97,11 @@ package final class FHIRNode: Sendable {
     /// - Parameter element: nil for the children of all elements, in the order of the JSON.
     func appendChildren(of element: ElementDefinition?, to result: inout FHIRPathCollection) {
         guard let object else { return }
+        let initial = element?.name.utf8.first
         for member in object.members {
-            let isExtra = member.name.utf8.first == UInt8(ascii: "_")
+            let first = member.name.utf8.first
+            let isExtra = first == UInt8(ascii: "_")
+            guard isExtra || initial == nil || first == initial else { continue }
             let name = isExtra ? String(member.name.dropFirst()) : member.name
             guard let property = type.property(named: name),
                 element == nil || property.element === element, !isExtra || object[name] == nil

@@ -12,7 +12,11 @@ struct ResourceLink {
 
     /// In document order. The entries of a Bundle are left out.
     static func all(in resource: JSONValue) -> [ResourceLink] {
-        ReferenceResolver.links(in: resource).compactMap { text, isURL in
+        parse(ReferenceResolver.links(in: resource))
+    }
+
+    private static func parse(_ links: [(text: String, isURL: Bool)]) -> [ResourceLink] {
+        links.compactMap { text, isURL in
             let link: ResourceLink
             switch ReferenceTarget(text) {
             case .relative(let type, let id, let version):
@@ -33,7 +37,11 @@ struct ResourceLink {
 
     /// The index terms for the links that `Term.referring` leaves out. They do not tell whether a link is local.
     static func terms(of resource: JSONValue) -> [Bytes] {
-        var keys = all(in: resource).filter { $0.isAttachment || $0.base != nil }.map(\.target.key)
+        // A reference with this prefix is absolute, or no link: the names of types are capitalised.
+        let links = ReferenceResolver.links(in: resource).filter {
+            $0.isURL || $0.text.utf8.starts(with: "http".utf8)
+        }
+        var keys = parse(links).map { $0.target.key }
         if resource["resourceType"] == "Binary",
             let number = resource["securityContext"].flatMap(PatientMentions.number(ofReference:))
         {
