@@ -40,6 +40,9 @@ package struct ReferenceResolver: Sendable {
 
     package init() {}
 
+    /// Whether no link would be rewritten.
+    package var isEmpty: Bool { targets.isEmpty && aliases.isEmpty }
+
     package mutating func add(fullURL: String, identity: String) {
         add(fullURL: fullURL, Target(identity: identity))
     }
@@ -57,7 +60,8 @@ package struct ReferenceResolver: Sendable {
     package mutating func markAmbiguous(alias: String) { aliases[alias] = .some(nil) }
 
     package func isAmbiguous(_ reference: String) -> Bool {
-        if case .some(nil) = aliases[Self.unversioned(reference)] { true } else { false }
+        guard !aliases.isEmpty else { return false }
+        return if case .some(nil) = aliases[Self.unversioned(reference)] { true } else { false }
     }
 
     /// The `Type/id` under which its author knows the resource of an entry that creates it.
@@ -68,7 +72,9 @@ package struct ReferenceResolver: Sendable {
     }
 
     package static func unversioned(_ reference: String) -> String {
-        reference.firstRange(of: "/_history/").map { String(reference[..<$0.lowerBound]) }
+        // Searching for a string builds a table each time.
+        guard reference.containsByte(where: { $0 == UInt8(ascii: "_") }) else { return reference }
+        return reference.firstRange(of: "/_history/").map { String(reference[..<$0.lowerBound]) }
             ?? reference
     }
 
@@ -86,10 +92,10 @@ package struct ReferenceResolver: Sendable {
         Self.rewrite(&resource) { text, name, isName in
             if name == "reference" { return resolved(reference: text, base: base, &unresolved) }
             if name == "div" {
-                if targets.isEmpty, aliases.isEmpty { return nil }
+                if isEmpty { return nil }
                 return NarrativeLinks.rewrite(text) { link($0, base: base) }
             }
-            guard Self.isURN(text) || !isName, Self.uriElements.contains(name) else { return nil }
+            guard Self.uriElements.contains(name), !isName || Self.isURN(text) else { return nil }
             if !Self.isURN(text), targets[text]?.isCanonical == true { return nil }
             let identity = link(text, base: base)
             if identity == nil, isAmbiguous(text), text != ownAlias { unresolved.append(text) }
@@ -116,7 +122,7 @@ package struct ReferenceResolver: Sendable {
     private func resolved(reference: String, base: Origin, _ unresolved: inout [String]) -> String?
     {
         if let identity = link(reference, base: base) { return identity }
-        if reference.utf8.contains(UInt8(ascii: "_")),
+        if reference.containsByte(where: { $0 == UInt8(ascii: "_") }),
             let history = reference.firstRange(of: "/_history/"),
             let target = target(String(reference[..<history.lowerBound]), base: base)
         {
@@ -130,7 +136,7 @@ package struct ReferenceResolver: Sendable {
             }
             unresolved.append(reference)
         } else if reference.hasPrefix("urn:uuid:")
-            || !aliases.isEmpty && isAmbiguous(reference)
+            || isAmbiguous(reference)
                 && Self.unversioned(reference) != base.alias
         {
             unresolved.append(reference)
@@ -143,31 +149,51 @@ package struct ReferenceResolver: Sendable {
     /// - Parameter replace: takes the text, the element's name, and whether a URL there names something instead of
     ///   locating it.
     private static func rewrite(
-        _ value: inout JSONValue, name: String = "", isName: Bool = false,
-        _ replace: (String, String, Bool) -> String?
+        _ value: inout JSONValue, _ replace: (String, String, Bool) -> String?
     ) {
+        if let changed = rewritten(value, name: "", isName: false, replace) { value = changed }
+    }
+
+    /// Nil if nothing is replaced, so that only the objects around a replaced string are copied.
+    private static func rewritten(
+        _ value: JSONValue, name: String, isName: Bool, _ replace: (String, String, Bool) -> String?
+    ) -> JSONValue? {
         switch value {
-        case .object(var object):
-            value = .null
-            let type = object["resourceType"]?.string
-            let urlIsName = type != nil || name == "extension" || name == "modifierExtension"
-            object.mapValues { name, member in
-                if type == "Bundle", name == "entry" { return member }
-                var member = member
-                rewrite(
-                    &member, name: name, isName: name == "system" || name == "url" && urlIsName,
-                    replace)
-                return member
+        case .object(let object):
+            let (isBundle, urlIsName) = role(of: object, named: name)
+            var changed: JSONObject?
+            for (at, member) in object.members.enumerated()
+            where !(isBundle && member.name == "entry") {
+                let isName =
+                    sameScalars(member.name, "system")
+                    || urlIsName && sameScalars(member.name, "url")
+                guard let new = rewritten(member.value, name: member.name, isName: isName, replace)
+                else { continue }
+                if changed == nil { changed = object }
+                changed?.setValue(at: at, to: new)
             }
-            value = .object(object)
-        case .array(var values):
-            value = .null
-            for at in values.indices { rewrite(&values[at], name: name, isName: isName, replace) }
-            value = .array(values)
-        case .string(let text):
-            if let replacement = replace(text, name, isName) { value = .string(replacement) }
-        case .number, .bool, .null: break
+            return changed.map { .object($0) }
+        case .array(let values):
+            var changed: [JSONValue]?
+            for at in values.indices {
+                guard let new = rewritten(values[at], name: name, isName: isName, replace) else {
+                    continue
+                }
+                if changed == nil { changed = values }
+                changed?[at] = new
+            }
+            return changed.map { .array($0) }
+        case .string(let text): return replace(text, name, isName).map { .string($0) }
+        case .number, .bool, .null: return nil
         }
+    }
+
+    /// Whether the object is a Bundle, and whether its `url` names something instead of locating it.
+    private static func role(of object: JSONObject, named name: String) -> (
+        isBundle: Bool, urlIsName: Bool
+    ) {
+        if let type = object["resourceType"]?.string { return (type == "Bundle", true) }
+        return (false, sameScalars(name, "extension") || sameScalars(name, "modifierExtension"))
     }
 
     /// A quick test of a stored value for `ownVersion`.
@@ -193,17 +219,16 @@ package struct ReferenceResolver: Sendable {
         func visit(_ value: JSONValue, name: String) {
             switch value {
             case .object(let object):
-                let type = object["resourceType"]?.string
-                let urlIsName = type != nil || name == "extension" || name == "modifierExtension"
+                let (isBundle, urlIsName) = role(of: object, named: name)
                 for member in object.members
                 where
-                    !(type == "Bundle" && member.name == "entry"
-                    || urlIsName && member.name == "url")
+                    !(isBundle && member.name == "entry"
+                    || urlIsName && sameScalars(member.name, "url"))
                 {
                     visit(member.value, name: member.name)
                 }
             case .array(let values): for value in values { visit(value, name: name) }
-            case .string(let text) where name == "reference" || name == "url":
+            case .string(let text) where sameScalars(name, "reference") || sameScalars(name, "url"):
                 found.append((text, name == "url"))
             case .string, .number, .bool, .null: break
             }

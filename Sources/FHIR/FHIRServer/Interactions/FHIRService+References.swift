@@ -14,6 +14,7 @@ extension FHIRService {
         async throws(FHIRFailure)
     {
         let bases = [request.base] + settings.memberBases
+        let prefixes = bases.map { Bytes("\($0)/".utf8) }
         var matched: [String: Record] = [:]
         // The links in these two types lead to the resources that they hold.
         for (number, resource) in writes.resources.enumerated()
@@ -24,7 +25,14 @@ extension FHIRService {
             var (references, urls) = ([String: String](), [String: String]())
             do throws(FHIRFailure) {
                 for (text, isURL) in ReferenceResolver.links(in: json) where !kept.contains(text) {
-                    let base = bases.first { text.utf8.starts(with: "\($0)/".utf8) }
+                    let base = prefixes.firstIndex { text.utf8.starts(with: $0) }.map { bases[$0] }
+                    // Most links are relative and literal already.
+                    guard
+                        base != nil
+                            || text.containsByte(where: {
+                                $0 == UInt8(ascii: "?") || $0 == UInt8(ascii: ":")
+                            })
+                    else { continue }
                     let local = base.map { String(text.dropFirst($0.count + 1)) } ?? text
                     switch ReferenceTarget(local) {
                     case .relative(let type, _, _) where base != nil && isURL:

@@ -97,9 +97,10 @@ struct TransactionPlan: Sendable {
             guard case .put(var resource) = step.action else { continue }
             do throws(FHIRFailure) {
                 // `resolveLinks` rejects a URN without an entry, as it does outside a transaction.
-                for reference in resolver.resolve(
-                    &resource, fullURL: step.fullURL, ownAlias: step.alias)
-                where !reference.hasPrefix("urn:uuid:") {
+                let unresolved =
+                    resolver.isEmpty
+                    ? [] : resolver.resolve(&resource, fullURL: step.fullURL, ownAlias: step.alias)
+                for reference in unresolved where !reference.hasPrefix("urn:uuid:") {
                     guard resolver.isAmbiguous(reference) else {
                         throw .unresolved(reference: reference)
                     }
