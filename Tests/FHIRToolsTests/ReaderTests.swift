@@ -171,3 +171,22 @@ struct ReaderTests {
         }
     }
 }
+
+@Suite struct ImportUnitTests {
+    @Test(arguments: [
+        #" { "id": "a", "resourceType": "Patient", "name": [{"family": "\u00e9\/"}] } "#,
+        #"{"resourceType":"Patient","active":true}"#,
+    ])
+    func aLineGivesTheSameEntryAsItsValue(_ line: String) throws {
+        func entry(_ document: Document) throws -> JSONValue {
+            let units = try ImportUnit.units(of: document, versions: { _ in [] }, notify: { _ in })
+            let entry = try JSONParser.parse(units.flatMap(\.entries))
+            #expect(units.flatMap(\.targets) == [entry["request"]?["url"]?.string])
+            return [entry["request"] ?? .null, entry["resource"] ?? .null]
+        }
+        let document = try #require(read(Array(line.utf8)).documents.first)
+        #expect(document.lineText == Array(line.utf8))
+        #expect(
+            try entry(document) == entry(Document(origin: document.origin, value: document.value)))
+    }
+}

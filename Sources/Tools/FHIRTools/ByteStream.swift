@@ -46,9 +46,9 @@ final class ByteStream {
         followsCarriageReturn = false
         var line: [UInt8] = []
         while try position < buffer.count || !peek(1).isEmpty {
-            var end = position
-            buffer.withUnsafeBufferPointer { bytes in
-                while end < bytes.count, bytes[end] != 0x0A, bytes[end] != 0x0D { end += 1 }
+            let end = buffer.withUnsafeBufferPointer { [position] bytes in
+                bytes[position...].firstIndex { $0 <= 0x0D && ($0 == 0x0A || $0 == 0x0D) }
+                    ?? bytes.count
             }
             line += buffer[position..<end].prefix(bytesMax + 1 - line.count)
             position = end

@@ -8,6 +8,8 @@ struct Document {
     var value: JSONValue
     /// The source of JSON that spans several lines; otherwise empty.
     var text: [UInt8] = []
+    /// The source of an NDJSON line; otherwise empty.
+    var lineText: [UInt8] = []
 }
 
 /// Splits a file into documents. The content decides the compression, encoding and format.
@@ -51,7 +53,7 @@ struct DocumentReader {
         let isXML = opening == UInt8(ascii: "<")
         var next: Lines.Line?
         if !isXML, let value = parseLine(first.text) {
-            try emit(document(value, line: first.number))
+            try emit(document(value, line: first.number, lineText: first.text))
             next = try lines.nextWithContent()
         } else {
             // Either the start of a longer document, or NDJSON with a bad first line.
@@ -149,16 +151,20 @@ struct DocumentReader {
             let before = text.prefix(error.offset).count { $0 == 0x0A }
             return try fail(line + before, "invalid JSON: \(error)")
         }
-        try emit(document(value, line: line, text: keepsText ? text : []))
+        try emit(
+            document(
+                value, line: line, text: keepsText ? text : [], lineText: keepsText ? [] : text))
     }
 
-    private func document(_ value: JSONValue, line: Int, text: [UInt8] = []) -> Item {
+    private func document(_ value: JSONValue, line: Int, text: [UInt8] = [], lineText: [UInt8] = [])
+        -> Item
+    {
         let origin = Origin(file: file, line: line)
         guard value.array == nil else {
             let message = "a JSON array is not a resource; use a Bundle, or one resource a line"
             return .notice(Notice(.error, origin, message))
         }
-        return .document(Document(origin: origin, value: value, text: text))
+        return .document(Document(origin: origin, value: value, text: text, lineText: lineText))
     }
 
     private func fail(_ line: Int?, _ message: String) throws {

@@ -28,6 +28,29 @@ struct ImportUnit: Sendable {
             }, isTransaction: isTransaction)
     }
 
+    /// A longer line is written anew, in case its white space would take it over a limit of the server.
+    private static let verbatimBytesMax = 64 << 10
+
+    /// A line that has its id is sent as it is.
+    private init(storing document: Document) throws {
+        let (entry, line) = (try Self.put(document.value), document.lineText)
+        guard 1...Self.verbatimBytesMax ~= line.count, document.value["id"] != nil,
+            let url = entry["request"]?["url"]?.string
+        else {
+            self.init(document.origin, [entry])
+            return
+        }
+        var bytes: [UInt8] = []
+        bytes.reserveCapacity(line.count + url.utf8.count + 64)
+        // A valid type and id need no escapes.
+        bytes += #"{"request":{"method":"PUT","url":""#.utf8
+        bytes += url.utf8
+        bytes += #""},"resource":"#.utf8
+        bytes += line
+        bytes.append(UInt8(ascii: "}"))
+        self.init(origin: document.origin, entries: bytes, targets: [url], isTransaction: false)
+    }
+
     /// Converts a document to writes that can be repeated without creating duplicates.
     static func units(of document: Document, versions: BundleIDs.Versions, notify: NoticeHandler)
         throws -> [ImportUnit]
@@ -37,7 +60,7 @@ struct ImportUnit: Sendable {
         do {
             guard value["resourceType"] == "Bundle", let kind = value["type"]?.string,
                 ["transaction", "batch", "collection", "searchset"].contains(kind)
-            else { return [ImportUnit(origin, [try put(value)])] }
+            else { return [try ImportUnit(storing: document)] }
             guard let entries = (value["entry"] ?? []).array else {
                 throw ToolError("Bundle.entry is not an array")
             }
@@ -157,7 +180,7 @@ struct ImportUnit: Sendable {
         guard let type = value["resourceType"]?.string else {
             throw ToolError("not a FHIR resource: resourceType is missing")
         }
-        guard ResourceType.exists(type[...]) else {
+        guard ResourceType.exists(type) else {
             throw ToolError("resourceType '\(type.prefix(64))' is not a type of FHIR R4")
         }
         return (type, value)
