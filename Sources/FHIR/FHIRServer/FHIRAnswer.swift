@@ -11,6 +11,8 @@ struct FHIRAnswer: Sendable {
     /// `Type/id/_history/version`, below the base.
     var location: String?
     var body: JSONValue?
+    /// In place of `body`, if the request `takesStoredText`.
+    var text: [UInt8]?
     /// `IgnoredParameters.warning`.
     var warning: String?
     /// For `Bundle.entry.response.outcome`.

@@ -31,6 +31,8 @@ struct FHIRRequest: Sendable {
     var ifModifiedSince: Int64?
     var prefer = Preferences()
     var body: Body = .none
+    /// The response is the whole resource in compact JSON, so a read may set `FHIRAnswer.text`.
+    var takesStoredText = false
     /// What full URLs start with, without a slash at the end.
     var base: String
 

@@ -239,6 +239,7 @@ struct FHIRResponder: HTTPResponder {
         _ = await gate.withAdmission(weight: max(limits.requestBytesMin, weight)) {
             do throws(FHIRFailure) {
                 var request = request
+                request.takesStoredText = encoder.takesStoredText(request)
                 if let body { request.body = try body.decoder.decode(body.bytes.readableBytesView) }
                 if case .form = request.body {
                     encoder.apply(request.parameters)

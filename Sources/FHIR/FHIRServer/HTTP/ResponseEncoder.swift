@@ -54,6 +54,10 @@ struct ResponseEncoder {
         throw Self.notAcceptable
     }
 
+    func takesStoredText(_ request: FHIRRequest) -> Bool {
+        format == .json && request.query.isEmpty && !request.route.carriesBinary(.get)
+    }
+
     /// Throws only for a request that changed nothing.
     func response(
         _ answer: FHIRAnswer, to request: FHIRRequest, memory: MemoryBudget,
@@ -72,6 +76,10 @@ struct ResponseEncoder {
             }
             response.headers[.contentLength] = nil
             return response
+        }
+        if let text = answer.text {
+            headers[.contentType] = ResourceFormat.json.contentType
+            return response(answer.status, headers, text)
         }
         guard let body = answer.body else {
             return Response(status: .init(code: answer.status), headers: headers)

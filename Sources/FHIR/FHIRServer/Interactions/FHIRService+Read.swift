@@ -2,7 +2,6 @@ import RecordStore
 import FHIRSearch
 import AccessModel
 import FHIRCore
-import JSON
 import Primitives
 import RecordModel
 
@@ -96,14 +95,7 @@ extension FHIRService {
     private func content(
         _ record: Record, _ request: FHIRRequest
     ) throws(FHIRFailure) -> FHIRAnswer {
-        var parsed: JSONValue?
-        defer {
-            if let parsed {
-                audit?.noteRead(record.key, parsed.object)
-            } else {
-                audit?.noteRead(record)
-            }
-        }
+        audit?.noteRead(record)
         var answer = FHIRAnswer(status: 200)
         answer.version = record.modRevision
         answer.lastModified = record.timestamp
@@ -114,13 +106,16 @@ extension FHIRService {
             Int64(record.timestamp.microseconds / 1_000_000) * 1_000_000 <= since
         {
             answer.status = 304
+        } else if request.takesStoredText, let id = request.route.id,
+            let text = StoredText.rendered(record, type: request.route.typeName, id: id)
+        {
+            answer.text = text
         } else {
             let shape = try ResultShape(request.query, types: [request.route.typeName])
             guard !shape.isCountOnly else {
                 throw FHIRFailure(400, .value, "_summary=count applies only to a search")
             }
-            let resource: JSONValue = try KeptResource.rendered(record)
-            (parsed, answer.body) = (resource, shape.apply(to: resource))
+            answer.body = shape.apply(to: try KeptResource.rendered(record))
         }
         return answer
     }
