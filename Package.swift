@@ -424,13 +424,6 @@ let package = Package(
             name: "clientload", dependencies: ["SpineClient", arguments],
             path: "Tests/Durability/ClientLoad", swiftSettings: strict),
         .executableTarget(
-            name: "floor",
-            dependencies: [
-                "NodeRuntime", "RecordStore", "RecordModel", "ReplicatedLog", "RocksDBEngine",
-                "Primitives", arguments,
-            ],
-            path: "Benchmarks/Floor", swiftSettings: strict),
-        .executableTarget(
             name: "microbench",
             dependencies: [
                 "NodeRuntime", "Consensus", "RecordStore", "RecordModel", "ReplicatedLog",

@@ -12,11 +12,13 @@ from lib import processes  # noqa: E402
 from lib.cluster import ClusterError  # noqa: E402
 
 ROOT = Path(__file__).resolve().parent.parent
-SUITES = {"head-to-head": "head_to_head", "fail-over": "fail_over", "limits": "limits", "native": "native",
-          "overload": "overload", "records": "records", "catch-up": "catch_up", "micro": "micro", "timing": "timing",
-          "fhir": "fhir", "search": "search", "recovery": "recovery", "backups": "backups", "security": "security", "spine": "spine", "scale": "scale",
-          "partitions": "partitions", "audit": "audit", "tracing": "tracing", "prescriptions": "prescriptions",
-          "national": "national"}
+SUITES = {"national": "national", "head-to-head": "head_to_head", "security": "security", "fhir": "fhir",
+          "recovery": "recovery", "backups": "backups", "fail-over": "fail_over", "overload": "overload",
+          "records": "records", "catch-up": "catch_up", "scale": "scale", "partitions": "partitions", "micro": "micro",
+          "timing": "timing"}
+# The name of each removed suite, and the command that replaces it.
+REMOVED = {"spine": "national", "prescriptions": "national", "tracing": "national --profile", "audit": "security",
+           "search": "fhir", "native": "head-to-head --only native-get,native-put", "limits": "head-to-head --only put"}
 SERVERS = ["etcd", "spined"]
 
 
@@ -37,6 +39,11 @@ SHARED = {
 
 def main():
     parser = argparse.ArgumentParser(prog="Cluster/run bench")
+    name = next((word for word in sys.argv[1:] if not word.startswith("-")), None)
+    if name in REMOVED:
+        parser.error(f"suite {name} has been removed: use `Cluster/run bench {REMOVED[name]}`")
+    # Lets Cluster/run refuse a wrong command before it builds.
+    parser.add_argument("--check", action="store_true", help=argparse.SUPPRESS)
     suites = parser.add_subparsers(dest="suite", required=True, metavar="SUITE")
     for name, module in SUITES.items():
         suite = importlib.import_module(f"suites.{module}")
@@ -55,6 +62,8 @@ def main():
             one.add_argument(f"--{option}", **SHARED[option])
         suite.add_options(one)
     options = parser.parse_args()
+    if options.check:
+        return None
     options.bin = options.bin.resolve()
     options.tools = (options.tools or options.bin).resolve()
     options.seconds = options.seconds or (3 if options.quick else 10)
@@ -69,7 +78,7 @@ def main():
     except (ClusterError, TimeoutError, OSError) as error:
         sys.exit(f"Cluster/run bench: {error}")
     print(f"Each figure with its latencies: {written.path}")
-    if written.failures:
+    if len(written.failures) > written.excused:
         sys.exit(f"Cluster/run bench: failed and left out: {len(written.failures)}, see above")
 
 

@@ -26,9 +26,8 @@ s3                        -       apart  Tests/Recovery/s3_test.py
 sealed                    -       apart  Tests/Recovery/sealed_test.py
 shard-backups             -       apart  Tests/Recovery/shards_test.py
 bench-national            -       apart  Tests/Clients/bench_national_test.py
-bench-prescriptions       -       apart  Tests/Clients/bench_prescriptions_test.py
 bench-scale               -       apart  Tests/Clients/bench_scale_test.py
-bench-spine               -       apart  Tests/Clients/bench_spine_test.py
+bench-population          -       apart  Tests/Clients/bench_population_test.py
 benchmarks                -       apart  Tests/Clients/bench_test.py
 client                    -       apart  Tests/Clients/client_test.py
 config-file               -       apart  Tests/Clients/config_file_test.py

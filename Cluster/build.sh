@@ -102,7 +102,7 @@ build_benchmarks() {
     echo "Building the benchmarks (release)"
     mkdir -p "$ROOT/.build"
     touch "$stamp.begun"
-    for product in loadgenerator floor microbench; do
+    for product in loadgenerator microbench; do
         build_product "$log" "$product" --product "$product" "${RELEASE_OPTIONS[@]}" || return 1
     done
     mv "$stamp.begun" "$stamp"

@@ -29,7 +29,7 @@ Figures = dict[str, float]
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
-    """The suite has only the shared options."""
+    parser.add_argument("--no-chain", action="store_true", help="leave out the long chain of segments")
 
 
 def measure_points(options: argparse.Namespace, folder: Path, recipient: str) -> Figures:
@@ -130,6 +130,8 @@ def run(options: argparse.Namespace, results: Results) -> None:
     try:
         recipient = backups.make_identity(folder / "identity.txt")
         for name, measure in {"FHIR": measure_fhir, "points": measure_points, "chain": measure_chain}.items():
+            if name == "chain" and options.no_chain:
+                continue
             print(name, flush=True)
             figures = measure(options, folder, recipient)
             results.add(name, **figures)
@@ -143,5 +145,6 @@ def run(options: argparse.Namespace, results: Results) -> None:
         ("differential after 1% changed over a full point", found["differential, MB"] / found["point, MB"], "<=", 0.03),
         ("share of the busiest of six members", found["busiest share"], "<=", 0.3),
         ("put p99 during a point over without", found["p99 during a point, ms"] / found["p99, ms"], "<=", 1.3),
-        *((f"{verb}, long chain over short", found[f"{verb} long, s"] / found[f"{verb} short, s"], "<=", 2) for verb in ("list", "restore")),
+        *((f"{verb}, long chain over short", found[f"{verb} long, s"] / found[f"{verb} short, s"], "<=", 2) for verb in ("list", "restore")
+          if not options.no_chain),
         *((f"{kind} FHIR restore over the import", found[f"{kind} FHIR restore, s"] / found["import, s"], "<=", 0.33) for kind in ("offline", "online"))])

@@ -4,10 +4,12 @@ import argparse
 import json
 import re
 import shutil
+import statistics
 import subprocess
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -18,11 +20,18 @@ from . import fhir_data, load, postgresql, stores
 from .fhir_data import Dataset
 from .results import ROOT, Results, print_bars, table
 
-SHARED = ("quick", "seconds")
+SHARED = ("quick", "seconds", "rounds")
 SIZES = [100_000, 1_000_000]
 QUICK_SIZES = [3_000, 30_000]
 SYNTHEA = ROOT.parent / "shared" / "fhir" / "synthea"
-CLIENTS = 16
+CLIENTS, MANY_CLIENTS = 16, 64
+# Over the whole population. Each is timed so many times.
+WIDE_SEARCHES = [
+    "Observation?_sort=-date&_count=5",
+    "Observation?code=8302-2&_sort=-date&_count=5",
+    "Observation?status=final&category=vital-signs&_summary=count",
+]
+WIDE_REQUESTS = 9
 # Memory counts as independent of the data size up to this ratio between the largest and the smallest size.
 MEMORY_GROWTH_MAX = 1.3
 # Only bounds a hang.
@@ -38,12 +47,17 @@ FIGURES = {
     "export_rate": "export, resources/s",
     "read_cpu_us": "server CPU of a read, µs",
     "get_cpu_us": "server CPU of a linearizable get, µs",
-    "create_cpu_us": "server CPU of a create, µs",
-    "put_cpu_us": "server CPU of a put, µs",
+    "read_many_cpu_us": f"server CPU of a read, {MANY_CLIENTS} clients, µs",
+    "get_many_cpu_us": f"server CPU of a linearizable get, {MANY_CLIENTS} clients, µs",
+    "create_cpu_us": "server CPU of an Observation's create, µs",
+    "put_cpu_us": "server CPU of a put of its size, µs",
+    "patient_create_cpu_us": "server CPU of a Patient's create, µs",
+    "patient_put_cpu_us": "server CPU of a put of its size, µs",
     "read_rate": "reads/s",
     "create_rate": "creates/s",
     "code_ms": "one patient's Observations by code, ms",
     "date_ms": "one patient's Observations by date, ms",
+    **{query: f"{query}, ms" for query in WIDE_SEARCHES},
     "import_client_mib": "peak memory of import, spinectl, MiB",
     "import_server_mib": "peak memory of import, server, MiB",
     "export_client_mib": "peak memory of export, spinectl, MiB",
@@ -75,7 +89,8 @@ def run(options: argparse.Namespace, results: Results) -> None:
     folder = options.dir.resolve() / "fhir"
     measured: dict[int, Figures] = {}
     searches = None
-    for size in options.sizes or (QUICK_SIZES if options.quick else SIZES):
+    chosen = options.sizes or (QUICK_SIZES if options.quick else SIZES)
+    for size in chosen:
         shutil.rmtree(folder, ignore_errors=True)
         try:
             print(f"Writing {size:,} resources", flush=True)
@@ -84,18 +99,20 @@ def run(options: argparse.Namespace, results: Results) -> None:
             data.searches = searches = searches or data.searches
             if not all(searches.values()):
                 raise ClusterError(f"the first {size} resources contain no Observations to search for")
+            if not data.patient:
+                raise ClusterError(f"{source} contains no Patient")
             measured[size] = {"json_bytes": data.json_bytes / size, **measure_imports(options, folder, data),
-                              **measure_cluster(options, folder, data)}
+                              **measure_cluster(options, folder, data, size == chosen[-1])}
         finally:
             shutil.rmtree(folder, ignore_errors=True)
-        results.add(f"{size} resources", resources=size, **measured[size])
+        results.add(f"{size} resources", resources=size, is_synthea=source is not None, **measured[size])
     results.print_context()
     print(f"Copies of {'Synthea bundles' if source else 'generated patients'} under new ids. CPU is that of all three "
           f"nodes, with {CLIENTS} clients at the leader; searches have one client. PostgreSQL runs COPY in "
           f"{postgresql.SESSIONS} sessions, one transaction for each bundle. Memory is anonymous resident memory; a "
           "server's includes its caches.\n")
     table(["resources", *(f"{size:,}" for size in measured)],
-          [[title, *(figures[name] for figures in measured.values())] for name, title in FIGURES.items()])
+          [[title, *(figures.get(name) for figures in measured.values())] for name, title in FIGURES.items()])
     print_bars(bars(measured))
 
 
@@ -103,11 +120,13 @@ def bars(measured: dict[int, Figures]) -> list[tuple[str, float | None, str, flo
     rows: list[tuple[str, float | None, str, float]] = [
         (f"{title}, {size:,} resources", figures[ours] / figures[baseline] if figures[baseline] else None, sign, limit)
         for title, ours, baseline, sign, limit in (
-            ("CPU of a read over a get's", "read_cpu_us", "get_cpu_us", "<=", 2.5),
-            ("CPU of a create over a put's", "create_cpu_us", "put_cpu_us", "<=", 5),
+            ("CPU of a read over a get's", "read_cpu_us", "get_cpu_us", "<=", 2),
+            (f"the same with {MANY_CLIENTS} clients", "read_many_cpu_us", "get_many_cpu_us", "<=", 2),
+            ("CPU of an Observation's create over a put's", "create_cpu_us", "put_cpu_us", "<=", 5),
+            ("CPU of a Patient's create over a put's", "patient_create_cpu_us", "patient_put_cpu_us", "<=", 5),
             ("import rate over PostgreSQL's", "import_rate", "postgresql_rate", ">=", 1),
             ("disk over compact JSON", "state_bytes", "json_bytes", "<=", 1.5))
-        for size, figures in measured.items()]
+        for size, figures in measured.items() if ours in figures]
     small, large = min(measured), max(measured)
     for name, title in FIGURES.items():
         if name.endswith(("_ms", "_client_mib", "_server_mib")):
@@ -227,12 +246,47 @@ def h2load(options: argparse.Namespace, store: stores.Store, paths: Iterable[str
     return {"rate": done / options.seconds, "cpu_us": (store.cpu_at_rest() - before) / done * 1e6}
 
 
-def key_value_cpu_us(options: argparse.Namespace, store: stores.Store, operation: str, keys: int, size: int) -> float:
-    return float(load.measure(options.tools, store, operation, CLIENTS, keys=keys, value_bytes=size,
-                              seconds=options.seconds, warm_up=options.warm_up)["server_cpu_us"])
+def median_ms(server: fhir.Server, query: str) -> float:
+    times = []
+    for _ in range(WIDE_REQUESTS):
+        began = time.perf_counter()
+        response = server.get(query)
+        times.append(1000 * (time.perf_counter() - began))
+        if response.status != 200:
+            raise ClusterError(f"GET {query}: {response.status}, {response.body[:300]!r}")
+    return statistics.median(times)
 
 
-def measure_cluster(options: argparse.Namespace, folder: Path, data: Dataset) -> Figures:
+def measure_requests(options: argparse.Namespace, store: stores.Store, data: Dataset) -> Figures:
+    """Each FHIR request takes turns with a key-value request of the same size. Means over the rounds."""
+    seeds = iter(range(1, 1 << 31))
+
+    def key_value(operation: str, clients: int, keys: int, size: int) -> Figures:
+        figures = load.measure(options.tools, store, operation, clients, keys=keys, value_bytes=size, seed=next(seeds),
+                               seconds=options.seconds, warm_up=options.warm_up)
+        return {"rate": figures["rate"], "cpu_us": figures["server_cpu_us"]}
+
+    mean_bytes = round(data.json_bytes / data.resources)
+    load.finish(load.start(load.words(options.tools, [store.leader().endpoint], "load", 4, keys=len(data.reads),
+                                      value_bytes=mean_bytes, batch=100, seconds=3600)), "loading keys")
+    reads: dict[str, Callable[[], Figures]] = {}
+    for suffix, clients in (("", CLIENTS), ("_many", MANY_CLIENTS)):
+        reads[f"read{suffix}"] = partial(h2load, options, store, data.reads, clients)
+        reads[f"get{suffix}"] = partial(key_value, "get", clients, len(data.reads), mean_bytes)
+    writes: dict[str, Callable[[], Figures]] = {}
+    for prefix, kind, body in (("", "Observation", data.observation), ("patient_", "Patient", data.patient)):
+        writes[f"{prefix}create"] = partial(h2load, options, store, [kind], CLIENTS, body)
+        # Like a create, a put almost always writes a new key.
+        writes[f"{prefix}put"] = partial(key_value, "put", CLIENTS, 10_000_000, len(body))
+    figures = {"observation_bytes": float(len(data.observation)), "patient_bytes": len(data.patient)}
+    for loads in (reads, writes):
+        rounds = [{name: measure() for name, measure in loads.items()} for _ in range(options.rounds)]
+        figures |= {f"{name}_{figure}": statistics.fmean(each[name][figure] for each in rounds)
+                    for name in loads for figure in ("rate", "cpu_us")}
+    return figures
+
+
+def measure_cluster(options: argparse.Namespace, folder: Path, data: Dataset, is_largest: bool) -> Figures:
     with running(options, folder / "three", 3) as store:
         figures = {"cluster_import_rate": import_all(options, store, data)["rate"]}
         store.cpu_at_rest()
@@ -252,19 +306,15 @@ def measure_cluster(options: argparse.Namespace, folder: Path, data: Dataset) ->
         if lines != data.resources:
             raise ClusterError(f"{lines} of {data.resources} resources were exported")
 
-        print("searches, reads and creates", flush=True)
+        print("searches", flush=True)
         for kind, queries in data.searches.items():
             for query, count in queries.items():
                 expect_count(base_url(store), query, count)
             figures[f"{kind}_ms"] = 1000 / h2load(options, store, queries, 1)["rate"]
-        for name, load_figures in (("read", h2load(options, store, data.reads, CLIENTS)),
-                                   ("create", h2load(options, store, ["Observation"], CLIENTS, data.observation))):
-            figures |= {f"{name}_{figure}": value for figure, value in load_figures.items()}
-
-        mean_bytes = round(data.json_bytes / data.resources)
-        load.finish(load.start(load.words(options.tools, [store.leader().endpoint], "load", 4, keys=len(data.reads),
-                                          value_bytes=mean_bytes, batch=100, seconds=3600)), "loading keys")
-        figures["get_cpu_us"] = key_value_cpu_us(options, store, "get", len(data.reads), mean_bytes)
-        # Like a create, a put almost always writes a new key.
-        figures["put_cpu_us"] = key_value_cpu_us(options, store, "put", 10_000_000, len(data.observation))
+        server = fhir.Server(base_url(store))
+        figures |= {query: median_ms(server, query) for query in WIDE_SEARCHES}
+        server.close()
+        if is_largest:
+            print("reads and creates", flush=True)
+            figures |= measure_requests(options, store, data)
     return figures

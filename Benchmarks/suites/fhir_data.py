@@ -32,6 +32,8 @@ class Dataset:
     # By kind of search: the query, and its number of matches.
     searches: dict[str, dict[str, int]] = field(default_factory=lambda: {"code": {}, "date": {}})
     observation: bytes = b""
+    # The Patient of median size.
+    patient: bytes = b""
 
     def add_searches(self, resources: list[Json]) -> None:
         """The patient's most frequent code, and latest year."""
@@ -83,6 +85,7 @@ def write(folder: Path, bundles: list[list[str]], size: int) -> Dataset:
     """Exactly `size` distinct resources. A resource that several bundles contain is written once in each copy."""
     seen: set[tuple[str, str]] = set()
     distinct: list[list[str]] = []
+    people: list[bytes] = []
     for bundle in bundles:
         distinct.append([])
         for line in bundle:
@@ -90,8 +93,11 @@ def write(folder: Path, bundles: list[list[str]], size: int) -> Dataset:
             if (key := (resource["resourceType"], resource["id"])) not in seen:
                 seen.add(key)
                 distinct[-1].append(line)
+                if key[0] == "Patient":
+                    people.append(line.encode())
     folder.mkdir(parents=True)
     data, stride = Dataset(folder), -(-size // READS_MAX)
+    data.patient = sorted(people, key=len)[len(people) // 2] if people else b""
     for number, bundle in enumerate(itertools.cycle(distinct)):
         if data.resources == size:
             break

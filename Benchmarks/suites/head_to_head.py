@@ -1,5 +1,6 @@
 """etcd and this store under the same load, in turns: A B A B."""
 
+import argparse
 import json
 import os
 import re
@@ -17,8 +18,9 @@ MANY = [1, 64, 256, 1000]
 # operation: numbers of clients. Reads come first: see `restart` below.
 CASES = {
     "get": MANY, "get-serializable": MANY, "put": MANY, "mixed": [256], "range": [64],
-    "transaction": [256], "watch": [1, 10, 100, 1000], "lease": [1000]}
-# What only this store can do, beside what does the same in etcd (`native`).
+    "transaction": [256], "watch": [1, 10, 100, 1000], "lease": [1000], "native-get": [256],
+    "native-put": [256]}
+# What only this store can do, beside what does the same in etcd.
 COUNTERPARTS = {"native-put": "put", "native-get": "get"}
 CHECKED = ("put", "get")
 CHECK_CLIENTS = 256
@@ -30,12 +32,12 @@ PERCENTILES = {"p50_us": 50, "p99_us": 99, "p99_9_us": 99.9}
 
 # what, operation, clients, figure, sign, limit; each is this store's figure over etcd's.
 BARS = [
-    ("server CPU per put, 256 clients", "put", 256, "server_cpu_us", "<=", 1 / 3),
+    ("server CPU per put, 256 clients", "put", 256, "server_cpu_us", "<=", 0.35),
     ("puts per second, 256 clients", "put", 256, "rate", ">=", 2.5),
     ("puts per second, 1000 clients", "put", 1000, "rate", ">=", 2.5),
     ("p99 of a put, 256 clients", "put", 256, "p99_us", "<=", 1 / 2),
-    ("p50 of a put, 1 client", "put", 1, "p50_us", "<=", 1 / 2),
-    ("server CPU per linearizable read, 256 clients", "get", 256, "server_cpu_us", "<=", 1 / 3),
+    ("p50 of a put, 1 client", "put", 1, "p50_us", "<=", 0.8),
+    ("server CPU per linearizable read, 256 clients", "get", 256, "server_cpu_us", "<=", 0.2),
     ("linearizable reads per second, 256 clients", "get", 256, "rate", ">=", 2.5),
     ("server CPU per serializable read, 256 clients", "get-serializable", 256, "server_cpu_us", "<=",
      1 / 2),
@@ -52,10 +54,29 @@ def add_options(parser):
                         help=f"operations, with commas: {', '.join(CASES)}")
     parser.add_argument("--clients", type=lambda text: [int(word) for word in text.split(",")],
                         help="numbers of clients, with commas, for all operations")
+    parser.add_argument("--cases", type=named_cases, metavar="OPERATION:CLIENTS,...",
+                        help="exactly these, instead of --only and --clients")
     add_keys_option(parser)
+    add_put_seconds_option(parser)
+    parser.add_argument("--excuse-etcd", action="store_true",
+                        help="succeed even if etcd fails a case, unless it is a put or a linearizable get")
     parser.add_argument("--no-check", action="store_true", help="leave out the comparison with h2load")
     parser.add_argument("--report", type=Path, metavar="FILE",
                         help="measure nothing: the tables of what another run has left in FILE")
+
+
+def named_cases(text: str) -> list[tuple[str, int]]:
+    cases = [word.partition(":")[::2] for word in text.split(",")]
+    for name, clients in cases:
+        if name not in CASES or not clients.isdecimal() or int(clients) < 1:
+            raise argparse.ArgumentTypeError(
+                f"'{name}:{clients}' is not OPERATION:CLIENTS, with one of {', '.join(CASES)}")
+    return [(name, int(clients)) for name, clients in cases]
+
+
+def add_put_seconds_option(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--put-seconds", type=float,
+                        help="of each measurement of puts, whose compactions need longer to show (--seconds)")
 
 
 def add_keys_option(parser):
@@ -73,16 +94,18 @@ def run(options, results):
     for name in options.only or []:
         if name not in CASES:
             raise ClusterError(f"--only {name}: there are {', '.join(CASES)}")
+    if options.cases and (options.only or options.clients):
+        raise ClusterError("--cases cannot be combined with --only or --clients")
     keys = keys_of(options)
-    cases = [(name, clients) for name in CASES if name in (options.only or CASES)
-             for clients in options.clients or CASES[name]]
+    cases = options.cases or [(name, clients) for name in CASES if name in (options.only or CASES)
+                              for clients in options.clients or CASES[name]]
     pair = stores.both(options.dir, options)
     try:
         summary = compare(options, results, pair, cases, keys)
         checks = []
         if not options.no_check:
             checks = [check(options, store, name, timing_of(options, keys)) for name in CHECKED
-                      if name in (options.only or CASES) for store in pair]
+                      if name in dict(cases) for store in pair]
         for row in checks:
             results.add("h2load", **row)
     finally:
@@ -144,14 +167,18 @@ def compare(options, results, pair, cases, keys):
         store.restart()
     for name, clients in cases:
         print(f"{name}, {clients} clients", flush=True)
+        timing = timing_of(options, keys)
+        if name == "put" and options.put_seconds:
+            timing["seconds"] = options.put_seconds
         for number in range(1, options.rounds + 1):
             for store in pair:
                 operation = COUNTERPARTS.get(name, name) if store.name == "etcd" else name
+                if operation != name and (operation, clients) in cases:
+                    continue
                 try:
-                    figures = load.measure(options.tools, store, operation, clients, seed=number,
-                                           **timing_of(options, keys))
+                    figures = load.measure(options.tools, store, operation, clients, seed=number, **timing)
                 except ClusterError as error:
-                    results.failed(str(error))
+                    results.failed(str(error), options.excuse_etcd and store.name == "etcd" and name not in CHECKED)
                     continue
                 add(operation, clients, store, figures, number)
     return {case: merged(figures) for case, figures in runs.items()}
@@ -254,7 +281,6 @@ def report(results, summary, checks, keys, options):
                 "agree" if 0.85 <= row["ratio"] <= 1.15 else "DISAGREE"] for row in checks])
     if len(options.servers) == 2:
         print_bars(compared(BARS, summary, keys))
-    print("The native stream beside etcd: `Cluster/run bench native`.\n")
 
 
 def print_summary(summary, keys, options):

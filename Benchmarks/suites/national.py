@@ -8,13 +8,14 @@ import shutil
 import statistics
 import time
 from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 from lib import flames, processes
 from lib.cluster import ClusterError
 
-from . import latency_chart, load, national_report, spine, spine_people, stores
+from . import latency_chart, load, national_report, spine_people, stores
+from .fhir import disk_bytes
 from .national_cluster import ARCHIVE_SECONDS, NationalCluster
 from .national_phases import Figures, Subject, summary
 from .national_requests import National
@@ -33,6 +34,8 @@ class Plan:
     """The sizes that have the phases after the steady one."""
     steps_max: int
     """Of the search for the highest rate."""
+    fuzzy_hundreds: int
+    """Of misspelled searches, whose accuracy is measured at the larger size."""
     # Seconds. `steady` is one round; `fault` is each of before, during and after the loss of a zone.
     steady: float
     lead_in: float
@@ -42,10 +45,18 @@ class Plan:
     fault: float
 
 
-PLAN = Plan((15_000, 150_000), 300, rounds=2, examined=slice(0, 2), steps_max=8, steady=3 * ARCHIVE_SECONDS,
-            lead_in=ARCHIVE_SECONDS, etcd=5, kind=1, step=5, fault=7)
-QUICK_PLAN = Plan((1_000, 10_000), 300, rounds=1, examined=slice(1, 2), steps_max=4, steady=ARCHIVE_SECONDS, lead_in=1,
-                  etcd=2, kind=0.3, step=2, fault=3)
+PLAN = Plan((15_000, 150_000), 300, rounds=2, examined=slice(0, 2), steps_max=10, fuzzy_hundreds=40,
+            steady=3 * ARCHIVE_SECONDS, lead_in=ARCHIVE_SECONDS, etcd=5, kind=1, step=5, fault=7)
+QUICK_PLAN = Plan((1_000, 10_000), 300, rounds=1, examined=slice(1, 2), steps_max=4, fuzzy_hundreds=1,
+                  steady=ARCHIVE_SECONDS, lead_in=1, etcd=2, kind=0.3, step=2, fault=3)
+
+
+def sizes(text: str) -> list[int]:
+    chosen = [int(word) for word in text.split(",")]
+    if len(chosen) != 2 or not 100 <= chosen[0] < chosen[1] <= spine_people.SIZE_MAX:
+        raise argparse.ArgumentTypeError(f"give two rising sizes from 100 to {spine_people.SIZE_MAX}, which is all the "
+                                         "NHS numbers of the test range")
+    return chosen
 
 
 def positive(text: str) -> float:
@@ -55,7 +66,7 @@ def positive(text: str) -> float:
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--sizes", type=spine.sizes,
+    parser.add_argument("--sizes", type=sizes,
                         help=f"two numbers of patients, with a comma ({PLAN.sizes}; quick: {QUICK_PLAN.sizes})")
     parser.add_argument("--rate", type=positive, help=f"requests per second ({PLAN.rate})")
     parser.add_argument("--steady-seconds", type=positive,
@@ -84,14 +95,14 @@ def run(options: argparse.Namespace, results: Results) -> None:
     gc.disable()
     subjects: list[Subject] = []
     figures: list[Figures] = [{"patients": size, "rate": plan.rate, "seed": options.seed} for size in plan.sizes]
-    timelines: list[latency_chart.Timeline] = []
+    panels: list[latency_chart.Panel] = []
     try:
-        for size in plan.sizes:
+        for size, own in zip(plan.sizes, figures):
             say(f"Loading {size:,} patients")
             cluster = NationalCluster(folder / str(size), options.bin)
             subjects.append(Subject(cluster, National(people, size, cluster.tokens),
                                     lambda: sum(each.cluster.cpu() for each in subjects)))
-            prepare(subjects[-1])
+            own["state_bytes"] = prepare(subjects[-1]) / size
         audited = [(each.sent, each.cluster.audit_entries()) for each in subjects]
         say("The steady phase, in turns with etcd")
         puts = measure_steady(options, plan, subjects, stores.Store(folder / "etcd", stores.ETCD))
@@ -103,6 +114,7 @@ def run(options: argparse.Namespace, results: Results) -> None:
             own["protections"] = subject.cluster.verify_protections(subject.sent - sent, entries, subject.last_read)
         for subject, own, idle in zip(subjects, figures, idle_cores(subjects)):
             own |= summary(subject.steady) | {"idle_cores": idle}
+        figures[-1]["fuzzy"] = subjects[-1].measure_fuzzy_searches(plan.fuzzy_hundreds)
         examined = list(zip(subjects, figures))[plan.examined]
         for subject, own in examined:
             say(f"Each kind of request, {own['patients']:,} patients")
@@ -110,13 +122,15 @@ def run(options: argparse.Namespace, results: Results) -> None:
             say(f"The highest rate, {own['patients']:,} patients")
             own["highest"] = subject.find_highest_rate(plan.rate, plan.step, plan.steps_max)
         for subject, own in examined:
-            timelines.append(timeline := latency_chart.Timeline(f"{own['patients']:,} patients, {plan.rate:,g} requests/s"))
+            timeline = latency_chart.Timeline(f"{own['patients']:,} patients, {plan.rate:,g} requests/s")
             say(f"Losing a zone, {own['patients']:,} patients")
             own["zone_loss"] = subject.lose_zone(plan.rate, plan.fault, timeline)
             say(f"Restoring, {own['patients']:,} patients")
             clean = NationalCluster(folder / f"{own['patients']}-restored", options.bin)
             own["restore"] = subject.restore(clean, plan.rate, plan.fault, timeline)
             clean.kill()
+            panels.append(timeline.panel())
+            own["chart"] = asdict(panels[-1])
     finally:
         gc.enable()
         processes.end_all(folder)
@@ -125,13 +139,14 @@ def run(options: argparse.Namespace, results: Results) -> None:
         results.add(f"{own['patients']} patients", checked_responses=subject.sent, **own)
     results.add("etcd", **puts)
     chart = results.path.with_suffix(".latency.svg")
-    chart.write_text(latency_chart.svg(timelines))
+    chart.write_text(latency_chart.svg(panels))
     say(f"Done: all {sum(each.sent for each in subjects):,} responses were right\n")
     national_report.report(results, figures, puts, plan.step)
     print(f"Latency over time: {chart}")
 
 
-def prepare(subject: Subject) -> None:
+def prepare(subject: Subject) -> float:
+    """Returns the bytes of one member's state after the load, without the Raft log."""
     cluster = subject.cluster
     cluster.serve()
     subject.workload.load(cluster.nodes[0].fhir, cluster.tls)
@@ -140,20 +155,25 @@ def prepare(subject: Subject) -> None:
     # A restart flushes the memtables, so that the smaller cluster also reads from table files.
     cluster.stop()
     cluster.serve()
+    cluster.cpu_at_rest()
+    state = statistics.fmean(disk_bytes(node.data / "state") for node in cluster.nodes)
     cluster.protect()
+    return state
 
 
 def measure_steady(options: argparse.Namespace, plan: Plan, subjects: list[Subject], etcd: stores.Store) -> Figures:
     """Takes turns, because the machine's speed drifts. Returns etcd's figures."""
     etcd.start()
-    puts = []
+    puts, paced = [], []
     for index in range(plan.rounds):
         for subject in subjects[::-1] if index % 2 else subjects:
             subject.steady.append(subject.measure_mix(plan.rate, plan.lead_in, plan.steady))
             puts.append(load.measure(options.tools, etcd, "put", ETCD_CLIENTS, keys=ETCD_KEYS, seconds=plan.etcd, warm_up=1))
+        paced.append(load.measure(options.tools, etcd, "put", ETCD_CLIENTS, keys=ETCD_KEYS, seconds=plan.steady, rate=plan.rate))
     etcd.stop()
     return {"clients": ETCD_CLIENTS, "cpu_us": statistics.fmean(each["server_cpu_us"] for each in puts),
-            "rate": statistics.fmean(each["rate"] for each in puts), "rounds_cpu_us": [each["server_cpu_us"] for each in puts]}
+            "rate": statistics.fmean(each["rate"] for each in puts), "rounds_cpu_us": [each["server_cpu_us"] for each in puts],
+            "fixed_rate_cpu_us": statistics.fmean(each["server_cpu_us"] for each in paced)}
 
 
 def idle_cores(subjects: list[Subject]) -> list[float]:

@@ -4,6 +4,7 @@ import math
 import os
 import signal
 import time
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
@@ -15,7 +16,8 @@ from .latency_chart import Timeline, percentile
 from .national_cluster import NationalCluster
 from .national_requests import MIX, National
 from .open_load import Event, Run, Sender
-from .spine_requests import Request, checked
+from .spine_names import MISSPELLINGS
+from .spine_requests import Json, Request, checked, found
 
 # A rate holds if no request is retried and p99 is at most this. A backlog that grows raises p99.
 P99_SECONDS_MAX = 0.25
@@ -99,14 +101,14 @@ class Subject:
     last_read: str = ""
     """The NHS number of a recent PDS read."""
 
-    def send(self, requests: Sequence[Request]) -> None:
-        """Unmeasured, as fast as the cluster responds."""
+    def send(self, requests: Sequence[Request]) -> list[Json]:
+        """Unmeasured, as fast as the cluster responds. Returns the bodies."""
         with Sender(self.cluster.target, UNMEASURED_CONNECTIONS) as sender:
-            self._check(requests, sender.send([each.encoded for each in requests], math.inf))
+            return self._check(requests, sender.send([each.encoded for each in requests], math.inf))
 
-    def _check(self, requests: Sequence[Request], run: Run) -> None:
-        checked(requests, run.responses)
+    def _check(self, requests: Sequence[Request], run: Run) -> list[Json]:
         self.sent += len(requests)
+        return checked(requests, run.responses)
 
     def run_mix(self, rate: float, seconds: float, events: Sequence[Event] = ()) -> tuple[list[str], Run]:
         count = math.ceil(rate * seconds)
@@ -154,6 +156,15 @@ class Subject:
                 figures[kind] = {"cpu_us": max(0, cpu) / count * 1e6, "requests": count,
                                  **(latency_figures(mixed) if mixed else {"p50_ms": None, "p99_ms": None})}
         return figures
+
+    def measure_fuzzy_searches(self, hundreds: int) -> Figures:
+        """How often a misspelled search puts the right patient first, in percent."""
+        kinds = [kind for kind, (share, *_) in MISSPELLINGS.items() for _ in range(share * hundreds)]
+        requests = [self.workload.fuzzy_search(kind) for kind in kinds]
+        first = Counter(kind for kind, request, bundle in zip(kinds, requests, self.send(requests))
+                        if found(bundle)[:1] == [self.workload.people.numbers[request.person]])
+        return {"searches": len(kinds), "first_percent": 100 * first.total() / len(kinds),
+                "first_percent_by_kind": {kind: 100 * first[kind] / total for kind, total in Counter(kinds).items()}}
 
     def find_highest_rate(self, rate: float, seconds: float, steps_max: int) -> Figures:
         def measure(tried: float) -> Figures:

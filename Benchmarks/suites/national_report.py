@@ -5,8 +5,7 @@ from typing import Any
 
 from .national_phases import P99_SECONDS_MAX, Figures
 from .national_requests import MIX
-from .results import Results, print_bars, table
-from .spine import ratio
+from .results import Results, print_bars, ratio, table
 
 ROWS = {
     "server CPU per request, all members, µs": "cpu_us",
@@ -15,6 +14,8 @@ ROWS = {
     "retries": "retries",
     "generator, cores": "generator_cores",
     "idle servers, cores": "idle_cores",
+    "disk with index, bytes per patient and replica": "state_bytes",
+    "fuzzy search, right patient first, %": "fuzzy.first_percent",
     "highest rate that holds, requests/s": "highest.rate",
     "server CPU per request at that rate, µs": "highest.cpu_us",
     "zone lost: p50, ms": "zone_loss.p50_ms",
@@ -54,7 +55,8 @@ def report(results: Results, sizes: Sequence[Figures], etcd: Figures, step_secon
             ratio(100 * MIX[kind] * each["cpu_us"], total), each["p50_ms"], each["p99_ms"]] for kind, each in large["kinds"].items()])
     version = results.context["etcd"]
     print(f"{version} on three members, without TLS or authentication: {etcd['cpu_us']:,.0f} µs of CPU per put, at "
-          f"{etcd['rate']:,.0f} puts/s from {etcd['clients']} clients.")
+          f"{etcd['rate']:,.0f} puts/s from {etcd['clients']} clients, and {etcd['fixed_rate_cpu_us']:,.0f} µs at "
+          f"{large['rate']:,g} puts/s.")
     if not version.startswith("etcd 3.5."):
         print("**The target is stated for etcd 3.5**, which `Cluster/run bench` unpacks if it can reach Debian's archive.")
     print()

@@ -29,6 +29,7 @@ class Results:
             "machine": machine(folder)}
         self.others = []
         self.failures = []
+        self.excused = 0
         file.parent.mkdir(parents=True, exist_ok=True)
         self.path = file
         self.file = open(file, "a")
@@ -45,10 +46,11 @@ class Results:
         self.context = {name: line[name] for name in self.context}
         self.others.append(line.get("cores_used_by_others", 0))
 
-    def failed(self, what):
-        """Goes into the file, too: nobody is to miss it in a later report."""
+    def failed(self, what, is_excused=False):
+        """Goes into the file, too: nobody is to miss it in a later report. An excused failure does not fail the run."""
         print(f"FAILED: {what}", flush=True)
         self.failures.append(what)
+        self.excused += is_excused
         self.add("failed", failure=what)
 
     def print_context(self):
@@ -138,6 +140,11 @@ def text_of(value):
     if isinstance(value, int) or value >= 100:
         return f"{value:,.0f}"
     return f"{value:.1f}" if value >= 10 else f"{value:.2f}"
+
+
+def ratio(ours: float, baseline: float) -> float | None:
+    """None if the baseline used less CPU than the kernel's clock tick."""
+    return ours / baseline if baseline else None
 
 
 def print_bars(bars):

@@ -1,14 +1,16 @@
-"""The cost of tokens, write auditing and encryption at rest, and the isolation of a tenant from another's overload."""
+"""The cost of tokens, auditing and encryption at rest, beside an open cluster and etcd with authentication; and the
+isolation of a tenant from another's overload."""
 
 import argparse
 import json
 import secrets
 import shutil
 import statistics
-from collections.abc import Sequence
+from collections import defaultdict
 from pathlib import Path
 from typing import Any
 
+import grpc
 from lib import auth, fhir, processes
 from lib.backups import endpoints
 from lib.cluster import ClusterError
@@ -16,46 +18,60 @@ from lib.spinectl import Spinectl
 
 from . import load, stores
 from .fhir import h2load
+from .head_to_head import QUICK_BATCH, add_keys_option, add_put_seconds_option, keys_of
 from .histogram import Histogram
-from .results import Results, print_bars, table
+from .results import Results, print_bars, ratio, table
 
 SHARED = ("quick", "seconds", "rounds")
 PUT_CLIENTS, READ_CLIENTS = 256, 16
-KEYS, PATIENTS = 100_000, 200
+PATIENTS = 200
+TOKEN_FLAGS = ["--auth-token-ttl", "43200"]
+# The arguments of `audit set` for keyspace `fhir`.
+AUDITING: dict[str, list[object]] = {
+    "on": ["writes"], "reads audited": ["all", "--groups", 0, "--no-durable"],
+    "reads audited durably": ["all", "--groups", 0, "--durable"]}
 # Puts per second: the quiet tenant's rate, and the limit of the noisy one, which sends ten times as many.
 TENANT_RATE = 200
 
 
 class Cluster(stores.Store):
-    """Three nodes, with or without the protections."""
+    """Three nodes of spined or etcd, with or without the protections. Of these, etcd has only authentication."""
 
-    def __init__(self, folder: Path, binaries: Path, is_secured: bool, extra: Sequence[str] = ()) -> None:
+    def __init__(self, folder: Path, server: Path, binaries: Path, is_secured: bool) -> None:
         self.binaries, self.is_secured = binaries, is_secured
         self.users: auth.Users | None = None
         self.token: str | None = None
         self.bearer: str | None = None
-        flags: list[object] = []
-        if is_secured:
+        flags: list[object] = [*TOKEN_FLAGS] if is_secured else []
+        if is_secured and server.name == "spined":
             folder.mkdir(parents=True)
             (folder / "key").write_text(secrets.token_hex(32))
             ctl = Spinectl(binaries)
             ctl.ok("fhir", "keygen", folder / "fhir")
             self.bearer = ctl.ok("fhir", "token", "--signing-key", folder / "fhir" / "signing-key.pem",
                                  "--scope", "system/*.cruds").stdout.strip()
-            flags = ["--encryption-key-file", folder / "key", "--auth-token-ttl", "43200", "--fhir-jwks",
-                     folder / "fhir" / "jwks.json", "--fhir-issuer", "urn:spine:local", "--fhir-audience", "urn:spine:fhir"]
-        super().__init__(folder, binaries / "spined", flags=[*flags, *extra])
+            flags += ["--encryption-key-file", folder / "key", "--fhir-jwks", folder / "fhir" / "jwks.json",
+                      "--fhir-issuer", "urn:spine:local", "--fhir-audience", "urn:spine:fhir"]
+        super().__init__(folder, server, flags=flags)
 
-    def prepare(self) -> None:
+    def prepare(self, options: argparse.Namespace) -> None:
         self.start()
+        load.finish(load.start(load.words(options.tools, [self.leader().endpoint], "load", 16, keys=keys_of(options),
+                                          batch=QUICK_BATCH, seconds=3600)), f"loading keys into {self.name}")
+        self.cpu_at_rest()
+        # As in `head-to-head`.
+        self.restart()
         if self.is_secured:
             self.users = auth.Users(self.cluster, self.binaries)
             self.users.add_role("all", auth.READWRITE, b"")
             for name in ("quiet", "noisy"):
                 self.users.add(name, "all")
-            for keyspace in ("default", "fhir"):
-                self.users.ctl("root").ok("audit", "set", *endpoints(self.cluster), "--keyspace", keyspace, "writes")
             self.token = self.users.token("quiet")
+        if self.cluster.is_etcd:
+            return
+        if self.is_secured:
+            for keyspace in ("default", "fhir"):
+                self.audit(keyspace, "writes")
         server = fhir.Server(self.nodes[0].fhir)
         for number in range(PATIENTS):
             patient = {"resourceType": "Patient", "id": f"p{number}", "name": [{"family": f"Test{number}"}]}
@@ -64,6 +80,22 @@ class Cluster(stores.Store):
             if response.status != 201:
                 raise ClusterError(f"cannot create a Patient: {response.status}, {response.body[:300]!r}")
         server.close()
+
+    def audit(self, keyspace: str, *words: object) -> None:
+        assert self.users
+        self.users.ctl("root").ok("audit", "set", *endpoints(self.cluster), "--keyspace", keyspace, *words)
+
+    def verify_authentication(self) -> None:
+        client = auth.connect(self.leader().endpoint, None)
+        try:
+            client.get(b"-", timeout=30)
+        except grpc.RpcError as error:
+            if error.code() not in (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.UNAUTHENTICATED):
+                raise
+        else:
+            raise ClusterError(f"the benchmark needs authentication, but {self.name} serves a read without a token")
+        finally:
+            client.close()
 
     def leader(self, keyspace: str | None = None) -> Any:
         def find() -> Any:
@@ -86,16 +118,20 @@ class Cluster(stores.Store):
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
-    """The suite has only the shared options."""
+    add_keys_option(parser)
+    add_put_seconds_option(parser)
 
 
-def cpu_us(options: argparse.Namespace, cluster: Cluster) -> dict[str, float]:
+def put_figures(options: argparse.Namespace, cluster: Cluster, seed: int) -> dict[str, float]:
     token = {"token": cluster.token} if cluster.token else {}
-    put = load.measure(options.tools, cluster, "put", PUT_CLIENTS, keys=KEYS, seconds=options.seconds,
-                       warm_up=options.warm_up, **token)
-    read = h2load(options, cluster, [f"Patient/p{number}" for number in range(PATIENTS)], READ_CLIENTS,
+    figures = load.measure(options.tools, cluster, "put", PUT_CLIENTS, keys=keys_of(options), seed=seed,
+                           seconds=options.put_seconds or options.seconds, warm_up=options.warm_up, **token)
+    return {"cpu_us": figures["server_cpu_us"], "rate": figures["rate"]}
+
+
+def read_figures(options: argparse.Namespace, cluster: Cluster) -> dict[str, float]:
+    return h2load(options, cluster, [f"Patient/p{number}" for number in range(PATIENTS)], READ_CLIENTS,
                   token=cluster.bearer, base=cluster.leader("fhir").fhir)
-    return {"put": put["server_cpu_us"], "FHIR read": read["cpu_us"]}
 
 
 def isolation(options: argparse.Namespace, cluster: Cluster, users: auth.Users) -> dict[str, float]:
@@ -103,8 +139,8 @@ def isolation(options: argparse.Namespace, cluster: Cluster, users: auth.Users) 
     users.ctl("root").ok("auth", "limit", *endpoints(cluster.cluster), "noisy", "--rate", TENANT_RATE)
 
     def command(name: str, rate: int, seconds: float) -> Any:
-        return load.words(options.tools, [cluster.leader().endpoint], "put", 64, keys=KEYS, rate=rate, seconds=seconds,
-                          survive=True, token=users.token(name))
+        return load.words(options.tools, [cluster.leader().endpoint], "put", 64, keys=keys_of(options), rate=rate,
+                          seconds=seconds, survive=True, token=users.token(name))
 
     def quiet_p99() -> float:
         figures = load.finish(load.start(command("quiet", TENANT_RATE, options.seconds)), "the quiet tenant")
@@ -123,27 +159,44 @@ def isolation(options: argparse.Namespace, cluster: Cluster, users: auth.Users) 
 def run(options: argparse.Namespace, results: Results) -> None:
     folder = options.dir.resolve() / "security"
     shutil.rmtree(folder, ignore_errors=True)
-    clusters = {name: Cluster(folder / name, options.bin, name == "on") for name in ("off", "on")}
-    rounds: dict[str, list[dict[str, float]]] = {"off": [], "on": [], "tenants": []}
+    servers = {"off": options.bin / "spined", "on": options.bin / "spined", "etcd": Path(stores.ETCD)}
+    clusters = {name: Cluster(folder / name, server, options.bin, name != "off") for name, server in servers.items()}
+    secured = clusters["on"]
+    rounds: dict[str, list[dict[str, float]]] = defaultdict(list)
     try:
-        for cluster in clusters.values():
-            cluster.prepare()
-        for _ in range(options.rounds):
+        for name, cluster in clusters.items():
+            print(f"Loading {keys_of(options):,} keys: {name}", flush=True)
+            cluster.prepare(options)
+            if cluster.is_secured:
+                cluster.verify_authentication()
+        for number in range(1, options.rounds + 1):
             for name, cluster in clusters.items():
-                rounds[name].append(cpu_us(options, cluster))
-        if users := clusters["on"].users:
-            rounds["tenants"] = [isolation(options, clusters["on"], users) for _ in range(options.rounds)]
+                rounds[f"put, {name}"].append(put_figures(options, cluster, number))
+        clusters["etcd"].stop()
+        for _ in range(options.rounds):
+            rounds["FHIR read, off"].append(read_figures(options, clusters["off"]))
+            for name, words in AUDITING.items():
+                secured.audit("fhir", *words)
+                rounds[f"FHIR read, {name}"].append(read_figures(options, secured))
+        secured.audit("fhir", "writes", "--no-durable")
+        assert secured.users
+        rounds["tenants"] = [isolation(options, secured, secured.users) for _ in range(options.rounds)]
     finally:
         for cluster in clusters.values():
             cluster.stop()
         shutil.rmtree(folder, ignore_errors=True)
+    # A median would leave out the round that has a compaction.
+    means = {name: {figure: statistics.fmean(one[figure] for one in measured) for figure in measured[0]}
+             for name, measured in rounds.items()}
     for name, measured in rounds.items():
-        results.add(name, rounds=measured)
-    off, on, tenants = ({figure: statistics.median(one[figure] for one in measured) for figure in measured[0]}
-                        for measured in rounds.values())
+        results.add(name, rounds=measured, **means[name])
+    tenants = means.pop("tenants")
     results.print_context()
-    table(["server CPU, µs", "off", "on"], [[name, off[name], on[name]] for name in off])
+    table(["request", "server CPU, µs", "a second"], [[name, each["cpu_us"], each["rate"]] for name, each in means.items()])
     table(["quiet tenant's p99 alone, ms", "beside the noisy one", "share of the noisy one's puts refused"],
           [[tenants["alone_us"] / 1000, tenants["beside_us"] / 1000, tenants["refused_share"]]])
-    print_bars([*((f"CPU of a {name}, on over off", on[name] / off[name], "<=", 1.25) for name in off),
+    print_bars([*((f"CPU: {ours} over {baseline}", ratio(means[ours]["cpu_us"], means[baseline]["cpu_us"]), "<=", limit)
+                  for ours, baseline, limit in (("put, on", "put, etcd", 0.45), ("put, on", "put, off", 1.25),
+                                                ("FHIR read, on", "FHIR read, off", 1.25),
+                                                ("FHIR read, reads audited", "FHIR read, on", 1.15))),
                 ("quiet tenant's p99, beside over alone", tenants["beside_us"] / tenants["alone_us"], "<=", 2)])

@@ -99,12 +99,9 @@ class Workload:
         return ((patient["id"], patient["name"][0]["family"], patient["birthDate"], patient["address"][0]["postalCode"])
                 == (people.numbers[person], people.families[person], people.births[person], people.postcode(person)))
 
-    def read(self, person: int, base: str = PDS) -> Request:
-        encoded = http_load.encode("GET", f"{base}/Patient/{self.people.numbers[person]}", self.headers())
+    def read(self, person: int) -> Request:
+        encoded = http_load.encode("GET", f"{PDS}/Patient/{self.people.numbers[person]}", self.headers())
         return Request(person, encoded, lambda patient: self.is_patient(person, patient))
-
-    def read_back(self, person: int) -> Request:
-        return Request(person, self.read(person).encoded, lambda patient: self.is_updated(person, patient))
 
     def is_updated(self, person: int, patient: Json) -> bool:
         return self.is_patient(person, patient) and self.phones[person] in [each["value"] for each in patient["telecom"]]
@@ -147,17 +144,3 @@ class Workload:
             return births == [self.people.births[person]] * int(bundle["total"])
 
         return self.query(person, {"family": names[0], "given": names[1], "_fuzzy-match": "true"}, is_right)
-
-    def mix(self, count: int) -> list[Request]:
-        """70% reads, 20% searches and 10% updates, shuffled. `count` is a multiple of 20."""
-        kinds = self.chance.choices(list(spine_names.MISSPELLINGS),
-                                    [share for share, *_ in spine_names.MISSPELLINGS.values()], k=count // 20)
-        requests = [*(self.read(self.anyone()) for _ in range(count * 7 // 10)),
-                    *(self.search(self.anyone()) for _ in range(count // 10)),
-                    *(self.detailed_search(self.anyone()) for _ in range(count // 20)),
-                    *map(self.fuzzy_search, kinds)]
-        while len(requests) < count:
-            if (person := self.anyone()) not in self.phones:
-                requests.append(self.update(person))
-        self.chance.shuffle(requests)
-        return requests

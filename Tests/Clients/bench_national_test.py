@@ -131,7 +131,7 @@ def test_the_limit_is_named():
 
 def test_the_chart_has_a_stall_at_its_event():
     samples = [(index / 100, 1 if index == 525 else 0.001) for index in range(1000)]
-    chart = ElementTree.fromstring(latency_chart.svg([latency_chart.Timeline("a <title>", [samples], [(5.25, "lost")])]))
+    chart = ElementTree.fromstring(latency_chart.svg([latency_chart.Timeline("a <title>", [samples], [(5.25, "lost")]).panel()]))
     p50, p99 = ([tuple(map(float, point.split(","))) for point in line.get("points").split()]
                 for line in chart.findall(".//{*}polyline"))
     mark, = [path.get("d") for path in chart.findall(".//{*}path") if path.get("stroke-dasharray")]
@@ -140,6 +140,7 @@ def test_the_chart_has_a_stall_at_its_event():
     assert {"a <title>", "lost", "1,000 ms"} <= {text.text for text in chart.findall(".//{*}text")}
 
 
+@pytest.mark.full
 def test_a_wrong_response_fails_the_run(binaries, folder):
     """The run expects other postcodes than it has loaded. To save time, it sends the mix as soon as it has loaded."""
     script = ("import bench, suites.spine_people as people; "
@@ -202,11 +203,12 @@ def test_a_tiny_run_measures_every_figure(binaries, folder):
     result = run_suite("national", binaries, folder, *TINY)
     assert result.returncode == 0, result.stdout[-2000:] + result.stderr[-2000:]
     small, large, etcd = map(json.loads, (folder / "lines").read_text().splitlines())
-    assert (small["patients"], large["patients"]) == (100, 1000) and etcd["cpu_us"] > 0
+    assert (small["patients"], large["patients"]) == (100, 1000) and etcd["cpu_us"] > 0 < etcd["fixed_rate_cpu_us"]
     for own in (small, large):
         assert own["requests"] == 100 and own["cpu_us"] > 0 and 0 < own["p50_ms"] <= own["p99_ms"], own
         assert len(own["protections"]) == 6, own
     assert list(large["kinds"]) == list(MIX) and len(large["highest"]["steps"]) > 1, large
+    assert large["fuzzy"]["first_percent_by_kind"]["transposed"] == 100 and large["state_bytes"] > 0, large
     assert large["restore"]["keys_compared"] > 1000 and large["restore"]["reads_checked"] > 0, large
     assert "CPU of a request at 10 times the population" in result.stdout, result.stdout
     labels = " ".join(ElementTree.parse(folder / "lines.latency.svg").getroot().itertext())

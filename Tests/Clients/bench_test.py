@@ -20,7 +20,7 @@ from suites import load, records
 from suites.head_to_head import told
 from suites.histogram import Histogram, cell_of, value_of
 
-OPERATIONS = ["put", "get-serializable", "transaction", "watch", "lease"]
+OPERATIONS = ["put", "get-serializable", "transaction", "watch", "lease", "native-get", "native-put"]
 CLIENTS = 4
 # Of a core. At rest, nodes of a debug build on a busy machine use more than is allowed where speed is measured: each
 # figure would wait for a lucky moment.
@@ -206,15 +206,6 @@ def test_head_to_head_and_its_report(binaries, folder):
 
 
 @pytest.mark.full
-def test_native_suite(binaries, folder):
-    """many operations on few streams, between two looks at the floor"""
-    figures, printed = bench(binaries, folder, "native")
-    floors = [one for one in figures if one["case"] == "floor"]
-    assert len(floors) == 2 and all(one["rate"] > 0 for one in floors), floors
-    check_loads([one for one in figures if one not in floors], printed, ["native-get", "native-put"])
-
-
-@pytest.mark.full
 @pytest.mark.skipif(len(os.sched_getaffinity(0)) < 2, reason="needs two cores")
 def test_overload_suite(binaries, folder):
     """servers on a core of their own are asked for more than they can do"""
@@ -237,15 +228,6 @@ def test_load_goes_to_its_keyspace(binaries, single):
         found = client.get(b"bench/", range_end=b"bench0", count_only=1)["count"]
         client.close()
         assert found == keys, f"{keyspace}: {found} keys"
-
-
-def test_floor_can_be_measured(binaries, folder):
-    """the floor below a put can be measured"""
-    answer = subprocess.run(
-        [binaries / "floor", "--directory", folder / "floor", "--seconds", "0.2", "--keys", "1000"],
-        capture_output=True, text=True, timeout=120, input="go\n")
-    assert answer.returncode == 0, answer
-    assert json.loads(answer.stdout.splitlines()[-1])["operations"] > 0
 
 
 @pytest.mark.parametrize("part", ["request-codec", "command-codec", "raft-step", "log-append", "apply", "read"])

@@ -1,22 +1,16 @@
-"""`Cluster/run bench spine` works end to end, on a skewed population, and rejects wrong responses. Says nothing of speed."""
+"""The population of `Cluster/run bench national` is skewed, and its PDS requests reject wrong responses."""
 
 import json
 import random
 from collections import Counter
 
 import pytest
-from Clients.benchmarking import folder_on_disk, run_suite
 from lib.cluster import ClusterError
-from suites import spine, spine_names, spine_people, spine_sizing
+from suites import spine_names, spine_people
 from suites.http_load import Response
 from suites.spine_requests import Workload, checked
 
 SIZE = 50_000
-
-
-@pytest.fixture
-def folder():
-    yield from folder_on_disk()
 
 
 @pytest.fixture(scope="module")
@@ -83,46 +77,9 @@ def test_wrong_response_fails_the_run(people):
     assert not accepts(workload.read(0), {"resourceType": "OperationOutcome"})
     assert not accepts(workload.read(1), patient)
     assert not accepts(workload.update(0), patient)
-    assert not accepts(workload.read_back(0), patient)
     namesakes = next(found for person in range(SIZE) if len(found := people.namesakes(person, SIZE)) > 1)
     search = workload.search(namesakes[0])
     assert accepts(search, bundle(*namesakes))
     assert not accepts(search, bundle(*namesakes[:-1]))
     assert not accepts(search, bundle(*namesakes, SIZE - 1))
     assert not accepts(workload.detailed_search(0), bundle())
-
-
-def test_mix_of_requests(people):
-    """the mix is 70% reads, 20% searches and 10% updates"""
-    workload = Workload(people, SIZE)
-    kinds = Counter((line[:3], b"?" in line) for each in workload.mix(200) for line in each.encoded.splitlines()[:1])
-    assert kinds == {(b"GET", False): 140, (b"GET", True): 40, (b"PAT", False): 20}, kinds
-
-
-def test_extrapolation_compounds_growth():
-    """the extrapolation compounds growth, and never assumes a gain"""
-    sizing = spine_sizing.extrapolate(90_000, 900_000, 110, 2, 1000)
-    assert (round(sizing["cpu_us"]), sizing["node_cores"], sizing["node_disk_gb"]) == (880, 7, 180), sizing
-    assert spine_sizing.extrapolate(90_000, 900_000, 110, 0.5, 1000)["cpu_us"] == 110
-
-
-def test_impossible_sizes_are_refused(binaries, folder):
-    """impossible sizes are refused"""
-    for words, cause in ((["--sizes", "1000,1000000"], "test range"), (["--sizes", "100,1000"], "updates 2000")):
-        result = run_suite("spine", binaries, folder, *words)
-        assert result.returncode and cause in result.stderr, result
-
-
-@pytest.mark.full
-def test_small_run_measures_every_figure(binaries, folder):
-    """a small run measures every figure"""
-    result = run_suite("spine", binaries, folder, "--sizes", "100,600", "--requests", "100")
-    assert result.returncode == 0, result.stdout[-1000:] + result.stderr[-1000:]
-    small, large, replicated, sizing = map(json.loads, (folder / "lines").read_text().splitlines())
-    assert [(each["patients"], each["nodes"]) for each in (small, large, replicated)] == [(100, 1), (600, 1), (100, 3)]
-    for each in (small, large):
-        assert all(each[name] > 0 for name in spine.FIGURES if name != "search_table_changes"), each
-        assert each["fuzzy_first_percent_by_kind"]["transposed"] == 100, each
-    assert replicated["mix_cpu_us"] > 0 and sizing["node_cores"] > 0 and sizing["node_disk_gb"] > 0, sizing
-    assert "**Extrapolation**" in result.stdout and "CPU of a PDS read over" in result.stdout, result.stdout
-    assert not list((folder / "data").iterdir())
