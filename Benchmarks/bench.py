@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 
 sys.path[:0] = [str(Path(__file__).resolve().parents[1] / folder) for folder in ("Cluster", "Tests")]
+from publishing import command as publish  # noqa: E402
 from suites import results, stores  # noqa: E402
 from lib import processes  # noqa: E402
 from lib.cluster import ClusterError  # noqa: E402
@@ -45,6 +46,7 @@ def main():
     # Lets Cluster/run refuse a wrong command before it builds.
     parser.add_argument("--check", action="store_true", help=argparse.SUPPRESS)
     suites = parser.add_subparsers(dest="suite", required=True, metavar="SUITE")
+    publish.add_options(suites.add_parser("publish", description=publish.__doc__))
     for name, module in SUITES.items():
         suite = importlib.import_module(f"suites.{module}")
         one = suites.add_parser(name, description=suite.__doc__)
@@ -62,6 +64,8 @@ def main():
             one.add_argument(f"--{option}", **SHARED[option])
         suite.add_options(one)
     options = parser.parse_args()
+    if options.suite == "publish":
+        return publish.main(options)
     if options.check:
         return None
     options.bin = options.bin.resolve()

@@ -1,0 +1,285 @@
+"""The tables, sentences and charts that the templates name, from one run."""
+
+from collections import defaultdict
+from dataclasses import dataclass
+
+from suites import head_to_head, latency_chart
+from suites.fhir import CLIENTS, MANY_CLIENTS, WIDE_SEARCHES
+from suites.histogram import Histogram
+from suites.national_report import figure
+from suites.national_requests import MIX
+from suites.recovery import ARCHIVE_SECONDS
+from suites.results import ratio
+from suites.spine_names import MISSPELLINGS
+
+from . import cpu_chart, estimates
+from .markdown import Cell, Target, bold, escaped, number, table
+from .run import FINISHED, SUITES, Line, Refusal, Run
+
+OPERATIONS = {"load": "Load", "get": "Linearizable get", "get-serializable": "Serializable get", "native-get": "Pipelined get",
+              "put": "Put", "native-put": "Pipelined put", "mixed": "Mixed", "range": "Range", "transaction": "Transaction",
+              "watch": "Watch", "lease": "Lease"}
+NATIONAL_ROWS = {
+    "CPU per request, µs": "cpu_us", "p50, ms": "p50_ms", "p99, ms": "p99_ms", "Idle members, cores": "idle_cores",
+    "Highest rate that holds, requests a second": "highest.rate", "CPU per request at that rate, µs": "highest.cpu_us",
+    "Slowest request when a zone is lost and returns, ms": "zone_loss.slowest_ms",
+    "Retries meanwhile": "zone_loss.retries", "Restore, until three members serve, s": "restore.seconds",
+    "Disk per patient and replica, bytes": "state_bytes", "Responses checked": "checked_responses"}
+
+
+@dataclass
+class Ratio:
+    """One or more pairs of a figure and its baseline. The target is met if it is met by all."""
+
+    title: str
+    unit: str
+    pairs: list[tuple[float, float]]
+    target: Target | None = None
+
+    def row(self) -> list[Cell]:
+        ratios, target = [ratio(*pair) for pair in self.pairs], self.target
+        figures = [f"{' and '.join(map(number, side))} {self.unit}".strip() for side in zip(*self.pairs)]
+        if target is None:
+            return [self.title, *figures, " and ".join(map(number, ratios)), "", ""]
+        return [self.title, *figures, " and ".join(map(target.marked, ratios)), str(target),
+                "met" if all(map(target.is_met, ratios)) else bold("missed")]
+
+
+def ratio_table(ratios: list[Ratio]) -> str:
+    columns = 6 if any(each.target for each in ratios) else 4
+    return table(["Measure", "Figure", "Baseline", "Ratio", "Target", "Result"][:columns], [each.row()[:columns] for each in ratios])
+
+
+def clients_of(count: int) -> str:
+    return "one client" if count == 1 else f"{count:,} clients"
+
+
+class Figures:
+    def __init__(self, run: Run) -> None:
+        self.run = run
+        self.small, self.large = run.of("national", " patients")
+        self.etcd = run.one("national", "etcd")
+        self.bases = run.of("fhir", " resources")
+        self.restore = run.of("recovery", " MB")[-1]
+        self.sizing = estimates.size_nation(self.small, self.large)
+        rounds = defaultdict(list)
+        for line in run.of("head-to-head"):
+            if line["case"] in OPERATIONS:
+                rounds[line["case"], line["clients"], line["server"]].append(line | {"histogram": Histogram.decoded(line["histogram"])})
+        self.cases: dict[tuple[str, int, str], Line] = {case: head_to_head.merged(lines) for case, lines in rounds.items()}
+        # By case and peer, the measures in which the peer is better. `versus` fills it.
+        self.losses: dict[tuple[str, str], list[str]] = {}
+
+    def texts(self) -> dict[str, str]:
+        """By the name in a template."""
+        self.losses = defaultdict(list)
+        texts = {
+            "status": self.status(), "machine": self.machine(), "targets": ratio_table(self.targets()),
+            "batching": ratio_table(self.batching()), "national": self.national(), "kinds": self.kinds(),
+            "misspellings": self.misspellings(), "sizing": self.sizing_table(), "key-value": self.key_value(),
+            "security": self.security(), "auditing": self.auditing(), "fhir": self.fhir(), "recovery": self.recovery(),
+            "backups": self.backups(), "suites": self.suites(), "headline": self.headline(),
+            "recovery-times": estimates.recovery_times(self.run.one("backups", "points"), self.restore, self.run.one("backups", "FHIR")),
+            "patients": number(self.large["patients"]), "growth": f"{self.sizing.growth:.2f}", "disk": number(self.sizing.disk_gb),
+            "cores": " to ".join(map(number, sorted({each.member_cores for each in self.sizing.estimates})))}
+        losses = [[case, peer, "; ".join(measures)] for (case, peer), measures in self.losses.items()]
+        return texts | {"peers": table(["Case", "Peer", "Its figure against spined's"], losses, 3) if losses else "None in this run."}
+
+    def versus(self, case: str, measure: str, ours: float, theirs: float | None, peer: str = "etcd", is_rate: bool = False) -> str:
+        """A cell with both figures. If the peer's is better, the cell is bold and the case is listed."""
+        is_lost = theirs is not None and number(ours) != number(theirs) and (theirs > ours if is_rate else theirs < ours)
+        if is_lost:
+            self.losses[case, peer].append(f"{measure}: {number(theirs)} against {number(ours)}")
+        return bold(f"{number(ours)} / {number(theirs)}", is_lost)
+
+    def pair(self, operation: str, clients: int, name: str, scale: float = 1) -> tuple[float, float]:
+        cases = [(operation, clients, "spined"), (head_to_head.COUNTERPARTS.get(operation, operation), clients, "etcd")]
+        if missing := [case for case in cases if case not in self.cases]:
+            raise Refusal("the results of head-to-head lack {} with {} clients on {}".format(*missing[0]))
+        return self.cases[cases[0]][name] * scale, self.cases[cases[1]][name] * scale
+
+    def secured_cpu(self, ours: str, baseline: str) -> tuple[float, float]:
+        return self.run.one("security", ours)["cpu_us"], self.run.one("security", baseline)["cpu_us"]
+
+    def status(self) -> str:
+        notes = []
+        if reasons := self.run.draft_reasons():
+            notes.append(f"**Draft, not to be quoted:** {escaped('; '.join(reasons))}.")
+        if suites := self.run.provisional_suites():
+            notes.append(f"**Provisional:** other work used up to {max(map(self.run.other_cores, suites)):.2f} cores during "
+                         f"{', '.join(f'`{suite}`' for suite in suites)}.")
+        return " ".join(notes)
+
+    def machine(self) -> str:
+        line = self.run.lines[-1]
+        about = line["machine"]
+        return escaped(f"commit {line['commit']} on {line['time'][:10]}, with {line['etcd']}, on {about['cores']} cores "
+                       f"({about['processor']}), {about['memory_gib']} GiB and {about['file_system']}")
+
+    def suites(self) -> str:
+        finished = {suite: self.run.one(suite, FINISHED) for suite in SUITES}
+        return table(["Command", "Minutes", "Other work, cores"],
+                     [[f"`{line['command']}`", line["seconds"] / 60, self.run.other_cores(suite)] for suite, line in finished.items()])
+
+    def targets(self) -> list[Ratio]:
+        small, large, base = self.small, self.large, self.bases[-1]
+        return [
+            Ratio(f"CPU of a [national request](#the-national-workload), everything on, at {large['rate']:,g} a second ÷ etcd's CPU per put",
+                  "µs", [(large["cpu_us"], self.etcd["cpu_us"])], Target(1.5)),
+            Ratio(f"CPU of that request with {large['patients']:,} patients ÷ with {small['patients']:,}", "µs",
+                  [(large["cpu_us"], small["cpu_us"])], Target(1.2)),
+            Ratio("CPU of a [put](#puts-and-gets) ÷ etcd's, 256 clients, random keys", "µs",
+                  [self.pair("put", 256, "server_cpu_us")], Target(0.35)),
+            Ratio("The same with [authentication](#security) on both, and spined's auditing and encryption", "µs",
+                  [self.secured_cpu("put, on", "put, etcd")], Target(0.45)),
+            Ratio("CPU of a linearizable get ÷ etcd's, 256 clients", "µs", [self.pair("get", 256, "server_cpu_us")], Target(0.2)),
+            Ratio("Put p50 ÷ etcd's, one client", "ms", [self.pair("put", 1, "p50_us", 1e-3)], Target(0.8)),
+            Ratio(f"CPU of a [FHIR](#fhir) read ÷ a get, with {CLIENTS} and {MANY_CLIENTS} clients", "µs",
+                  [(base[f"read{suffix}_cpu_us"], base[f"get{suffix}_cpu_us"]) for suffix in ("", "_many")], Target(2)),
+            Ratio("CPU of a Synthea Patient's create ÷ a put", "µs",
+                  [(base["patient_create_cpu_us"], base["patient_put_cpu_us"])], Target(5)),
+            Ratio("Import rate ÷ PostgreSQL's", "a second", [(base["import_rate"], base["postgresql_rate"])], Target(1, is_minimum=True))]
+
+    def batching(self) -> list[Ratio]:
+        large, highest = self.large, self.large["highest"]
+        ratios = [Ratio(f"A national request ÷ etcd's put, both at {large['rate']:,g} a second", "µs",
+                        [(large["cpu_us"], self.etcd["fixed_rate_cpu_us"])])]
+        if highest["rate"]:
+            ratios.append(Ratio(f"A national request at the highest rate that holds, {highest['rate']:,.0f} a second ÷ etcd's put at "
+                                f"{self.etcd['rate']:,.0f}", "µs", [(highest["cpu_us"], self.etcd["cpu_us"])]))
+        return ratios
+
+    def headline(self) -> str:
+        large, highest = self.large, self.large["highest"]
+        text = (f"At {large['rate']:,g} requests a second, a request costs **{number(large['cpu_us'] / 1000)} ms of CPU** over all three "
+                f"members, with a p50 of {number(large['p50_ms'])} ms and a p99 of {number(large['p99_ms'])} ms.")
+        if not highest["rate"]:
+            return f"{text} **No rate held.**"
+        return (f"{text} The highest rate that holds is {highest['rate']:,.0f} a second, at {number(highest['cpu_us'] / 1000)} ms "
+                "of CPU each.")
+
+    def national(self) -> str:
+        sizes = (self.small, self.large)
+        notes = [f"- With {own['patients']:,} patients, the rate's limit was {escaped(own['highest']['limit'])}."
+                 for own in sizes if "highest" in own]
+        notes += [f"- **The fixed rate did not hold** with {own['patients']:,} patients." for own in sizes if not own["holds"]]
+        return "\n".join([table([f"At {self.large['rate']:,g} requests a second", *(f"{own['patients']:,} patients" for own in sizes)],
+                                [[title, *(figure(own, path) for own in sizes)] for title, path in NATIONAL_ROWS.items()]), "", *notes])
+
+    def kinds(self) -> str:
+        return table(["Request", "% of the mix", "CPU, µs", "p50, ms", "p99, ms"],
+                     [[kind, MIX[kind], own["cpu_us"], own["p50_ms"], own["p99_ms"]] for kind, own in self.large["kinds"].items()])
+
+    def misspellings(self) -> str:
+        fuzzy, target = self.large["fuzzy"], Target(95, is_minimum=True)
+        rows: list[list[Cell]] = [[kind.capitalize(), MISSPELLINGS[kind][0], percent]
+                                  for kind, percent in fuzzy["first_percent_by_kind"].items()]
+        rows.append([f"All {fuzzy['searches']:,} searches (target: {target})", 100, target.marked(fuzzy["first_percent"])])
+        return table(["Misspelling", "% of the searches", "Right patient first, %"], rows)
+
+    def sizing_table(self) -> str:
+        found = self.sizing.estimates
+        return table(["Estimate from the CPU at", *(f"{each.rate:,.0f} requests a second" for each in found)], [
+            [f"Measured CPU per request with {self.large['patients']:,} patients, µs", *(each.measured_cpu_us for each in found)],
+            [f"Estimated with {estimates.PATIENTS:,}, µs", *(each.cpu_us for each in found)],
+            [f"Busy cores at {estimates.REQUESTS_PER_SECOND:,} a second, all members", *(each.busy_cores for each in found)],
+            ["Cores of each member", *(each.member_cores for each in found)],
+            ["Disk of each member, GB", *[self.sizing.disk_gb] * len(found)]])
+
+    def key_value(self) -> str:
+        rows: list[list[Cell]] = []
+        notes = [f"- **Failed**, and left out: {escaped(line['failure'])}" for line in self.run.of("head-to-head", "failed")]
+        for (operation, clients, server), own in self.cases.items():
+            if server != "spined":
+                continue
+            other = self.cases.get((head_to_head.COUNTERPARTS.get(operation, operation), clients, "etcd"), {})
+            case = f"{OPERATIONS[operation]}, {clients_of(clients)}"
+            rows.append([OPERATIONS[operation], clients, *(
+                self.versus(case, measure, own[name] * scale, other[name] * scale if other else None, is_rate=name == "rate")
+                for measure, name, scale in (("requests a second", "rate", 1), ("p50, ms", "p50_us", 1e-3), ("p99, ms", "p99_us", 1e-3),
+                                             ("CPU, µs", "server_cpu_us", 1)))])
+        memory = self.versus("Put, 256 clients", "anonymous memory, MiB", *self.pair("put", 256, "anonymous_mib"))
+        files = " / ".join(map(number, self.pair("put", 256, "file_mib")))
+        notes.insert(0, f"- After the puts, a member has {memory} MiB of anonymous memory, and {files} MiB of file pages.")
+        return "\n".join([table(["Operation", "Clients", "A second", "p50, ms", "p99, ms", "CPU, µs"], rows), "", *notes])
+
+    def security(self) -> str:
+        tenants = self.run.one("security", "tenants")
+        self.versus("Put with authentication, 256 clients", "CPU, µs", *self.secured_cpu("put, on", "put, etcd"))
+        return ratio_table([
+            Ratio("CPU of a put ÷ etcd's with authentication, 256 clients", "µs", [self.secured_cpu("put, on", "put, etcd")], Target(0.45)),
+            Ratio("The same put ÷ the open cluster's", "µs", [self.secured_cpu("put, on", "put, off")], Target(1.25)),
+            Ratio("CPU of a FHIR read with a JWT ÷ the open cluster's, 16 clients", "µs",
+                  [self.secured_cpu("FHIR read, on", "FHIR read, off")], Target(1.25)),
+            Ratio(f"A tenant's put p99 while another sends ten times its limit ({tenants['refused_share']:.0%} refused) ÷ alone", "ms",
+                  [(tenants["beside_us"] / 1000, tenants["alone_us"] / 1000)], Target(2))])
+
+    def auditing(self) -> str:
+        return ratio_table([
+            Ratio("CPU of an audited FHIR read ÷ an unaudited one", "µs",
+                  [self.secured_cpu("FHIR read, reads audited", "FHIR read, on")], Target(1.15)),
+            Ratio("The same with durable auditing", "µs", [self.secured_cpu("FHIR read, reads audited durably", "FHIR read, on")])])
+
+    def fhir(self) -> str:
+        bases, large = self.bases, self.bases[-1]
+        imports = [self.versus(f"FHIR import, {base['resources']:,} resources", "resources a second", base["import_rate"],
+                               base["postgresql_rate"], "PostgreSQL", is_rate=True) for base in bases]
+        disks = [self.versus(f"FHIR import, {base['resources']:,} resources", "bytes per resource", base["state_bytes"],
+                             base["postgresql_bytes"], "PostgreSQL") for base in bases]
+        rows = {"Compact JSON, bytes per resource": "json_bytes", "Import into three members, resources a second": "cluster_import_rate",
+                "Export, resources a second": "export_rate", "Peak memory of `spinectl` in an import, MiB": "import_client_mib",
+                "Peak memory of the server in an import, MiB": "import_server_mib",
+                "One patient's Observations by code, ms": "code_ms", "One patient's Observations by date, ms": "date_ms",
+                **{f"`{query}`, ms": query for query in WIDE_SEARCHES}}
+        sizes = table(["Resources", *(number(base["resources"]) for base in bases)], [
+            ["Import into one member / PostgreSQL, resources a second", *imports],
+            ["Disk with indexes / PostgreSQL's, bytes per resource", *disks],
+            *([title, *(base[name] for base in bases)] for title, name in rows.items())])
+        return sizes + "\n\n" + ratio_table([
+            Ratio(f"CPU of a read ÷ a get, {CLIENTS} clients", "µs", [(large["read_cpu_us"], large["get_cpu_us"])], Target(2)),
+            Ratio(f"The same with {MANY_CLIENTS} clients", "µs", [(large["read_many_cpu_us"], large["get_many_cpu_us"])], Target(2)),
+            Ratio(f"CPU of a Patient's create ÷ a put, {large['patient_bytes']:,.0f} bytes", "µs",
+                  [(large["patient_create_cpu_us"], large["patient_put_cpu_us"])], Target(5)),
+            Ratio(f"CPU of an Observation's create ÷ a put, {large['observation_bytes']:,.0f} bytes", "µs",
+                  [(large["create_cpu_us"], large["put_cpu_us"])], Target(5))])
+
+    def recovery(self) -> str:
+        own, archive = self.restore, self.run.one("recovery", "archive")
+        ratios = []
+        for title, name, step, limit in (("Sealed backup", "backup", "backup", 2), ("Offline restore", "restore", "restore", 1.5),
+                                         ("Online restore", "online_restore", "restore", None)):
+            case = f"{title} of {own['megabytes']:,} MB"
+            self.versus(case, "seconds", own[name], own[f"etcd_{step}"])
+            ratios.append(Ratio(f"{case} ÷ etcd's", "s", [(own[name], own[f"etcd_{step}"])], Target(0.75)))
+            if limit:
+                self.versus(case, "seconds", own[name], own[f"pipeline_{step}"], "The pipeline")
+                ratios.append(Ratio("The same ÷ the pipeline's", "s", [(own[name], own[f"pipeline_{step}"])], Target(limit)))
+        return ratio_table([
+            *ratios,
+            Ratio("Put p99 of 16 clients on three members, with the archive ÷ without", "ms",
+                  [(archive["p99_on_ms"], archive["p99_off_ms"])], Target(1.2)),
+            Ratio("Longest span of writes that are not yet archived ÷ the archive's interval", "s",
+                  [(archive["lost_seconds"], ARCHIVE_SECONDS)], Target(2))]) + (
+            f"\n\n`spinectl` peaks at {number(own['backup_mib'])} MiB in the backup, and {number(own['restore_mib'])} MiB in the offline restore.")
+
+    def backups(self) -> str:
+        points, fhir = self.run.one("backups", "points"), self.run.one("backups", "FHIR")
+        return (f"A full point of {number(points['values, MB'])} MB takes {number(points['point, s'])} s, and {number(points['point, CPU s'])} s "
+                f"of CPU over all members. The busiest member uploads {points['busiest share']:.0%} of it.\n\n") + ratio_table([
+            Ratio("A differential point after 1% changed ÷ a full one", "MB", [(points["differential, MB"], points["point, MB"])], Target(0.03)),
+            Ratio("Put p99 during a point ÷ without", "ms", [(points["p99 during a point, ms"], points["p99, ms"])], Target(1.3)),
+            *(Ratio(f"{kind.capitalize()} restore of {number(fhir['FHIR JSON, MB'])} MB of FHIR ÷ its import", "s",
+                    [(fhir[f"{kind} FHIR restore, s"], fhir["import, s"])], Target(0.33)) for kind in ("offline", "online"))])
+
+    def latency_chart(self) -> str:
+        return latency_chart.svg([latency_chart.Panel(**self.large["chart"])])
+
+    def cpu_chart(self) -> str:
+        large, highest = self.large, self.large["highest"]
+        requests = {OPERATIONS[name]: self.pair(name, 256, "server_cpu_us") for name in ("get", "put")}
+        requests["Put with authentication"] = self.secured_cpu("put, on", "put, etcd")
+        national = {f"Both at {large['rate']:,g} a second": (large["cpu_us"], self.etcd["fixed_rate_cpu_us"])}
+        if highest["rate"]:
+            national[f"At their highest rates, {highest['rate']:,.0f} and {self.etcd['rate']:,.0f}"] = (highest["cpu_us"], self.etcd["cpu_us"])
+        return cpu_chart.svg({"CPU of three members per request, 256 clients (less is better)": requests,
+                              "A national request with everything on, beside etcd's plain put (on a scale of its own)": national})

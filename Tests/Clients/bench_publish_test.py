@@ -1,0 +1,337 @@
+"""`Cluster/run bench publish`: its pages, its refusals and its resumption, in a copy of the docs.
+
+bench_publish.jsonl has the lines of a `publish --quick` on a busy machine. Its figures mean nothing.
+"""
+
+import argparse
+import itertools
+import random
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+from Docs.docs_test import anchors, links
+from Harness import ROOT
+from publishing import command, estimates, files, pages
+from publishing.markdown import Target
+from publishing.run import SUITES, Refusal, Run, encoded, read_lines
+from suites.histogram import Histogram
+
+RECORDED = Path(__file__).with_name("bench_publish.jsonl")
+# Replays a suite's recorded lines, unless a file beside it says that the suite fails.
+FAKE_SUITE = """
+import pathlib, sys
+here, suite = pathlib.Path(__file__).parent, sys.argv[1]
+with open(here / "started", "a") as log:
+    print(suite, file=log)
+pathlib.Path(sys.argv[sys.argv.index("--results") + 1]).write_text((here / f"{suite}.lines").read_text())
+sys.exit((here / f"{suite}.fails").exists())
+"""
+
+
+@pytest.fixture
+def lines():
+    """As if they were from a full run on a clean tree and an idle machine."""
+    return [line | {"commit": "abc1234", "cores_used_by_others": 0.0} | ({"is_quick": False} if "is_quick" in line else {})
+            for line in read_lines(RECORDED)]
+
+
+@pytest.fixture
+def repository(tmp_path, monkeypatch):
+    root = tmp_path.resolve() / "repository"
+    shutil.copytree(ROOT / "docs", root / "docs", ignore=shutil.ignore_patterns(".build"))
+    for entry in ROOT.glob("[A-Z]*"):
+        if entry.is_dir():
+            (root / entry.name).symlink_to(entry)
+        else:
+            shutil.copy(entry, root)
+    for module in (command, pages):
+        monkeypatch.setattr(module, "ROOT", root)
+    monkeypatch.setattr(command.processes, "exit_on_signals", lambda: None)
+    return root
+
+
+def publish(*words):
+    parser = argparse.ArgumentParser()
+    command.add_options(parser)
+    command.publish(parser.parse_args(list(map(str, words)), argparse.Namespace(check=False)))
+
+
+def saved(repository, lines):
+    (repository.parent / "results").write_text(encoded(lines))
+    return repository.parent / "results"
+
+
+def contents(repository):
+    return {path: path.read_bytes() for path in [repository / "README.md", *(repository / "docs").rglob("*")] if path.is_file()}
+
+
+def change(lines, suite, case, /, **figures):
+    """Changes the last line that matches."""
+    chosen = [line for line in lines if line["suite"] == suite and line["case"].endswith(case)][-1]
+    chosen.update(figures)
+
+
+def change_case(lines, case, clients, server, /, **figures):
+    chosen, = [line for line in lines if (line["case"], line.get("clients"), line.get("server")) == (case, clients, server)]
+    chosen.update(figures)
+
+
+def page_of(lines):
+    return pages.render(Run(lines))["docs/benchmarks.md"]
+
+
+def rows(page, block):
+    text = page.split(f"<!-- begin {block} -->")[1].split(f"<!-- end {block} -->")[0]
+    return [line[2:-2].split(" | ") for line in text.splitlines() if line.startswith("| ")][1:]
+
+
+def test_the_page_opens_with_the_nine_ratios(lines):
+    change(lines, "national", "300 patients", cpu_us=250)
+    change(lines, "national", "3000 patients", cpu_us=301)
+    change(lines, "national", "etcd", cpu_us=215, fixed_rate_cpu_us=602)
+    for case, ours in (("put", 70), ("get", 50)):
+        change_case(lines, case, 256, "spined", server_cpu_us=ours)
+        change_case(lines, case, 256, "etcd", server_cpu_us=200)
+    for server, cell in (("spined", 500), ("etcd", 1000)):
+        change_case(lines, "put", 1, server, rate=1, histogram=Histogram([(cell, 9)]).encoded())
+    change(lines, "security", "put, on", cpu_us=132)
+    change(lines, "security", "put, etcd", cpu_us=300)
+    change(lines, "fhir", "resources", read_cpu_us=190, get_cpu_us=100, read_many_cpu_us=150, get_many_cpu_us=50,
+           patient_create_cpu_us=1800, patient_put_cpu_us=400, import_rate=900, postgresql_rate=1000)
+    page = page_of(lines)
+    assert page.index("<!-- begin targets -->") < page.index("\n| ") < page.index("<!-- end targets -->")
+    assert [row[3:] for row in rows(page, "targets")] == [
+        ["1.40", "≤ 1.5", "met"], ["**1.204**", "≤ 1.2", "**missed**"], ["0.35", "≤ 0.35", "met"], ["0.44", "≤ 0.45", "met"],
+        ["**0.25**", "≤ 0.2", "**missed**"], ["0.50", "≤ 0.8", "met"], ["1.90 and **3.00**", "≤ 2", "**missed**"],
+        ["4.50", "≤ 5", "met"], ["**0.90**", "≥ 1", "**missed**"]]
+    assert rows(page, "batching")[0][1:] == ["301 µs", "602 µs", "0.50"]
+
+
+def test_a_miss_never_reads_as_its_limit():
+    assert [Target(1, is_minimum=True).marked(value) for value in (0.9996, 1, None)] == ["**0.9996**", "1", "-"]
+
+
+def test_a_peers_wins_are_marked_and_listed(lines):
+    def marks(rate, imports):
+        change_case(lines, "watch", 100, "etcd", rate=rate)
+        change(lines, "fhir", "resources", import_rate=1000, postgresql_rate=imports)
+        page = page_of(lines)
+        listed = {row[0]: row[2] for row in rows(page, "peers")}
+        return (rows(page, "key-value")[-1][2], "a second" in listed.get("Watch, 100 clients", ""),
+                "a second" in listed.get("FHIR import, 2,000 resources", ""))
+
+    change_case(lines, "watch", 100, "spined", rate=2000)
+    assert marks(3000, 999) == ("**2,000 / 3,000**", True, False)
+    assert marks(1000, 1001) == ("2,000 / 1,000", False, True)
+
+
+def test_a_case_that_etcd_failed_is_named(lines):
+    change_case(lines, "watch", 100, "etcd", case="failed", failure="etcd, watch: <b>|\ntimed out")
+    page = page_of(lines)
+    assert r"left out: etcd, watch: \<b\>\| timed out" in page and rows(page, "key-value")[-1][2].endswith(" / -")
+
+
+def test_other_work_makes_a_run_provisional(lines):
+    assert not any("**Provisional" in text or "**Draft" in text for text in pages.render(Run(lines)).values())
+    change(lines, "fhir", "finished", cores_used_by_others=0.21)
+    texts = pages.render(Run(lines))
+    for name in ("README.md", "docs/benchmarks.md"):
+        assert "**Provisional:** other work used up to 0.21 cores during `fhir`." in texts[name]
+
+
+def test_the_sizing_compounds_the_larger_growth():
+    def size(patients, cpu, steps):
+        return {"patients": patients, "rate": 300, "cpu_us": cpu, "state_bytes": 1000, "highest": {
+            "rate": 600, "cpu_us": steps[0], "steps": [{"rate": 600, "cpu_us": steps[0], "holds": True},
+                                                       {"rate": 900, "cpu_us": steps[1], "holds": patients < 900_000}]}}
+
+    def sizing(small_cpu, small_step):
+        found = estimates.size_nation(size(90_000, small_cpu, [small_step, 1]), size(900_000, 1100, [440, 400]))
+        return found.growth, [each.member_cores for each in found.estimates], found.disk_gb
+
+    # Two tenfold steps remain, so a growth of 2 quadruples 3.85 and 1.54 cores.
+    assert sizing(550, 440) == sizing(1100, 220) == (2, [16, 7], 180)
+    assert sizing(2200, 880) == (1, [4, 2], 180)
+
+
+def test_the_runbook_scales_the_rates():
+    table = estimates.recovery_times({"values, MB": 600, "point, CPU s": 18.5, "point, MB": 321, "differential, MB": 3.3},
+                                     {"megabytes": 500, "online_restore": 17}, {"online FHIR restore, s": 25.2, "FHIR JSON, MB": 144})
+    assert re.findall(r"[\d.]+ (?:minutes|hours|TB)|about \d+ GB", table) == [
+        "1.1 TB", "21 minutes", "2.4 hours", "18 minutes", "19 hours", "11 hours", "about 11 GB"]
+
+
+def test_a_run_in_which_no_rate_holds_says_so(lines):
+    change(lines, "national", "patients", holds=False, highest={"rate": None, "cpu_us": None, "steps": [], "limit": "the servers"})
+    texts = pages.render(Run(lines))
+    assert "No rate held" in texts["README.md"] and "The fixed rate did not hold" in texts["docs/benchmarks.md"]
+
+
+def test_publishing_keeps_the_docs_whole(repository, lines):
+    before = contents(repository)
+    change_case(lines, "put", 256, "spined", server_cpu_us=111)
+    change_case(lines, "put", 256, "etcd", server_cpu_us=222)
+    publish("--from", saved(repository, lines))
+    after = contents(repository)
+    assert {str(path.relative_to(repository)) for path in after if after[path] != before.get(path)} == {
+        "README.md", "docs/benchmarks.md", "docs/benchmarks.jsonl", "docs/operations/recovery.md", "docs/images/cpu.svg",
+        "docs/images/national-latency.svg"}
+    for name in pages.BLOCKS:
+        old, new = (re.split(r"<!-- (?:begin|end): .* -->", texts[repository / name].decode()) for texts in (before, after))
+        assert old[::2] == new[::2] and old[1] != new[1]
+    assert "An estimate, not a measurement" in (repository / "README.md").read_text()
+    assert not [(page, target, anchor) for page in after if page.suffix == ".md" for target, anchor in links(page)
+                if not target.exists() or anchor and anchor not in anchors(target)]
+    cpu, latency = (ElementTree.parse(repository / "docs/images" / name).getroot() for name in ("cpu.svg", "national-latency.svg"))
+    widths = {label.text: float(bar.get("width")) for bar, label in itertools.pairwise(cpu) if bar.get("x") and bar.get("width")}
+    assert widths["222 µs"] == pytest.approx(2 * widths["111 µs"], abs=0.2)
+    assert len(re.findall(r"zone z\d lost|zone z\d back|restore, \d+ s", " ".join(latency.itertext()))) == 3
+    publish("--from", repository / pages.RESULTS)
+    assert contents(repository) == after
+
+
+def test_the_committed_pages_are_those_of_the_committed_results():
+    if not (ROOT / pages.RESULTS).exists():
+        pytest.skip("no run has been published")
+    stale = [name for name, text in pages.render(Run(read_lines(ROOT / pages.RESULTS))).items() if (ROOT / name).read_text() != text]
+    assert not stale, f"Edit Benchmarks/publishing instead, and run: Cluster/run bench publish --from {pages.RESULTS}"
+
+
+@pytest.mark.parametrize(("everywhere", "cause"), [
+    ({"commit": "abc1234-dirty"}, "uncommitted changes"), ({"commit": "unknown"}, "commit is unknown"), ({"is_quick": True}, "--quick"),
+    ({"is_debug": True}, "debug build"), ({"etcd": "etcd 3.4.23"}, "for etcd 3.5"), ({"has_synthea": False}, "Synthea")])
+def test_a_draft_goes_only_to_another_directory(repository, lines, everywhere, cause):
+    before, file = contents(repository), saved(repository, [line | everywhere for line in lines])
+    for words in ([], ["--output", repository / "docs" / ".."]):
+        with pytest.raises(Refusal, match=cause):
+            publish("--from", file, *words)
+    publish("--from", file, "--output", repository.parent / "draft")
+    assert re.search(f"Draft, not to be quoted.*{cause}", (repository.parent / "draft/docs/benchmarks.md").read_text())
+    assert contents(repository) == before
+
+
+@pytest.mark.parametrize(("spoil", "cause"), [
+    (lambda lines: change(lines, "fhir", "resources", commit="def5678"), "mix commits"),
+    (lambda lines: change(lines, "fhir", "resources", machine=lines[0]["machine"] | {"cores": 64}), "mix machines"),
+    (lambda lines: change(lines, "fhir", "finished", programs="other"), "mix builds"),
+    (lambda lines: change(lines, "fhir", "finished", is_quick=True), "mix quick and full"),
+    (lambda lines: lines.pop(), "lack backups"),
+    (lambda lines: lines.clear(), "lack national, head-to-head"),
+    (lambda lines: lines.extend(list(lines)), "more than one run"),
+    (lambda lines: change(lines, "security", "put, etcd", case="other"), 'lack the case "put, etcd"'),
+    (lambda lines: change_case(lines, "get", 256, "etcd", clients=64), "lack get with 256 clients on etcd"),
+    (lambda lines: lines[1].pop("state_bytes"), "lack the figure 'state_bytes'"),
+    (lambda lines: lines.insert(2, {"suite": "fhir"}), "line 3, has no valid case"),
+    (lambda lines: change(lines, "national", "etcd", cpu_us=float("nan")), "NaN is not a number"),
+    (lambda lines: lines.append(7), "not a JSON object")])
+def test_unsound_results_are_refused_even_for_a_draft(repository, lines, spoil, cause):
+    spoil(lines)
+    with pytest.raises(Refusal, match=cause):
+        publish("--from", saved(repository, lines), "--output", repository.parent / "draft")
+    assert not (repository.parent / "draft").exists()
+
+
+def test_damaged_results_are_drawn_or_refused(tmp_path, lines):
+    """Any other exception fails the test."""
+    chance, refused = random.Random(1), 0
+    for _ in range(150):
+        damaged = [dict(line) for line in lines]
+        line = chance.choice(damaged)
+        line[chance.choice(list(line))] = chance.choice([None, 0, -1, "text", [], {}, float("inf"), float("nan")])
+        text = encoded(damaged)
+        (tmp_path / "results").write_text(text[:chance.randrange(len(text))] if chance.random() < 0.1 else text)
+        try:
+            pages.render(Run(read_lines(tmp_path / "results")))
+        except Refusal:
+            refused += 1
+    assert 20 < refused < 150
+
+
+def test_a_page_without_its_markers_is_refused(repository, lines):
+    (repository / "README.md").write_text(f"{pages.END}\n{pages.BEGIN}\n")
+    before = contents(repository)
+    with pytest.raises(Refusal, match="README.md must have"):
+        publish("--from", saved(repository, lines))
+    assert contents(repository) == before
+
+
+def test_a_failed_write_leaves_every_file_as_it_was(tmp_path, monkeypatch):
+    def replace(source, target, replace=Path.replace):
+        if target.name == "last":
+            raise OSError("injected")
+        return replace(source, target)
+
+    (tmp_path / "old").write_text("before")
+    monkeypatch.setattr(Path, "replace", replace)
+    with pytest.raises(OSError, match="injected"):
+        files.write_all({tmp_path / name: "after" for name in ("old", "new", "last")})
+    assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {"old": "before"}
+
+
+@pytest.fixture
+def fake_suites(repository, lines, monkeypatch):
+    """The directory of the fake suites and programs."""
+    folder = repository.parent / "fake"
+    folder.mkdir()
+    for name, text in {"bench.py": FAKE_SUITE, "spined": "a program", "spinectl": "another", "started": "", "commit": "abc1234"}.items():
+        (folder / name).write_text(text)
+    for suite in SUITES:
+        (folder / f"{suite}.lines").write_text(encoded([line for line in lines if line["suite"] == suite][:-1]))
+    monkeypatch.setattr(command, "BENCH", folder / "bench.py")
+    monkeypatch.setattr(command.os, "sync", lambda: None)
+    monkeypatch.setattr(command.fhir, "SYNTHEA", folder)
+    monkeypatch.setattr(command.results, "commit", (folder / "commit").read_text)
+    monkeypatch.setattr(command.results, "etcd_version", lambda: lines[0]["etcd"])
+    monkeypatch.setattr(command.results, "machine", lambda _: lines[0]["machine"])
+    monkeypatch.setattr(command.results, "refuse_memory", lambda _: None)
+    return folder
+
+
+def test_a_run_resumes_after_a_failed_suite(repository, fake_suites):
+    before, file, words = contents(repository), fake_suites / "results", ["--bin", fake_suites, "--dir", fake_suites / "data"]
+    (fake_suites / "security.fails").touch()
+    with pytest.raises(Refusal, match="security failed.*--resume"):
+        publish("--results", file, *words)
+    assert {line["suite"] for line in read_lines(file)} == set(SUITES) - {"security"} and contents(repository) == before
+    (fake_suites / "security.fails").unlink()
+    with pytest.raises(Refusal, match="exists"):
+        publish("--results", file, *words)
+    for name, cause in (("commit", "mix commits"), ("spined", "mix builds")):
+        original = (fake_suites / name).read_text()
+        (fake_suites / name).write_text("other")
+        with pytest.raises(Refusal, match=cause):
+            publish("--resume", file, *words)
+        (fake_suites / name).write_text(original)
+    publish("--resume", file, *words)
+    assert (fake_suites / "started").read_text().split() == [*SUITES, "security"]
+    assert "commit abc1234" in (repository / "docs/benchmarks.md").read_text()
+
+
+@pytest.mark.parametrize(("name", "text", "cause"), [
+    ("commit", "abc1234-dirty", "uncommitted"), ("spined", command.DEBUG_LIBRARY.decode(), "debug build")])
+def test_a_draft_is_refused_before_it_is_measured(fake_suites, name, text, cause):
+    (fake_suites / name).write_text(text)
+    with pytest.raises(Refusal, match=cause):
+        publish("--results", fake_suites / "results", "--bin", fake_suites, "--dir", fake_suites / "data")
+    assert not (fake_suites / "started").read_text()
+
+
+def test_the_suites_accept_the_options_of_a_full_run():
+    script = ("import bench, publishing.run, sys\n"
+              "for suite, choices in publishing.run.SUITES.items():\n"
+              "    for options in choices:\n"
+              "        sys.argv[1:] = ['--check', suite, *options.split(), '--bin', '.']\n"
+              "        bench.main()")
+    result = subprocess.run([sys.executable, "-c", script], cwd=ROOT / "Benchmarks", capture_output=True, text=True, timeout=60, check=False)
+    assert result.returncode == 0, result.stderr
+
+
+def test_a_removed_suite_names_its_replacement():
+    result = subprocess.run([sys.executable, ROOT / "Benchmarks" / "bench.py", "--check", "spine", "--bin", ROOT],
+                            capture_output=True, text=True, timeout=60, check=False)
+    assert result.returncode == 2 and "use `Cluster/run bench national`" in result.stderr, result
