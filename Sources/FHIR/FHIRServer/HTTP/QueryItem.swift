@@ -13,6 +13,17 @@ struct RequestTarget {
     var query: [QueryItem]
 
     init(_ text: String) throws(FHIRFailure) {
+        // Most targets are a plain path, which is several times as fast to split by bytes.
+        let bytes = Array(text.utf8)
+        if !bytes.contains(where: {
+            $0 >= 0x80 || $0 == UInt8(ascii: "?") || $0 == UInt8(ascii: "%")
+        }) {
+            path = bytes.split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false).map {
+                String(decoding: $0, as: UTF8.self)
+            }
+            query = []
+            return
+        }
         let mark = text.firstIndex(of: "?") ?? text.endIndex
         path = []
         for segment in text[..<mark].split(separator: "/", omittingEmptySubsequences: false) {

@@ -12,7 +12,8 @@ extension KeptResource {
 
     /// Whether a client that sends this `meta` shows that it knows, or sets, the labels and tags.
     static func decidesLabels(_ meta: JSONObject?) -> Bool {
-        (labelNames + ["versionId", "lastUpdated"]).contains { meta?[$0] != nil }
+        guard let meta else { return false }
+        return (labelNames + ["versionId", "lastUpdated"]).contains { meta[$0] != nil }
     }
 
     /// Whether the stored version affects the content that is written.
@@ -58,7 +59,8 @@ extension KeptResource {
     }
 
     private static func isSubsetted(_ resource: JSONObject) -> Bool {
-        let labels = labelNames.compactMap { resource["meta"]?[$0] }.flatMap { $0.array ?? [$0] }
+        guard let meta = resource["meta"] else { return false }
+        let labels = labelNames.compactMap { meta[$0] }.flatMap { $0.array ?? [$0] }
         return labels.contains(where: isSubsetted(label:))
     }
 
