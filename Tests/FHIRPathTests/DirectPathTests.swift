@@ -8,23 +8,44 @@ import Testing
 @Suite struct DirectPathTests {
     private struct Comparison {
         private var paths: [String: [(FHIRPathExpression, DirectPath)]] = [:]
-        var (items, declined) = (0, 0)
+        private var leading: [String: [(FHIRPathExpression, Int)]] = [:]
+        var (items, declined, skipped) = (0, 0, 0)
 
         /// Each element, each type of a choice, and the operands of the search parameters.
-        private static func paths(on type: TypeDefinition) -> [(FHIRPathExpression, DirectPath)] {
+        private static func expressions(on type: TypeDefinition) -> [FHIRPathExpression] {
             let operands = Schema.r4.searchParameters(of: type).flatMap {
                 ($0.expression ?? "").components(separatedBy: " | ")
             }
             let elements = type.elements.flatMap { element in
                 [element.name] + element.types.map { "\(element.name).ofType(\($0.type.code))" }
             }
-            return (operands + elements).compactMap { try? FHIRPathExpression($0) }.compactMap {
-                expression in DirectPath(expression, on: type).map { (expression, $0) }
+            return (operands + elements).compactMap { try? FHIRPathExpression($0) }
+        }
+
+        /// An absent leading element must mean an empty result.
+        private mutating func checkLeadingElements(of node: FHIRNode) {
+            if leading[node.type.name] == nil {
+                leading[node.type.name] = Self.expressions(on: node.type).compactMap { expression in
+                    expression.leadingElement(of: node.type).map { (expression, $0.position) }
+                }
+            }
+            let present = node.presentElements
+            for (expression, position) in leading[node.type.name]!
+            where present >> position & 1 == 0 {
+                if (try? expression.evaluate(on: node))?.isEmpty == false {
+                    Issue.record("\(expression.text)")
+                }
+                skipped += 1
             }
         }
 
         mutating func check(_ node: FHIRNode) throws {
-            if paths[node.type.name] == nil { paths[node.type.name] = Self.paths(on: node.type) }
+            checkLeadingElements(of: node)
+            if paths[node.type.name] == nil {
+                paths[node.type.name] = Self.expressions(on: node.type).compactMap { expression in
+                    DirectPath(expression, on: node.type).map { (expression, $0) }
+                }
+            }
             for (expression, path) in paths[node.type.name]! {
                 guard let found = path.follow(from: node)?.compactMap(\.node) else {
                     declined += 1
@@ -70,7 +91,7 @@ import Testing
                 try comparison.check(FHIRNode(.object(object(of: type, depth: 0)), type: type))
             }
         }
-        #expect(comparison.items > 3_000 && comparison.declined > 0)
+        #expect(comparison.items > 3_000 && comparison.declined > 0 && comparison.skipped > 3_000)
     }
 
     @Test(SharedData.required) func agreesOnThePublishedResources() throws {
@@ -97,6 +118,19 @@ import Testing
     func otherExpressionsHaveNone(_ text: String) throws {
         let type = try #require(Schema.r4.resourceType(named: "Observation"))
         #expect(DirectPath(try FHIRPathExpression(text), on: type) == nil)
+    }
+
+    @Test(
+        arguments: [
+            ("Patient.telecom.where(system = 'email').value", "telecom"),
+            ("Patient.extension('http://example.org').value", "extension"),
+            ("deceased.ofType(boolean)", "deceased"),
+            ("Patient.deceased.exists()", nil), ("name | address", nil),
+            ("where(active).name", nil), ("Patient", nil),
+        ] as [(String, String?)])
+    func leadingElement(_ text: String, _ expected: String?) throws {
+        let type = try #require(Schema.r4.resourceType(named: "Patient"))
+        #expect(try FHIRPathExpression(text).leadingElement(of: type)?.name == expected)
     }
 
     @Test func leavesOtherTypesAndLargeResourcesToTheEvaluator() throws {

@@ -30,6 +30,25 @@ package struct FHIRPathExpression: Sendable {
         try evaluate(on: context, in: environment).truth(for: "a condition")
     }
 
+    /// The element without which a node of this type gives no result, if the form of the expression shows one.
+    package func leadingElement(of type: TypeDefinition) -> ElementDefinition? {
+        var rest = steps[...]
+        if case .rootType? = rest.first { rest.removeFirst() }
+        let keepsEmpty = rest.allSatisfy { step in
+            switch step {
+            case .member, .ofType: true
+            case .call(let call): call.function == .where || call.function == .extension
+            default: false
+            }
+        }
+        switch rest.first {
+        case .member(let name)? where keepsEmpty: return type.element(named: name)
+        case .call(let call)? where keepsEmpty && call.function == .extension:
+            return type.element(named: "extension")
+        default: return nil
+        }
+    }
+
     /// The strict check: throws if the expression names an element that cannot exist for an input
     /// of this type, depends on an undefined order, or gives `iif()` a criterion that is not Boolean.
     package func check(against type: TypeDefinition) throws(FHIRPathError) {

@@ -109,8 +109,10 @@ package struct IndexDefinition: Sendable {
         var terms = [Term.all(of: type)]
         terms.reserveCapacity(32)
         var values: [ElementValue] = []
+        // The bit of `id` is always set, so that a parameter without leading elements is never skipped.
+        let present = node.presentElements | 1
         for parameters in [Parameter.standard(of: type), custom[type] ?? []] {
-            for parameter in parameters {
+            for parameter in parameters where parameter.leadingElements & present != 0 {
                 parameter.findValues(in: node, zone: zone, &values)
                 while let value = values.popLast() {
                     Term.add(value, id: parameter.id, withWords: writesWords, to: &terms)

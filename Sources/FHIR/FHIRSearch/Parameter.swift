@@ -17,6 +17,8 @@ package final class Parameter: Sendable {
     /// The first bytes of its index terms.
     let id: Bytes
     let paths: [Path]
+    /// As `FHIRNode.presentElements`: a resource with none of these has no values. All bits are set if that is unknown.
+    let leadingElements: UInt64
     let components: [(kind: Kind, paths: [Path])]
     let hasReferenceComponent: Bool
 
@@ -28,8 +30,12 @@ package final class Parameter: Sendable {
         targets = spec.targets
         isPhonetic = spec.isPhonetic
         self.id = id
-        paths = try Path.compile(
-            spec.expression, for: spec.type, on: Schema.r4.resourceType(named: spec.type))
+        let root = Schema.r4.resourceType(named: spec.type)
+        paths = try Path.compile(spec.expression, for: spec.type, on: root)
+        leadingElements = paths.reduce(0) { elements, path in
+            root.flatMap(path.expression.leadingElement).map { elements | 1 << $0.position }
+                ?? .max
+        }
         // Of several operands, the components are resolved for the first.
         let element = paths.first?.direct?.resultType
         var components: [(Kind, [Path])] = []

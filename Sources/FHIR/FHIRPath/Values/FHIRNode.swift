@@ -78,6 +78,15 @@ package final class FHIRNode: Sendable {
     /// The object whose members are this node's children.
     var object: JSONObject? { type.kind == .primitive ? primitiveElement : json.object }
 
+    /// The elements that may have values: one bit for each `ElementDefinition.position`.
+    package var presentElements: UInt64 {
+        (object?.members ?? []).reduce(0) { present, member in
+            let isExtra = member.name.utf8.first == UInt8(ascii: "_")
+            let name = isExtra ? String(member.name.dropFirst()) : member.name
+            return present | (type.property(named: name).map { 1 << $0.element.position } ?? 0)
+        }
+    }
+
     /// The values of an element, by its FHIRPath name.
     package func children(named name: String) -> FHIRPathCollection {
         var result = FHIRPathCollection()
