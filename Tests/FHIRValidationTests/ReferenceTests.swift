@@ -118,6 +118,25 @@ private let urn = "urn:uuid:c757873d-ec9a-4326-a141-556f43239520"
     @Test(arguments: targets + contained + nested)
     func reportsTheElement(example: Case) throws { try example.check() }
 
+    /// A version sends the same text through the general parser.
+    @Test func aPlainReferenceParsesAsOneWithAVersion() {
+        let ids = [
+            "1", "a.B-2", "", "a b", "é", "a_b", String(repeating: "x", count: 64),
+            String(repeating: "x", count: 65),
+        ]
+        for type in [
+            "Patient", "MedicinalProductUndesirableEffect", "patient", "Resource", "Patient1", "",
+        ] {
+            for id in ids {
+                var expected = ReferenceTarget("\(type)/\(id)/_history/1")
+                if case .relative(let type, let id, _) = expected {
+                    expected = .relative(type: type, id: id, version: nil)
+                }
+                #expect(ReferenceTarget("\(type)/\(id)") == expected)
+            }
+        }
+    }
+
     @Test func parsesTargets() {
         #expect(ReferenceTarget("Patient/1") == .relative(type: "Patient", id: "1", version: nil))
         #expect(

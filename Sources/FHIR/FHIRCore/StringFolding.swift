@@ -5,12 +5,15 @@
 /// not decompose (`ø`, `ł`, `ß`) become the plain letters that stand for them. Vowel signs of
 /// other scripts stay.
 package enum StringFolding {
-    package static func fold(_ text: some StringProtocol) -> [UInt8] {
+    package static func fold(_ text: some StringProtocol) -> [UInt8] { fold(String(text)) }
+
+    /// Callers in other modules would run the generic form through witness tables.
+    package static func fold(_ text: String) -> [UInt8] {
         var folded: [UInt8] = []
         folded.reserveCapacity(text.utf8.count)
         var pendingSpace = false
         for scalar in text.unicodeScalars {
-            if scalar.properties.isWhitespace {
+            if isWhitespace(scalar) {
                 pendingSpace = !folded.isEmpty
                 continue
             }
@@ -22,6 +25,11 @@ package enum StringFolding {
             append(scalar, to: &folded)
         }
         return folded
+    }
+
+    /// Looking up the property is slow.
+    private static func isWhitespace(_ scalar: Unicode.Scalar) -> Bool {
+        !(0x21...0x7F).contains(scalar.value) && scalar.properties.isWhitespace
     }
 
     private static func append(_ scalar: Unicode.Scalar, to folded: inout [UInt8]) {

@@ -16,7 +16,9 @@ package enum ReferenceTarget: Equatable, Sendable {
     case malformed
 
     package init(_ text: String) {
-        if let id = text.removing(prefix: "#") {
+        if let plain = text.withBytes(Self.parsePlain) {
+            self = plain
+        } else if let id = text.removing(prefix: "#") {
             self = .contained(id: id)
         } else if text.hasBytes(prefix: "http://") || text.hasBytes(prefix: "https://") {
             self = text.withBytes { bytes in
@@ -42,6 +44,16 @@ package enum ReferenceTarget: Equatable, Sendable {
             type
         case .contained, .opaque, .malformed: nil
         }
+    }
+
+    /// `Type/id`, which most references are, in one pass.
+    private static func parsePlain(_ bytes: UTF8Bytes) -> ReferenceTarget? {
+        guard let slash = bytes.firstIndex(where: { !$0.isLetter }),
+            bytes[slash] == UInt8(ascii: "/"),
+            PrimitiveFormat.isID(UTF8Bytes(rebasing: bytes[(slash + 1)...])),
+            let type = Schema.r4.resourceType(named: string(bytes[..<slash]))
+        else { return nil }
+        return .relative(type: type.name, id: string(bytes[(slash + 1)...]), version: nil)
     }
 
     private static func parseRelative(_ bytes: UTF8Bytes) -> ReferenceTarget {

@@ -64,8 +64,9 @@ struct KeptResource: Sendable {
             let before = members.members.count
             members["versionId"] = nil
             members["lastUpdated"] = nil
-            let isEmptied = members.members.isEmpty && before > 0
-            tree["meta"] = isEmptied ? nil : .object(members)
+            if members.members.count < before {
+                tree["meta"] = members.members.isEmpty ? nil : .object(members)
+            }
         }
         do {
             terms = try SearchTerms.terms(of: .object(tree), type: type, id: id).map {
