@@ -328,7 +328,7 @@ let package = Package(
                 "FHIRTerminology", "FHIRValidation", "Gzip", "JSON", "Primitives",
                 "RecordModel", "RecordStore", "ResourceLimits", "Threading", "TransportSecurity",
                 "OutgoingHTTP", "RPC", "WireProtocol", httpClient, hummingbird, lifecycle, nioCore,
-                nioHTTP1, log, protobuf, "Telemetry",
+                nioHTTP1, nioPosix, log, protobuf, "Telemetry",
             ],
             swiftSettings: strict),
 

@@ -1,6 +1,7 @@
 import HTTPTypes
 import Hummingbird
 import NIOCore
+import NIOPosix
 import ResourceLimits
 
 /// The body of a request, which the client may not have sent yet.
@@ -68,9 +69,16 @@ enum BodyCollection {
         _ body: RequestBody, upTo bytesMax: Int, within time: Duration,
         memory: MemoryBudget = MemoryBudget()
     ) async throws -> ByteBuffer {
-        let (evictions, evicted) = AsyncStream<Void>.makeStream()
-        let reservation = MemoryReservation(.receiving, in: memory) { evicted.finish() }
+        let (interruptions, interrupt) = AsyncStream<any Error>.makeStream()
+        let reservation = MemoryReservation(.receiving, in: memory) {
+            interrupt.yield(OutOfMemory())
+        }
         defer { reservation.forceResize(to: 0) }
+        // The timer of a cancelled `Task.sleep` stays, and wakes two threads when it expires.
+        let timer = MultiThreadedEventLoopGroup.singleton.any().scheduleTask(in: TimeAmount(time)) {
+            _ = interrupt.yield(TooSlow())
+        }
+        defer { timer.cancel() }
         return try await withThrowingTaskGroup(of: ByteBuffer.self) { group in
             group.addTask {
                 var bytes = ByteBuffer()
@@ -83,12 +91,8 @@ enum BodyCollection {
                 return bytes
             }
             group.addTask {
-                try await Task.sleep(for: time)
-                throw TooSlow()
-            }
-            group.addTask {
-                for await _ in evictions {}
-                throw OutOfMemory()
+                for await cause in interruptions { throw cause }
+                throw CancellationError()
             }
             defer { group.cancelAll() }
             guard let bytes = try await group.next() else { throw TooSlow() }
