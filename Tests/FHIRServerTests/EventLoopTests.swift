@@ -7,13 +7,15 @@ import Testing
 /// Which requests run on their connection's event loop. `newID` reports the thread of a create.
 @Suite struct EventLoopTests {
     private static let small = #"{"resourceType":"Patient"}"#
-    private static let large = small + String(repeating: " ", count: 64 << 10)
+    private static let large = small + String(repeating: " ", count: 16 << 10)
     private static let bundle =
         #"{"resourceType":"Bundle","type":"transaction","entry":[{"resource":\#(small),"#
         + #""request":{"method":"POST","url":"Patient"}}]}"#
 
-    private static func post(_ path: String, _ body: String, isChunked: Bool = false) -> String {
-        "POST \(path) HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"
+    private static func post(
+        _ path: String, _ body: String, isChunked: Bool = false, header: String = ""
+    ) -> String {
+        "POST \(path) HTTP/1.1\r\nHost: localhost\r\n\(header)Content-Type: application/json\r\n"
             + (isChunked
                 ? "Transfer-Encoding: chunked\r\n\r\n\(String(body.utf8.count, radix: 16))\r\n\(body)\r\n0\r\n\r\n"
                 : "Content-Length: \(body.utf8.count)\r\n\r\n\(body)")
@@ -35,12 +37,13 @@ import Testing
             Self.post("/fhir/Patient", Self.small), Self.post("/fhir/Patient", Self.large),
             Self.post("/fhir/Patient", Self.small, isChunked: true),
             Self.post("/fhir", Self.bundle),
+            Self.post("/fhir/Patient", Self.small, header: "If-None-Exist: _id=none\r\n"),
             Self.post("/fhir/Patient", Self.small),
         ]
         try await channel.writeAndFlush(ByteBuffer(string: requests.joined())).get()
         var found: [Bool] = []
         for await isOnLoop in places.prefix(requests.count) { found.append(isOnLoop) }
-        #expect(found == [true, false, false, false, true])
+        #expect(found == [true, false, false, false, false, true])
         try await channel.close().get()
         await server.stop()
     }

@@ -74,7 +74,10 @@ extension FHIRResponder {
             await audit?.flush(name, isWrite: isWrite, status: status)
         }
         if let withheld { result = Self.response(of: facade, for: withheld) }
-        return (encode(result, facade, head, client: upload.client), operation?.name)
+        let response = await EventLoopExecutor.leave(unless: result.body.isBrief) {
+            encode(result, facade, head, client: upload.client)
+        }
+        return (response, operation?.name)
     }
 
     private static func request(

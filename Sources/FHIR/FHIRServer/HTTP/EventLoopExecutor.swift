@@ -1,10 +1,14 @@
+import JSON
 import NIOCore
+import RecordModel
 
 /// Runs a connection's task on the connection's event loop, which saves waking a thread of the cooperative pool at each
 /// step of a request (decision 0048).
 final class EventLoopExecutor: TaskExecutor {
-    /// Work on more bytes than this would delay the loop's other connections.
+    /// Parsing or writing more bytes than this would delay the loop's other connections.
     static let briefBytesMax: Int = 64 << 10
+    /// Less for a request's body, because some invariants take quadratic time.
+    static let briefBodyBytesMax: Int = 16 << 10
 
     private let loop: any EventLoop
 
@@ -21,5 +25,32 @@ final class EventLoopExecutor: TaskExecutor {
     ) async throws(Failure) -> Value {
         if isBrief { return try await body() }
         return try await withTaskExecutorPreference(globalConcurrentExecutor, operation: body)
+    }
+
+    /// Runs `body`, which parses the records, on the cooperative pool if they are large.
+    static func leave<Value, Failure: Error>(
+        toParse records: some Sequence<Record>, _ body: () throws(Failure) -> Value
+    ) async throws(Failure) -> Value {
+        try await leave(unless: records.reduce(0) { $0 + $1.value.count } <= briefBytesMax, body)
+    }
+}
+
+extension JSONValue {
+    /// Whether its text has at most about `briefBytesMax` bytes. It looks no further.
+    var isBrief: Bool {
+        var left: Int = EventLoopExecutor.briefBytesMax
+        return fits(in: &left)
+    }
+
+    private func fits(in left: inout Int) -> Bool {
+        // For a name and punctuation.
+        left -= 16
+        switch self {
+        case .string(let text): left -= text.utf8.count
+        case .array(let values): return values.allSatisfy { $0.fits(in: &left) }
+        case .object(let object): return object.members.allSatisfy { $0.value.fits(in: &left) }
+        case .number, .bool, .null: break
+        }
+        return left >= 0
     }
 }

@@ -73,7 +73,10 @@ struct FHIRResponder: HTTPResponder {
         var metered = self
         metered.service.validationBudget = ValidationBudget(limit: limits.validationStepsMax)
         metered.service.impliedRulesBudget = ValidationBudget(limit: limits.validationStepsMax)
-        var response = await metered.serve(request, head, requestID: requestID, client)
+        // The views of a partitioned base run in the request's task, not on a read thread.
+        var response = await EventLoopExecutor.leave(unless: service.settings.partitioned == nil) {
+            await metered.serve(request, head, requestID: requestID, client)
+        }
         addCommonHeaders(to: &response, head, requestID: requestID)
         return response
     }
@@ -264,12 +267,12 @@ struct FHIRResponder: HTTPResponder {
 }
 
 extension FHIRRequest {
-    /// A read, vread, create or update.
+    /// A read, vread, update or unconditional create.
     fileprivate var isOfOneResource: Bool {
         switch route {
         case .instance: method == .get || method == .put
         case .version: true
-        case .type: method == .post
+        case .type: method == .post && ifNoneExist == nil
         default: false
         }
     }

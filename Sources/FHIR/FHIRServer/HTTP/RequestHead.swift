@@ -79,7 +79,7 @@ struct RequestHead: Sendable {
     var isSmall: Bool {
         fields[.transferEncoding] == nil && fields[.contentEncoding] == nil
             && fields[.contentLength].map { Int($0) ?? .max } ?? 0
-                <= EventLoopExecutor.briefBytesMax
+                <= EventLoopExecutor.briefBodyBytesMax
     }
 
     /// The client's `X-Request-Id`, if it is safe to repeat in a header and in a log.

@@ -138,12 +138,14 @@ extension FHIRService {
         guard applied.result.succeeded else { return applied }
         noteResources()
         // The replaced versions may belong to other patients.
+        var replaced: [Record] = []
         for result in applied.result.results.prefix(writes.deletions.count + writes.resources.count)
         {
-            if case .put(let previous?) = result { audit.noteWritten(previous) }
-            if case .deleteRange(_, let previous) = result {
-                for record in previous { audit.noteWritten(record) }
-            }
+            if case .put(let previous?) = result { replaced.append(previous) }
+            if case .deleteRange(_, let previous) = result { replaced += previous }
+        }
+        await EventLoopExecutor.leave(toParse: replaced) {
+            for record in replaced { audit.noteWritten(record) }
         }
         return applied
     }

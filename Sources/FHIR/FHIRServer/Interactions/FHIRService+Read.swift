@@ -17,7 +17,7 @@ extension FHIRService {
             }
         }
         if let record = try await record(key) {
-            return try await rendering(record) { () throws(FHIRFailure) in
+            return try await EventLoopExecutor.leave(toParse: [record]) { () throws(FHIRFailure) in
                 try content(record, request)
             }
         }
@@ -50,7 +50,8 @@ extension FHIRService {
                     of: KeptResource.key(type, id), before: revision.next),
                 found.modRevision == revision
             else { throw unknown }
-            return try await rendering(found.content) { () throws(FHIRFailure) in
+            return try await EventLoopExecutor.leave(toParse: [found.content].compactMap { $0 }) {
+                () throws(FHIRFailure) in
                 try content(found, type, id, request)
             }
         }
@@ -67,17 +68,10 @@ extension FHIRService {
             throw FHIRFailure(error)
         }
         guard let found else { throw unknown }
-        return try await rendering(found.content) { () throws(FHIRFailure) in
+        return try await EventLoopExecutor.leave(toParse: [found.content].compactMap { $0 }) {
+            () throws(FHIRFailure) in
             try content(found, type, id, request)
         }
-    }
-
-    private func rendering(_ record: Record?, _ body: () throws(FHIRFailure) -> FHIRAnswer)
-        async throws(FHIRFailure) -> FHIRAnswer
-    {
-        let bytes: Int = record?.value.count ?? 0
-        return try await EventLoopExecutor.leave(
-            unless: bytes <= EventLoopExecutor.briefBytesMax, body)
     }
 
     private func content(
