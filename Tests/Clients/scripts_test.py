@@ -81,7 +81,7 @@ def test_installing_packages():
 def test_building():
     for command, builds in [("build_binaries release", ["-c release -debug-info-format none part=programs"]),
                             ("build_simulator", ["--product simulate"]),
-                            ("build_benchmarks", [f"--product {name}" for name in ("loadgenerator", "floor", "microbench")])]:
+                            ("build_benchmarks", [f"--product {name}" for name in ("loadgenerator", "microbench")])]:
         with check(f"{command} shows progress without a terminal"):
             code, output, _ = run(command)
             assert code == 0, output
