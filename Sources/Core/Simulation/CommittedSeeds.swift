@@ -6,6 +6,6 @@ package enum CommittedSeeds {
     /// that is repaired and truncated in one event. The last ones are regression seeds.
     package static let list =
         [1, 11, 13, 18, 2007, 3034, 9_100_179] + Array(UInt64(1000)..<1070) + [
-            9_200_079, 20_261_226_350, 20_261_228_379, 20_261_229_354,
+            9_200_079, 20_261_226_350, 20_261_228_379, 20_261_229_354, 20_261_230_825,
         ]
 }

@@ -5,7 +5,7 @@ import Primitives
 // The leader of group 0, or a node that believes to be it, plans. An operator keeps giving it reasons to.
 extension World {
     /// Microseconds of silence after which a node counts as down.
-    private static let downAfter: UInt64 = 700_000
+    static let downAfter: UInt64 = 700_000
     /// Measurements age this many times faster than virtual time passes, because a run lasts seconds.
     private static let usageSpeed = 100.0
 

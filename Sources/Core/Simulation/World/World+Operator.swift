@@ -151,7 +151,7 @@ extension World {
         trace.note(now, "node \(node.id) gets seat \(seat.replica) in group \(spec(seat).id)")
         guard !hadSeat else {
             stop(node, keeping: .everything)
-            restartLater(node)
+            restartForSeat(node)
             return nil
         }
         guard begin(seat, at: node), let raft = restore(node, seat, nil) else { return nil }
@@ -280,7 +280,16 @@ extension World {
         // What is on its way to the log or to the state machine goes with the process.
         stop(node, keeping: .everything)
         seat.isGivenUp = true
-        restartLater(node)
+        restartForSeat(node)
+    }
+
+    /// A real node opens and erases replicas while it runs. If the planner took this restart for an outage, it would
+    /// cancel the move and so cause the next restart, without end.
+    private func restartForSeat(_ node: Node) {
+        guard placing != nil else { return restartLater(node) }
+        schedule(
+            .start(node: node.number, life: node.life),
+            in: timeChance.within(20_000...Self.downAfter / 2))
     }
 
     private func replaceLost(
