@@ -132,8 +132,9 @@ joined tools
 ! wanted consensus simulator planted-bugs || beside optimised_builds
 
 if wanted unit; then
-    # These run apart from the CPU-bound tests, beside which a node could wait for a thread until a lease expires.
-    TALKING='^(NodeRuntimeTests|RPCTests|SpineClientTests|FHIRServerTests)\.'
+    # Targets that use event loops or clients have timeouts, so they run apart from the others: a few CPU-bound tests can hold
+    # every thread of the task pool for longer than that.
+    TALKING="^($(grep -rlE '^(@testable )?import (NIO|SpineFHIR|SpineTesting)' Tests/*Tests | cut -d / -f 2 | sort -u | paste -sd '|'))\\."
     rest=(env SPINE_PART=rest swift test "${configured[@]}" --skip-build)
     unit_tests "formats, logs and stores ($CONFIGURATION)" "${rest[@]}" --skip "$TALKING"
     unit_tests "clients and nodes ($CONFIGURATION)" "${rest[@]}" --filter "$TALKING"
