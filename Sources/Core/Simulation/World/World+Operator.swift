@@ -261,18 +261,24 @@ extension World {
 
     /// - Returns: whether there was one.
     private func removeForeignSeats(_ group: Int, _ configuration: Configuration) -> Bool {
-        let known = configurations(of: group, but: { $0.configuration.member($0.replica) == nil })
         for node in nodes {
             for seat in node.seats
             where seat.group == group && !seat.isGivenUp && now > seat.givenAt + 2_000_000
-                && known.allSatisfy({ $0.member(seat.replica) == nil })
-                && isAbandoned(seat, at: node)
+                && isInNoConfiguration(seat) && isAbandoned(seat, at: node)
             {
                 giveUp(seat, at: node)
                 return true
             }
         }
         return false
+    }
+
+    /// A lost replica's own configuration does not count: once quarantined, it never learns of its removal.
+    private func isInNoConfiguration(_ seat: Seat) -> Bool {
+        configurations(of: seat.group) {
+            $0.configuration.member($0.replica) == nil || ($0 === seat && budget.isLost(seat))
+        }
+        .allSatisfy { $0.member(seat.replica) == nil }
     }
 
     func giveUp(_ seat: Seat, at node: Node) {
