@@ -59,6 +59,18 @@ import Testing
         #expect(device.proof(thatSynced: last, of: segment) == nil)
     }
 
+    @Test func zeroingATornTailProvesNothingAboutTheNextBatch() throws {
+        let device = MemoryLogDevice()
+        try Fixture.open(device).log.append([Fixture.append(1, entries: 1...1, bytes: 900)])
+        let segment = SegmentNumber(1)
+        let torn = try #require(heads(device, segment).last)
+        lose(device, torn, of: segment)
+        #expect(try Fixture.open(device).report.tornTail?.offset == torn * Sector.size)
+        // The marker of that start took the first zeroed sector, and was synced after the zeroes.
+        #expect(heads(device, segment).last == torn)
+        #expect(device.proof(thatSynced: torn + 1, of: segment) == nil)
+    }
+
     /// A new segment opens with its checkpoint, and one sync makes that durable along with the batch
     /// for which it was made.
     @Test func oneSectorOfTheLastSyncMayTakeSeveralBatchesWithIt() throws {

@@ -49,7 +49,12 @@ struct MemorySegment: Sendable {
 
     mutating func sync() {
         syncs += 1
-        for sector in unsynced.keys { syncNumbers[sector] = syncs }
+        for sector in unsynced.keys {
+            // The sync of zeroes says nothing about the batch that is written there later.
+            let content = current[sector * Sector.size..<(sector + 1) * Sector.size]
+            let isFree: Bool = !harmed.contains(sector) && content.allSatisfy { $0 == 0 }
+            syncNumbers[sector] = isFree ? nil : syncs
+        }
         unsynced.removeAll(keepingCapacity: true)
     }
 
