@@ -30,6 +30,8 @@ class Plan:
     sizes: tuple[int, ...]
     rate: float
     rounds: int
+    kind_rounds: int
+    """Of each kind of request alone."""
     examined: slice
     """The sizes that have the phases after the steady one."""
     steps_max: int
@@ -45,9 +47,9 @@ class Plan:
     fault: float
 
 
-PLAN = Plan((15_000, 150_000), 300, rounds=2, examined=slice(0, 2), steps_max=10, fuzzy_hundreds=40,
+PLAN = Plan((15_000, 150_000), 300, rounds=2, kind_rounds=3, examined=slice(0, 2), steps_max=10, fuzzy_hundreds=40,
             steady=3 * ARCHIVE_SECONDS, lead_in=ARCHIVE_SECONDS, etcd=5, kind=1, step=5, fault=7)
-QUICK_PLAN = Plan((1_000, 10_000), 300, rounds=1, examined=slice(1, 2), steps_max=4, fuzzy_hundreds=1,
+QUICK_PLAN = Plan((1_000, 10_000), 300, rounds=1, kind_rounds=1, examined=slice(1, 2), steps_max=4, fuzzy_hundreds=1,
                   steady=ARCHIVE_SECONDS, lead_in=1, etcd=2, kind=0.3, step=2, fault=3)
 
 
@@ -118,7 +120,7 @@ def run(options: argparse.Namespace, results: Results) -> None:
         examined = list(zip(subjects, figures))[plan.examined]
         for subject, own in examined:
             say(f"Each kind of request, {own['patients']:,} patients")
-            own["kinds"] = subject.measure_kinds(plan.rate, plan.kind, own["idle_cores"])
+            own["kinds"] = subject.measure_kinds(plan.rate, plan.kind, plan.kind_rounds, own["idle_cores"])
             say(f"The highest rate, {own['patients']:,} patients")
             own["highest"] = subject.find_highest_rate(plan.rate, plan.step, plan.steps_max)
         for subject, own in examined:

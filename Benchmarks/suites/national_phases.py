@@ -3,6 +3,7 @@
 import math
 import os
 import signal
+import statistics
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -140,9 +141,23 @@ class Subject:
                       servers / max(1, finished) * (len(kinds) - first), generator / elapsed, machine / elapsed,
                       max(0, machine - all_servers - generator) / elapsed)
 
-    def measure_kinds(self, rate: float, seconds: float, idle_cores: float) -> dict[str, Figures]:
-        """Each kind alone, until the servers rest, less what they use when idle. Latencies are those within the mix."""
+    def measure_kinds(self, rate: float, seconds: float, rounds: int, idle_cores: float) -> dict[str, Figures]:
+        """The median of the rounds, because a compaction can cost many times the round that it falls in.
+
+        Latencies are those within the mix.
+        """
         count, figures = min(math.ceil(rate * seconds), self.workload.size), {}
+        measured = [self.cpu_of_kinds(count, rate, idle_cores) for _ in range(rounds)]
+        for kind in MIX:
+            mixed = [latency for window in self.steady for each, latency in zip(window.kinds, window.latencies) if each == kind]
+            each_round = [cpu[kind] / count * 1e6 for cpu in measured]
+            figures[kind] = {"cpu_us": statistics.median(each_round), "cpu_us_rounds": each_round, "requests": count,
+                             **(latency_figures(mixed) if mixed else {"p50_ms": None, "p99_ms": None})}
+        return figures
+
+    def cpu_of_kinds(self, count: int, rate: float, idle_cores: float) -> dict[str, float]:
+        """Seconds for `count` requests of each kind alone, until the servers rest, less what they use when idle."""
+        seconds = {}
         with Sender(self.cluster.target) as sender:
             self.cluster.cpu_at_rest()
             # In this order, each step of a prescription finds its predecessor done, and nothing else is sent.
@@ -150,12 +165,9 @@ class Subject:
                 requests = self.workload.phase([kind] * count, self.send)
                 before, began = self.cluster.cpu(), time.monotonic()
                 run = sender.send([each.encoded for each in requests], rate)
-                cpu = self.cluster.cpu_at_rest() - before - idle_cores * (time.monotonic() - began)
+                seconds[kind] = max(0, self.cluster.cpu_at_rest() - before - idle_cores * (time.monotonic() - began))
                 self._check(requests, run)
-                mixed = [latency for window in self.steady for each, latency in zip(window.kinds, window.latencies) if each == kind]
-                figures[kind] = {"cpu_us": max(0, cpu) / count * 1e6, "requests": count,
-                                 **(latency_figures(mixed) if mixed else {"p50_ms": None, "p99_ms": None})}
-        return figures
+        return seconds
 
     def measure_fuzzy_searches(self, hundreds: int) -> Figures:
         """How often a misspelled search puts the right patient first, in percent."""

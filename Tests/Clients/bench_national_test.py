@@ -9,6 +9,7 @@ import threading
 from collections import Counter
 from contextlib import ExitStack, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
@@ -118,6 +119,14 @@ def test_the_search_brackets_the_highest_rate(capacity):
     steps = national_phases.search_rates(lambda rate: {"holds": rate <= capacity}, {"rate": 300, "holds": capacity >= 300}, 8)
     held, failed = ([step["rate"] for step in steps if step["holds"] == holds] for holds in (True, False))
     assert held[-1] <= capacity < failed[0] < 1.11 * held[-1], steps
+
+
+def test_a_compaction_is_not_the_cost_of_a_kind(monkeypatch):
+    subject = national_phases.Subject(None, SimpleNamespace(size=1000), None)
+    rounds = iter([dict.fromkeys(MIX, 0.2) | {"SCR read": 18.0}, dict.fromkeys(MIX, 0.3), dict.fromkeys(MIX, 0.1)])
+    monkeypatch.setattr(subject, "cpu_of_kinds", lambda *_: next(rounds))
+    kinds = subject.measure_kinds(rate=100, seconds=1, rounds=3, idle_cores=0)
+    assert {kind: round(figures["cpu_us"]) for kind, figures in kinds.items()} == dict.fromkeys(MIX, 2000) | {"SCR read": 3000}
 
 
 def test_the_limit_is_named():
