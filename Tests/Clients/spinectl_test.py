@@ -14,7 +14,7 @@ from pathlib import Path
 
 import grpc
 import pytest
-from Harness.checks import check
+from Harness.checks import check, is_full
 from lib import etcd, processes, records
 from lib.cluster import free_base_port
 from lib.records import put
@@ -103,9 +103,10 @@ def check_example(spinectl, verbs, path, example):
             next(rest)
     slots = [argument for argument in arguments if argument["kind"] == "positional"]
     assert len(positionals) <= len(slots) or any(slot["isRepeating"] for slot in slots), f"{example}: {positionals}"
-    # The parser reports an unknown option only once it has validated the rest, and then runs nothing.
-    said = spinectl.run(*words, "--zzz", code=64).stderr
-    assert "Unknown option '--zzz'" in said, f"{example}: {said}"
+    if is_full():
+        # The parser reports an unknown option only once it has validated the rest, and then runs nothing.
+        said = spinectl.run(*words, "--zzz", code=64).stderr
+        assert "Unknown option '--zzz'" in said, f"{example}: {said}"
 
 
 def test_help_lists_every_verb_in_a_group(spinectl, verbs):
@@ -116,7 +117,7 @@ def test_help_lists_every_verb_in_a_group(spinectl, verbs):
 
 
 def test_every_verb_has_valid_examples(spinectl, verbs):
-    with check("every verb has examples that fit a terminal and that the parser accepts"):
+    with check("every verb has examples that fit a terminal and match its arguments"):
         assert len(verbs) > 100, len(verbs)
         for path, verb in verbs.items():
             section = verb.get("discussion", "").partition("Examples:\n")[2]
@@ -275,6 +276,7 @@ def test_watch_refuses_bad_input(ctl, spinectl):
     assert "nowhere does not exist" in ctl.run("watch", "k", "--keyspace", "nowhere", code=1).stderr
 
 
+@pytest.mark.full
 def test_watch_and_keep_alive_fail_over(ctl, cluster, binaries):
     """watch and keep-alive continue at another endpoint when theirs is killed."""
     lease = ctl.json("lease", "grant", 15)["id"]
@@ -359,6 +361,7 @@ def test_lease_ids_of_other_clients_are_usable(ctl, cluster):
     client.close()
 
 
+@pytest.mark.full
 def test_keep_alive_holds_a_lease_until_sigint(ctl):
     """keep-alive holds a lease beyond its TTL; after SIGINT the lease expires."""
     lease = ctl.json("lease", "grant", 6)["id"]
@@ -479,6 +482,7 @@ def writing(endpoint, stop):
     client.close()
 
 
+@pytest.mark.full
 def test_recovery_point_is_verified_and_restored(spinectl, clusters, binaries, folder):
     point = folder / "point"
     cluster = clusters.serving()

@@ -285,8 +285,8 @@ def trial(request, needs_lossyfs, folder, binaries, seed):
 
 
 def test_a_power_loss_takes_nothing_acknowledged(trial):
-    last = 1 if trial.key and not is_full() else ROUNDS + 1
-    for number in range(1, last + 1):
+    short = [1] if trial.key else [2, ROUNDS + 1]
+    for number in range(1, ROUNDS + 2) if is_full() else short:
         lie = number > ROUNDS
         name = f"round {number}: " + ("with sync switched off, losses are found" if lie
                                       else "nothing acknowledged is missing, nothing is half there")

@@ -127,6 +127,7 @@ def test_bundles_that_share_a_practitioner_are_imported(clusters, spinectl, fold
     assert len(search(at(node, BASE), "Patient?general-practitioner.active=true")) == 8
 
 
+@pytest.mark.full
 def test_a_base_is_moved_and_recovered(clusters, spinectl, folder):
     site = clusters.serving(nodes=sized(1, 3))
     repository, identity = folder / "repository", ["--identity", folder / "identity.txt"]

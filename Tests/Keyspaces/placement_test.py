@@ -274,6 +274,7 @@ def test_a_crash_of_all_members_loses_nothing(site):
     assert all(contents(node) == before[0] for node in site.nodes)
 
 
+@pytest.mark.full
 def test_deletion_with_all_members_and_with_one_down(sites):
     site = set_up(sites)
     with check("a deletion ends watches, and a new keyspace of that name is empty"):

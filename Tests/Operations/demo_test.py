@@ -3,6 +3,7 @@
 import subprocess
 import sys
 
+import pytest
 from Harness import ROOT
 
 
@@ -15,5 +16,6 @@ def test_demo(binaries):
     assert run("demo.py", "--bin", binaries, "--generated-only") == 0
 
 
+@pytest.mark.full
 def test_drill(binaries):
     assert run("drill.py", "--bin", binaries, "--short") == 0

@@ -10,6 +10,7 @@ import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
+import pytest
 from Harness.checks import check
 from lib import etcd, fhir, processes
 from lib.backups import endpoints, wait_archived
@@ -227,6 +228,7 @@ def drills(site, repository, clean):
             assert f"{name}: altered" in site.ctl.fails("drill", "verify", copy)
 
 
+@pytest.mark.full
 def test_a_restored_cluster_waits_for_its_release(site, request):
     delivered = []
 

@@ -183,8 +183,9 @@ def test_the_first_keyspace_serves_while_the_others_stay_closed(module_site, bac
     target.kill()
 
 
-@pytest.mark.parametrize("stage", [("Create", 1), *(pytest.param(stage, marks=pytest.mark.full) for stage in [
-    ("BeginRestore", 2), ("ApplyRestoreRows", 2), ("FinishRestore", 3), ("ActivateRestore", 1)])], ids=str)
+@pytest.mark.full
+@pytest.mark.parametrize("stage", [
+    ("Create", 1), ("BeginRestore", 2), ("ApplyRestoreRows", 2), ("FinishRestore", 3), ("ActivateRestore", 1)], ids=str)
 def test_a_killed_restore_into_a_running_cluster(site, backup, stage):
     target, repository, renaming = site.cluster(), site.path("repository"), ["--keyspace", "people", "--as", "past"]
     write(target, "default", b"live")

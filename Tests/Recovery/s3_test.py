@@ -208,6 +208,7 @@ def test_objects_are_encrypted_with_a_kms_key(site, server, admin, create):
     admin.ok("snapshot", "verify", url, *site.identity, "--trusted-before", now())
 
 
+@pytest.mark.full
 def test_the_archive_outlasts_a_restart_of_s3(site, server):
     role = server.role("cluster", BUCKET, "live")
     source = site.cluster(wrap=lambda _: ["env", *(f"{name}={value}" for name, value in role.items())])

@@ -274,6 +274,7 @@ def test_an_unsigned_point_has_no_signer(site, clear):
     assert "not signed" in site.ctl.fails("snapshot", "verify", clear, "--signer", "ed25519:" + "11" * 32)
 
 
+@pytest.mark.full
 def test_separately_restored_directories_form_a_cluster(site, one, clusters):
     """Directories that were restored separately form a cluster, even with the source's token."""
     target = clusters.new(token=one.source.token)
@@ -292,6 +293,7 @@ def test_separately_restored_directories_form_a_cluster(site, one, clusters):
         "snapshot", "restore", one.repository, *site.identity, "--data-dir", target.nodes[0].data)
 
 
+@pytest.mark.full
 def test_a_restored_lock_expires(site, chain):
     """A restored lock expires."""
     kv = client(chain.source)
@@ -305,6 +307,7 @@ def test_a_restored_lock_expires(site, chain):
         processes.wait_until("the expiry", lambda: b"short" not in values(target), 90, pause=0.5)
 
 
+@pytest.mark.full
 def test_one_member_gives_a_point_after_the_loss_of_a_majority(site, clusters):
     source = clusters.serving()
     fill(site, source)

@@ -198,6 +198,7 @@ def etcd_succeeds(call, *arguments):
     return True
 
 
+@pytest.mark.full
 def test_limits_and_failed_logins_throttle_one_user(clusters):
     cluster = clusters.serving()
     users = add_users(cluster)
@@ -281,6 +282,7 @@ def test_an_operator_logs_in_just_after_the_quorum_is_lost(cluster, users):
     assert "no quorum" in text and "unreachable:" not in text, text
 
 
+@pytest.mark.full
 def test_without_a_quorum_only_the_status_is_served(cluster, users):
     """an operator sees the status without a quorum, and nobody reads"""
     reader = users.client("root")

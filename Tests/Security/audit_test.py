@@ -131,6 +131,7 @@ def test_requests_are_recorded_and_found(site):
         assert len(keys) == len(set(keys)) == 451 and site.auditor.json("audit", "verify", *site.at)["ok"]
 
 
+@pytest.mark.full
 def test_the_log_is_copied_to_the_repository_and_trimmed(site):
     site.root.ok("audit", "set", *site.at, "all")
     assert failure(site.users.client("service").put, b"b/k", b"")[0] == "PERMISSION_DENIED"
@@ -176,6 +177,7 @@ def test_the_log_is_copied_to_the_repository_and_trimmed(site):
         assert len(site.offline.json("audit", "search", "--repository", site.repository, "--identity", site.identity, "--record", "b/k")) == 1
 
 
+@pytest.mark.full
 def test_destructive_actions_need_a_second_person(site):
     for keyspace in ("default", "fhir"):
         site.root.ok("audit", "set", *site.at, "--keyspace", keyspace, "all")

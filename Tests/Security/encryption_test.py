@@ -327,6 +327,7 @@ def check_tools(clusters, ctl, source, key, expected):
         assert "in clear text" in ctl.fails(*clear, "--encryption-key-file", key)
 
 
+@pytest.mark.full
 def test_a_running_cluster_is_converted(clusters):
     cluster = clusters.serving(flags=FLAGS)
     expected = write(cluster.nodes[0], range(50))
