@@ -32,6 +32,20 @@ import Testing
         #expect(cluster.checker.violations == [])
     }
 
+    /// The replica acknowledged entry 3 of term 2, lost that write, and has entry 3 of term 1 again.
+    @Test(arguments: [
+        RaftMessage.Kind.commitNotice(commitIndex: LogIndex(3)),
+        .heartbeat(Heartbeat(commitIndex: LogIndex(3), round: 0, hibernates: false)),
+    ])
+    func aStartingReplicaCommitsOnlyWhatItKnowsToMatch(kind: RaftMessage.Kind) throws {
+        var forgetful = try StartingReplica(2, [(0, voters(1, 2, 3))], lastIndex: 3, committed: 2)
+        var intact = forgetful
+        forgetful.hears(kind, from: 1, term: 2)
+        #expect(forgetful.raft.commitIndex == LogIndex(2))
+        intact.hears(kind, from: 1, term: 1)
+        #expect(intact.raft.commitIndex == LogIndex(3))
+    }
+
     @Test func theAnswerWaitsForTheRecord() {
         let cluster = led()
         cluster.crash(3)

@@ -151,6 +151,9 @@ extension RaftGroup {
             }
             return
         }
+        // Its disk may have lost the write that replaced these entries. An entry of the leader's term
+        // proves that the log is a prefix of the leader's (Log Matching, §3.5).
+        guard standing == .trusted || log.lastTerm == term else { return }
         log.commit(through: commitIndex)
     }
 }
