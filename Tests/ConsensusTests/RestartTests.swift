@@ -59,6 +59,28 @@ import Testing
         #expect(cluster.checker.violations == [])
     }
 
+    /// Entry 3 of term 3 replaced that of term 2 and was applied. Then the disk lost that write.
+    @Test func aLogThatLostTheReplacementOfAnAppliedEntryIsRefused() throws {
+        let disk = ReplicationTests.disk(terms: [1, 1, 2, 2], term: 3)
+        var restored = RestoredState(
+            hardState: disk.hardState, configuration: Configuration(voters: [ReplicaID(1)]),
+            log: disk.summary, appliedIndex: LogIndex(3), incarnation: 1)
+        func start() throws(RestoreFailure) -> RaftGroup {
+            try RaftGroup(
+                group: .defaultKeyspace, replica: ReplicaID(1),
+                settings: RaftSettings(registersStarts: false), restored: restored, seed: 1)
+        }
+        restored.appliedTerm = Term(2)
+        #expect(try start().commitIndex == LogIndex(3))
+        restored.appliedTerm = Term(3)
+        #expect(
+            throws: RestoreFailure.appliedEntryDiffers(
+                index: LogIndex(3), appliedTerm: Term(3), logTerm: Term(2))
+        ) { try start() }
+        restored.logIsUntrusted = true
+        #expect(try start().standing == .quarantined)
+    }
+
     @Test func aDiskThatContradictsItselfIsRefused() {
         func failure(
             _ disk: SimulatedDisk, applied: UInt64 = 0, log: LogSummary? = nil,

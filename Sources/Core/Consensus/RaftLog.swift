@@ -54,6 +54,13 @@ struct RaftLog: Sendable {
         guard restored.appliedIndex <= last else {
             throw .appliedAheadOfLog(appliedIndex: restored.appliedIndex, lastIndex: last)
         }
+        if !restored.logIsUntrusted, !restored.stateIsLost, !restored.stateIsDistrusted,
+            let applied = restored.appliedTerm, let logged = terms.term(at: restored.appliedIndex),
+            applied != logged
+        {
+            throw .appliedEntryDiffers(
+                index: restored.appliedIndex, appliedTerm: applied, logTerm: logged)
+        }
         guard restored.hardState.commitIndex <= last else {
             throw .committedEntriesMissing(
                 commitIndex: restored.hardState.commitIndex, lastIndex: last)

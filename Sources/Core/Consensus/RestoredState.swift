@@ -11,6 +11,8 @@ package struct RestoredState: Hashable, Sendable {
     /// What the state machine has durably applied; committed entries are handed out from the next.
     /// A log that begins further behind has nothing to hand out before a snapshot has come.
     package var appliedIndex: LogIndex
+    /// The term of the entry at `appliedIndex`. Nil if the state machine does not record it.
+    package var appliedTerm: Term?
     /// The configuration in force at `appliedIndex`, as the state machine remembers it; at index zero
     /// when it has applied none. Nil when it does not say.
     package var appliedConfiguration: ConfigurationEntry?
@@ -122,6 +124,8 @@ package enum RestoreFailure: Error, Hashable, Sendable {
     case committedEntriesMissing(commitIndex: LogIndex, lastIndex: LogIndex)
     /// The state machine holds what the log does not.
     case appliedAheadOfLog(appliedIndex: LogIndex, lastIndex: LogIndex)
+    /// The log has another entry than the one that was applied: it lost the write that replaced it.
+    case appliedEntryDiffers(index: LogIndex, appliedTerm: Term, logTerm: Term)
     /// No voter at all.
     case noVoters
     /// Configurations out of order, or behind the log's end.

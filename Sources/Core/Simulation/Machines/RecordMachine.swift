@@ -32,6 +32,7 @@ final class RecordMachine: StateMachine {
     }
 
     var appliedIndex: LogIndex { store?.appliedIndex ?? .zero }
+    var appliedTerm: Term { store?.appliedTerm ?? .zero }
     var digest: UInt64 { store?.effectDigest.value ?? 0 }
     var newestTimestamp: HybridTimestamp { store?.newestTimestamp ?? .zero }
     var configuration: (index: LogIndex, encoded: Bytes)? { store?.configuration }

@@ -95,6 +95,7 @@ final class RegisterMachine: StateMachine {
     private static let unflushedMax = 64
 
     var appliedIndex: LogIndex { state.appliedIndex }
+    var appliedTerm: Term { state.appliedTerm }
     var digest: UInt64 { state.digest }
     var newestTimestamp: HybridTimestamp { state.newestTimestamp }
     var configuration: (index: LogIndex, encoded: Bytes)? {

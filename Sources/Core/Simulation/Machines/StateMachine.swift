@@ -6,6 +6,7 @@ import RecordStore
 /// its disk does.
 protocol StateMachine: AnyObject {
     var appliedIndex: LogIndex { get }
+    var appliedTerm: Term { get }
     /// Of everything applied, at `appliedIndex`: the same on every replica.
     var digest: UInt64 { get }
     /// At or above the stamps of everything applied.

@@ -182,6 +182,7 @@ extension World {
         state.isWitness = seat.isWitness
         state.starts = node.starts
         seat.mustRebuild = false
+        state.appliedTerm = seat.machine.appliedTerm
         state.appliedTimestamp = seat.machine.newestTimestamp
         var inForce = ConfigurationEntry(index: .zero, configuration: seat.addressBook)
         if let known = seat.machine.configuration {

@@ -147,6 +147,7 @@ extension RestoredState {
     mutating func takeState(
         of store: RecordStore, bootstrap: Configuration
     ) throws {
+        appliedTerm = store.appliedTerm
         appliedTimestamp = store.newestTimestamp
         stateIsDistrusted = store.trust == .distrusted
         var inForce = ConfigurationEntry(index: .zero, configuration: bootstrap)
