@@ -8,6 +8,11 @@ import ReplicatedLog
 extension World {
     /// Opens the disk and starts the process, or finds out that it cannot be.
     func start(_ node: Node) {
+        // Peers ignore the signs of life of an incarnation that they have seen end. The daemon gives a
+        // rolled-back node a new ID; here it outgrows the old count once its old replicas are gone.
+        if !node.seats.contains(where: { !$0.isGivenUp && $0.forgetting != nil }) {
+            while node.incarnation < node.incarnationRolledBack { node.countStart() }
+        }
         node.countStart()
         var opened: (log: ReplicatedLog, groups: [GroupID: RecoveredGroup], report: RecoveryReport)
         let left = node.device.copy()
