@@ -10,10 +10,11 @@ import grpc
 import pytest
 from Harness.calls import PATIENCE, eventually, failure, http
 from Harness.checks import check
-from lib import backups, etcd, processes, records
+from lib import auth, backups, etcd, processes, records
 from lib.backups import wait_archived
 from lib.cluster import free_base_port
 from lib.ledger import Ledger
+from lib.secured import write_secret
 
 COUNTERS = [b"count/%d" % number for number in range(6)]
 
@@ -280,3 +281,19 @@ def test_etcd_is_mirrored_with_its_revisions_and_leases(pair, folder):
         assert target.put(b"next", b"")["header"]["revision"] == source.get(b"k")["header"]["revision"] + 1
         target.call("LeaseRevoke", {"ID": lease})
         assert not target.get(b"a/1")["kvs"] and not target.get(b"b/1")["kvs"]
+
+
+def test_a_reader_of_the_source_restarts_an_aborted_mirror(clusters, binaries, folder):
+    old, new = clusters.serving(nodes=1), clusters.serving(nodes=1)
+    old.ok("put", "a", "1")
+    Mirror(old, new).ok("start", "--until-caught-up")
+    Mirror(old, new).ok("abort")
+    users = auth.Users(old, binaries)
+    users.add_role("readers", 0, b"")
+    users.add("reader", "readers")
+    users.client("root").put(b"a", b"2")
+    write_secret(folder / "credentials", f"reader:{users.passwords['reader']}")
+    mirror = Mirror(old, new, "--from-credentials", folder / "credentials")
+    said = new.ctl().ok("mirror", "start", *mirror.words, "--until-caught-up").stderr
+    assert "warning: cannot repeat the last step of the last abort" in said and "permission denied" in said, said
+    assert new.client(new.nodes[0]).get(b"a", serializable=1)["kvs"][0]["value"] == b"2"

@@ -6,6 +6,7 @@ import RecordModel
 /// Invariants:
 /// 1. The target is opened only after the source is fenced, and with all its changes.
 /// 2. The source is released only after the target is abandoned, which it then stays.
+/// 3. An abandoned target follows again only after its last mirror's fence is void.
 package struct Mirror {
     private let source: any TransferParty
     private let target: any TransferParty
@@ -48,7 +49,10 @@ package struct Mirror {
     /// Begins a mirror, or continues the one that the target is in.
     ///
     /// - Parameter id: for a new mirror; it must never have been used.
-    package func start(id: String) throws -> Transfer {
+    /// - Parameter releaseFailed: returns if the mirror is to begin without invariant 3.
+    package func start(
+        id: String, releaseFailed: (any Error) throws -> Void = { throw $0 }
+    ) throws -> Transfer {
         let status = try target.read(.status)
         if status.state.phase == .loading || status.state.phase == .following {
             return try resume()
@@ -58,6 +62,12 @@ package struct Mirror {
             throw TransferFailure(
                 "the source is \(own.state.phase), and takes no writes; are source and target swapped? See spinectl mirror status"
             )
+        }
+        // An interrupted abort may have left a fence in flight, which no later mirror could release.
+        if status.state.phase == .abandoned, !isEtcd {
+            do { try Self.release(source, fencedFor: status.state.id) } catch {
+                try releaseFailed(error)
+            }
         }
         guard status.state.phase == .serving else { return try rejoin(status, id: id) }
         guard status.revision == .initial else {

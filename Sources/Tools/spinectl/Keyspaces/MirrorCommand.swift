@@ -40,7 +40,7 @@ struct MirrorCommand: AsyncParsableCommand {
             try options.connection.requireNamedCluster()
             try await options.run { [untilCaughtUp] sides in
                 var transfer = try sides.mirror.start(
-                    id: MirrorOptions.newID())
+                    id: MirrorOptions.newID(), releaseFailed: Self.warnIfRefused)
                 complain(
                     "mirror \(transfer.id): \(transfer.cursor.isCopied ? "following" : "copying") \(sides.origin)"
                 )
@@ -52,6 +52,16 @@ struct MirrorCommand: AsyncParsableCommand {
                 }
                 print("the target has caught up, at revision \(transfer.cursor.legs[0].revision)")
             }
+        }
+
+        /// Copying needs only read permission at the source.
+        private static func warnIfRefused(_ error: any Error) throws {
+            guard error is OperatorError || (error as? SpineError)?.code == .refused else {
+                throw error
+            }
+            complain(
+                "warning: cannot repeat the last step of the last abort (\(error)). "
+                    + "If that abort was interrupted, its cutover may still close the source")
         }
 
         private static func follow(_ transfer: inout Transfer, untilCaughtUp: Bool) throws {
