@@ -63,6 +63,8 @@ extension Transfer {
                 lower: lower, upper: page.source.nextKey ?? sources[index].keys.upper)
             try catchUp()
         }
+        // Another coordinator may have opened the target, which then takes expunges of its own.
+        try refresh()
         throw TransferFailure("the records of source and target differ", keys: keys)
     }
 
@@ -104,6 +106,7 @@ extension Transfer {
             if count == page.count, digest == page.digest { return page.through }
             try catchUp()
         }
+        try refresh()
         throw TransferFailure(
             "the changes after revision \(after) differ between source and target")
     }
