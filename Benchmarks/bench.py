@@ -76,9 +76,10 @@ def main():
     stores.REST_SHARE = options.rest_share
     processes.exit_on_signals()
     results.refuse_memory(options.dir)
-    written = results.Results(options.suite, options.results, options.dir)
     try:
-        options.run(options, written)
+        written = results.Results(options.suite, options.results, options.dir)
+        with results.own_folder(options.dir) as options.dir:
+            options.run(options, written)
     except (ClusterError, TimeoutError, OSError) as error:
         sys.exit(f"Cluster/run bench: {error}")
     print(f"Each figure with its latencies: {written.path}")

@@ -137,19 +137,19 @@ def run_suite(options: argparse.Namespace, suite: str, part: Path) -> list[Line]
     words = [suite, *SUITES[suite][options.quick].split()]
     shown = ["Cluster/run", "bench", *words]
     print(f"\n== {shlex.join(shown)}", flush=True)
-    data = options.dir / "publish"
     os.sync()
     began, others = time.monotonic(), load.Others(children_cpu)
     part.unlink(missing_ok=True)
-    command = [sys.executable, BENCH, *words, "--bin", options.bin, "--tools", options.tools or options.bin,
-               "--dir", data, "--results", part, "--rest-share", options.rest_share]
-    process = subprocess.Popen(["setpriv", "--pdeathsig", "TERM", "--", *map(str, command)], stdin=subprocess.DEVNULL,
-                               env=os.environ | {"SPINE_BENCH_COMMAND": "\n".join(shown)})
-    try:
-        code = process.wait()
-    finally:
-        processes.end(process)
-        shutil.rmtree(data, ignore_errors=True)
+    with results.own_folder(options.dir) as data:
+        command = [sys.executable, BENCH, *words, "--bin", options.bin, "--tools", options.tools or options.bin,
+                   "--dir", data, "--results", part, "--rest-share", options.rest_share]
+        process = subprocess.Popen(["setpriv", "--pdeathsig", "TERM", "--", *map(str, command)], stdin=subprocess.DEVNULL,
+                                   env=os.environ | {"SPINE_BENCH_COMMAND": "\n".join(shown)})
+        try:
+            code = process.wait()
+        finally:
+            processes.end(process)
+            shutil.rmtree(data, ignore_errors=True)
     seconds, cores = time.monotonic() - began, others.cores(0)
     print(f"== {suite} {f'FAILED with status {code}' if code else 'finished'} after {seconds:.0f} s", flush=True)
     if code:

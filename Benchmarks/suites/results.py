@@ -6,7 +6,10 @@ import platform
 import shlex
 import subprocess
 import sys
+import tempfile
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from .stores import ETCD
@@ -114,6 +117,20 @@ def refuse_memory(folder):
     kind = file_system(folder)[1]
     if kind in MEMORY_FILE_SYSTEMS:
         sys.exit(f"Cluster/run bench: {folder} is in memory ({kind}): choose a --dir on a disk")
+
+
+@contextmanager
+def own_folder(parent: Path) -> Iterator[Path]:
+    """A new folder, in which a suite may delete anything. It stays if the suite leaves files, such as logs."""
+    parent.mkdir(parents=True, exist_ok=True)
+    folder = Path(tempfile.mkdtemp(prefix="run-", dir=parent))
+    # PostgreSQL runs as another user.
+    folder.chmod(0o755)
+    try:
+        yield folder
+    finally:
+        if folder.exists() and not any(folder.iterdir()):
+            folder.rmdir()
 
 
 def table(head, rows):

@@ -19,9 +19,18 @@ def test_impossible_sizes_are_refused(binaries, folder):
         assert result.returncode and cause in result.stderr, result
 
 
+def test_a_file_as_the_folder_is_refused(binaries, folder):
+    (folder / "file").touch()
+    result = run_suite("scale", binaries, folder / "file", "--quick")
+    assert "Not a directory" in result.stderr and "Traceback" not in result.stderr, result.stderr
+
+
 @pytest.mark.full
 def test_small_run_measures_both_clusters(binaries, folder):
     """a small run measures both clusters, and leaves no data"""
+    own = folder / "data" / "scale" / "notes.txt"
+    own.parent.mkdir(parents=True)
+    own.write_text("mine")
     result = run_suite("scale", binaries, folder, "--quick", "--keyspaces", "3", "--keys", "3000", "--seconds", "1")
     assert result.returncode == 0, result.stdout[-1000:] + result.stderr[-1000:]
     lines = {(line["case"], line["nodes"]): line for line in map(json.loads, (folder / "lines").read_text().splitlines())}
@@ -35,4 +44,4 @@ def test_small_run_measures_both_clusters(binaries, folder):
     for change in ("split", "cutover"):
         assert len(lines[change, 3]["seconds"]) == 4 and f"write pause at a {change}" in result.stdout, lines[change, 3]
     assert "total CPU per put, 9 nodes over 3" in result.stdout and "disk per node, 9 nodes over 3" in result.stdout
-    assert not list((folder / "data").iterdir())
+    assert sorted((folder / "data").rglob("*")) == [own.parent, own], "only the user's files remain"
