@@ -49,12 +49,19 @@ def held_rates(size: Line) -> dict[float, float]:
     return {step["rate"]: step["cpu_us"] for step in size.get("highest", {}).get("steps", []) if step["holds"]}
 
 
+def steepest_growth(small: Line, large: Line) -> tuple[float, float, float]:
+    """The rate at which the larger population costs most against the smaller, and the CPU of a request with each.
+
+    Wake-ups dilute the growth at a low rate, so all rates that held at both sizes count.
+    """
+    before, after = held_rates(small), held_rates(large)
+    pairs = [(large["rate"], large["cpu_us"], small["cpu_us"]), *((rate, after[rate], before[rate]) for rate in after if rate in before)]
+    return max(pairs, key=lambda pair: pair[1] / pair[2])
+
+
 def size_nation(small: Line, large: Line) -> Sizing:
-    """Wake-ups dilute the growth at a low rate, so it is also taken at the highest rate that held at both sizes."""
-    ratios = [1, large["cpu_us"] / small["cpu_us"]]
-    if common := held_rates(small).keys() & held_rates(large).keys():
-        ratios.append(held_rates(large)[max(common)] / held_rates(small)[max(common)])
-    growth = max(ratios)
+    _, after, before = steepest_growth(small, large)
+    growth = max(1, after / before)
     factor = growth ** math.log(PATIENTS / large["patients"], large["patients"] / small["patients"])
     measured = {each["rate"]: each["cpu_us"] for each in (large, large["highest"]) if each["rate"]}
     return Sizing(growth, [Estimate(rate, cpu, cpu * factor) for rate, cpu in measured.items()],

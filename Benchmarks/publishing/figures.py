@@ -76,7 +76,7 @@ class Figures:
         texts = {
             "status": self.status(), "machine": self.machine(), "targets": ratio_table(self.targets()),
             "batching": ratio_table(self.batching()), "national": self.national(), "kinds": self.kinds(),
-            "kind-rounds": self.kind_rounds(),
+            "kind-rounds": self.kind_rounds(), "throughput": self.throughput(),
             "misspellings": self.misspellings(), "sizing": self.sizing_table(), "key-value": self.key_value(),
             "security": self.security(), "auditing": self.auditing(), "fhir": self.fhir(), "recovery": self.recovery(),
             "backups": self.backups(), "suites": self.suites(), "headline": self.headline(),
@@ -148,7 +148,9 @@ class Figures:
         if highest["rate"]:
             ratios.append(Ratio(f"A national request at the highest rate that holds, {highest['rate']:,.0f} a second ÷ etcd's put at "
                                 f"{self.etcd['rate']:,.0f}", "µs", [(highest["cpu_us"], self.etcd["cpu_us"])]))
-        return ratios
+        rate, after, before = estimates.steepest_growth(self.small, large)
+        return [*ratios, Ratio(f"A national request with {large['patients']:,} patients ÷ with {self.small['patients']:,}, at {rate:,.0f} "
+                               "a second, where this ratio is largest", "µs", [(after, before)], Target(1.2))]
 
     def headline(self) -> str:
         large, highest = self.large, self.large["highest"]
@@ -156,8 +158,9 @@ class Figures:
                 f"members, with a p50 of {number(large['p50_ms'])} ms and a p99 of {number(large['p99_ms'])} ms.")
         if not highest["rate"]:
             return f"{text} **No rate held.**"
-        return (f"{text} The highest rate that holds is {highest['rate']:,.0f} a second, at {number(highest['cpu_us'] / 1000)} ms "
-                "of CPU each.")
+        p99 = next(step["p99_ms"] for step in highest["steps"] if step["rate"] == highest["rate"])
+        return (f"{text} The highest rate that holds for five seconds is {highest['rate']:,.0f} a second, at "
+                f"{number(highest['cpu_us'] / 1000)} ms of CPU each and a p99 of {number(p99)} ms.")
 
     def national(self) -> str:
         sizes = (self.small, self.large)
@@ -204,11 +207,14 @@ class Figures:
             rows.append([OPERATIONS[operation], clients, *(
                 self.versus(case, measure, own[name] * scale, other[name] * scale if other else None, is_rate=name == "rate")
                 for measure, name, scale in (("requests a second", "rate", 1), ("p50, ms", "p50_us", 1e-3), ("p99, ms", "p99_us", 1e-3),
-                                             ("CPU, µs", "server_cpu_us", 1)))])
-        memory = self.versus("Put, 256 clients", "anonymous memory, MiB", *self.pair("put", 256, "anonymous_mib"))
+                                             ("CPU, µs", "server_cpu_us", 1), ("anonymous memory, MiB", "anonymous_mib", 1)))])
         files = " / ".join(map(number, self.pair("put", 256, "file_mib")))
-        notes.insert(0, f"- After the puts, a member has {memory} MiB of anonymous memory, and {files} MiB of file pages.")
-        return "\n".join([table(["Operation", "Clients", "A second", "p50, ms", "p99, ms", "CPU, µs"], rows), "", *notes])
+        notes.insert(0, f"- Memory is a member's anonymous memory after the case. After the puts it also has {files} MiB of file pages.")
+        return "\n".join([table(["Operation", "Clients", "A second", "p50, ms", "p99, ms", "CPU, µs", "Memory, MiB"], rows), "", *notes])
+
+    def throughput(self) -> str:
+        return ratio_table([Ratio(f"{OPERATIONS[name]} throughput ÷ etcd's, 256 clients", "a second",
+                                  [self.pair(name, 256, "rate")], Target(2.5, is_minimum=True)) for name in ("put", "get")])
 
     def security(self) -> str:
         tenants = self.run.one("security", "tenants")
@@ -243,6 +249,8 @@ class Figures:
             ["Disk with indexes / PostgreSQL's, bytes per resource", *disks],
             *([title, *(base[name] for base in bases)] for title, name in rows.items())])
         return sizes + "\n\n" + ratio_table([
+            Ratio(f"The server's peak memory in an import of {large['resources']:,} resources ÷ of {bases[0]['resources']:,}", "MiB",
+                  [(large["import_server_mib"], bases[0]["import_server_mib"])], Target(1.3)),
             Ratio(f"CPU of a read ÷ a get, {CLIENTS} clients", "µs", [(large["read_cpu_us"], large["get_cpu_us"])], Target(2)),
             Ratio(f"The same with {MANY_CLIENTS} clients", "µs", [(large["read_many_cpu_us"], large["get_many_cpu_us"])], Target(2)),
             Ratio(f"CPU of a Patient's create ÷ a put, {large['patient_bytes']:,.0f} bytes", "µs",

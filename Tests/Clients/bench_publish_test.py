@@ -109,7 +109,7 @@ def test_the_page_opens_with_the_nine_ratios(lines):
         ["1.40", "≤ 1.5", "met"], ["**1.204**", "≤ 1.2", "**missed**"], ["0.35", "≤ 0.35", "met"], ["0.44", "≤ 0.45", "met"],
         ["**0.25**", "≤ 0.2", "**missed**"], ["0.50", "≤ 0.8", "met"], ["1.90 and **3.00**", "≤ 2", "**missed**"],
         ["4.50", "≤ 5", "met"], ["**0.90**", "≥ 1", "**missed**"]]
-    assert rows(page, "batching")[0][1:] == ["301 µs", "602 µs", "0.50"]
+    assert rows(page, "batching")[0][1:4] == ["301 µs", "602 µs", "0.50"]
 
 
 def test_a_miss_never_reads_as_its_limit():
@@ -157,6 +157,8 @@ def test_the_sizing_compounds_the_larger_growth():
     # Two tenfold steps remain, so a growth of 2 quadruples 3.85 and 1.54 cores.
     assert sizing(550, 440) == sizing(1100, 220) == (2, [16, 7], 180)
     assert sizing(2200, 880) == (1, [4, 2], 180)
+    small, large = size(9_000, 1100, [220, 400]), size(90_000, 1100, [440, 400])
+    assert estimates.size_nation(small, large).growth == 2, "the growth at a lower rate than the highest"
 
 
 def test_the_runbook_scales_the_rates():
