@@ -320,6 +320,8 @@ def test_a_revert_gives_events_and_a_restore_resumes_them(clusters, receiver, sp
         assert not of_patient(catch_up(fhir, receiver, "/dropped"), number)[4:]
         assert subscriber.request("DELETE", dropped) == (204, None)
     with check("a restored cluster sends the pending events once it is released, with the same IDs"):
+        # Events go out in order, so an earlier one that is refused would hold this one back.
+        catch_up(fhir, receiver)
         receiver.status = 503
         pending = fhir.put(p.full_patient())
         processes.wait_until("an attempt", lambda: pending.encode() in receiver.requests[-1][3], SECONDS)
