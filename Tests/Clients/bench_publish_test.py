@@ -109,7 +109,7 @@ def test_the_page_opens_with_the_nine_ratios(lines):
         ["1.40", "≤ 1.5", "met"], ["**1.204**", "≤ 1.2", "**missed**"], ["0.35", "≤ 0.35", "met"], ["0.44", "≤ 0.45", "met"],
         ["**0.25**", "≤ 0.2", "**missed**"], ["0.50", "≤ 0.8", "met"], ["1.90 and **3.00**", "≤ 2", "**missed**"],
         ["4.50", "≤ 5", "met"], ["**0.90**", "≥ 1", "**missed**"]]
-    assert rows(page, "batching")[0][1:4] == ["301 µs", "602 µs", "0.50"]
+    assert rows(page, "batching")[0][1:] == ["301 µs", "602 µs", "0.50", "", ""]
 
 
 def test_a_miss_never_reads_as_its_limit():

@@ -60,8 +60,8 @@ struct MirrorCommand: AsyncParsableCommand {
                 throw error
             }
             complain(
-                "warning: cannot repeat the last step of the last abort (\(error)). "
-                    + "If that abort was interrupted, its cutover may still close the source")
+                "warning: cannot make sure that the previous abort finished (\(error)). "
+                    + "If it was interrupted, a delayed cutover may still fence the source")
         }
 
         private static func follow(_ transfer: inout Transfer, untilCaughtUp: Bool) throws {
