@@ -157,4 +157,4 @@ def run_suite(options: argparse.Namespace, suite: str, part: Path) -> list[Line]
     # The generator's command lines have paths of this machine.
     lines = [{name: value for name, value in line.items() if name != "generator"} for line in read_lines(part)]
     return [*lines, {"suite": suite, "command": shlex.join(shown), "time": time.strftime("%FT%TZ", time.gmtime()),
-                     "seconds": seconds, "cores_used_by_others": cores}]
+                     "lines": len(lines), "seconds": seconds, "cores_used_by_others": cores}]

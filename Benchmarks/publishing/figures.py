@@ -76,7 +76,7 @@ class Figures:
         texts = {
             "status": self.status(), "machine": self.machine(), "targets": ratio_table(self.targets()),
             "batching": ratio_table(self.batching()), "national": self.national(), "kinds": self.kinds(),
-            "kind-rounds": self.kind_rounds(), "throughput": self.throughput(),
+            "kind-rounds": str(len(self.large["kinds"]["PDS read"]["cpu_us_rounds"])), "throughput": self.throughput(),
             "misspellings": self.misspellings(), "sizing": self.sizing_table(), "key-value": self.key_value(),
             "security": self.security(), "auditing": self.auditing(), "fhir": self.fhir(), "recovery": self.recovery(),
             "backups": self.backups(), "suites": self.suites(), "headline": self.headline(),
@@ -159,7 +159,7 @@ class Figures:
         if not highest["rate"]:
             return f"{text} **No rate held.**"
         p99 = next(step["p99_ms"] for step in highest["steps"] if step["rate"] == highest["rate"])
-        return (f"{text} The highest rate that holds for five seconds is {highest['rate']:,.0f} a second, at "
+        return (f"{text} The highest rate that holds in a run of ten seconds is {highest['rate']:,.0f} a second, at "
                 f"{number(highest['cpu_us'] / 1000)} ms of CPU each and a p99 of {number(p99)} ms.")
 
     def national(self) -> str:
@@ -173,12 +173,6 @@ class Figures:
     def kinds(self) -> str:
         return table(["Request", "% of the mix", "CPU, µs", "p50, ms", "p99, ms"],
                      [[kind, MIX[kind], own["cpu_us"], own["p50_ms"], own["p99_ms"]] for kind, own in self.large["kinds"].items()])
-
-    def kind_rounds(self) -> str:
-        if (rounds := len(self.large["kinds"]["PDS read"].get("cpu_us_rounds", []))) > 1:
-            return f"CPU is the median of {rounds} rounds, which leaves out an occasional compaction."
-        return ("This run has one round of each kind, and background work such as a compaction counts towards it. "
-                "A CPU figure many times the kind's latency is therefore not its cost.")
 
     def misspellings(self) -> str:
         fuzzy, target = self.large["fuzzy"], Target(95, is_minimum=True)

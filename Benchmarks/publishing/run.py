@@ -66,7 +66,7 @@ def read_lines(file: Path) -> list[Line]:
             raise Refusal(f"{file}, line {number}, is not a JSON object")
         needed: dict[str, type] = dict.fromkeys(("suite", "case", "commit", "etcd", "command", "time"), str) | {"machine": dict}
         if line.get("case") == FINISHED:
-            needed |= {"programs": str, **dict.fromkeys(("is_quick", "is_debug", "has_synthea"), bool)}
+            needed |= {"programs": str, "lines": int, **dict.fromkeys(("is_quick", "is_debug", "has_synthea"), bool)}
         if missing := [name for name, kind in needed.items() if not isinstance(line.get(name), kind)]:
             raise Refusal(f"{file}, line {number}, has no valid {', '.join(missing)}")
         lines.append(line)
@@ -94,6 +94,9 @@ class Run:
             raise Refusal(f"the results lack {', '.join(missing)}: complete them with `bench publish --resume FILE`")
         if repeated := [suite for suite in SUITES if len(self.of(suite, FINISHED)) > 1]:
             raise Refusal(f"the results have more than one run of {', '.join(repeated)}")
+        for suite in SUITES:
+            if (found := len(self.of(suite)) - 1) != (written := self.one(suite, FINISHED)["lines"]):
+                raise Refusal(f"the results have {found} lines of {suite}, but that suite wrote {written}")
 
     def of(self, suite: str, ending: str = "") -> list[Line]:
         """The suite's lines whose case has this ending."""

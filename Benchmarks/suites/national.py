@@ -122,7 +122,7 @@ def run(options: argparse.Namespace, results: Results) -> None:
             say(f"Each kind of request, {own['patients']:,} patients")
             own["kinds"] = subject.measure_kinds(plan.rate, plan.kind, plan.kind_rounds, own["idle_cores"])
             say(f"The highest rate, {own['patients']:,} patients")
-            own["highest"] = subject.find_highest_rate(plan.rate, plan.step, plan.steps_max)
+            own["highest"] = subject.find_highest_rate(plan.rate, plan.lead_in, plan.step, plan.steps_max)
         for subject, own in examined:
             timeline = latency_chart.Timeline(f"{own['patients']:,} patients, {plan.rate:,g} requests/s")
             say(f"Losing a zone, {own['patients']:,} patients")

@@ -178,9 +178,9 @@ class Subject:
         return {"searches": len(kinds), "first_percent": 100 * first.total() / len(kinds),
                 "first_percent_by_kind": {kind: 100 * first[kind] / total for kind, total in Counter(kinds).items()}}
 
-    def find_highest_rate(self, rate: float, seconds: float, steps_max: int) -> Figures:
+    def find_highest_rate(self, rate: float, lead_in: float, seconds: float, steps_max: int) -> Figures:
         def measure(tried: float) -> Figures:
-            figures = summary([self.measure_mix(tried, 0, seconds)])
+            figures = summary([self.measure_mix(tried, lead_in, seconds)])
             print(f"  {tried:,.0f}/s: p99 {figures['p99_ms']:,.0f} ms, {figures['retries']} retries", flush=True)
             return figures
 

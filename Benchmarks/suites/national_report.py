@@ -41,7 +41,7 @@ def report(results: Results, sizes: Sequence[Figures], etcd: Figures, step_secon
     table(["verified on, at both sizes", f"evidence at {titles[-1]} patients"], list(large["protections"].items()))
     print(f"The mix at {large['rate']:,g} requests/s, spread over three members. Latency counts from when a request was due.\n")
     table(["patients", *titles], [[title, *(figure(own, path) for own in sizes)] for title, path in ROWS.items()])
-    print(f"A rate holds if, for {step_seconds:g} s, p99 is at most {P99_SECONDS_MAX * 1000:.0f} ms and nothing is retried.")
+    print(f"A rate holds if nothing is retried, and p99 is at most {P99_SECONDS_MAX * 1000:.0f} ms for {step_seconds:g} s after a lead-in.")
     for title, own in zip(titles, sizes):
         if "highest" in own:
             print(f"- The limit at {title} patients: {own['highest']['limit']}.")

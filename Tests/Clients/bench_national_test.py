@@ -121,6 +121,16 @@ def test_the_search_brackets_the_highest_rate(capacity):
     assert held[-1] <= capacity < failed[0] < 1.11 * held[-1], steps
 
 
+def test_a_rate_does_not_hold_only_because_the_queues_start_empty(monkeypatch):
+    """Above 400 a second, a backlog adds 30 ms a second: it passes the limit of 250 ms only after the fifth second."""
+    def measure_mix(rate, lead_in, seconds):
+        return national_phases.Window(["PDS read"], [0.03 * (lead_in + seconds) * (rate > 400)], [0], 0, 1, 0, 0, 0)
+
+    subject = national_phases.Subject(None, None, None, steady=[measure_mix(300, 5, 15)])
+    monkeypatch.setattr(subject, "measure_mix", measure_mix)
+    assert 360 < subject.find_highest_rate(300, lead_in=5, seconds=5, steps_max=8)["rate"] <= 400
+
+
 def test_a_compaction_is_not_the_cost_of_a_kind(monkeypatch):
     subject = national_phases.Subject(None, SimpleNamespace(size=1000), None)
     rounds = iter([dict.fromkeys(MIX, 0.2) | {"SCR read": 18.0}, dict.fromkeys(MIX, 0.3), dict.fromkeys(MIX, 0.1)])

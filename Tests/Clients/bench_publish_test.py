@@ -224,6 +224,8 @@ def test_a_draft_goes_only_to_another_directory(repository, lines, everywhere, c
     (lambda lines: change(lines, "fhir", "finished", is_quick=True), "mix quick and full"),
     (lambda lines: lines.pop(), "lack backups"),
     (lambda lines: lines.clear(), "lack national, head-to-head"),
+    (lambda lines: lines.remove(next(line for line in lines if line["case"] == "range")), r"have \d+ lines of head-to-head, but"),
+    (lambda lines: lines.insert(0, lines[0]), "have 4 lines of national, but that suite wrote 3"),
     (lambda lines: lines.extend(list(lines)), "more than one run"),
     (lambda lines: change(lines, "security", "put, etcd", case="other"), 'lack the case "put, etcd"'),
     (lambda lines: change_case(lines, "get", 256, "etcd", clients=64), "lack get with 256 clients on etcd"),
