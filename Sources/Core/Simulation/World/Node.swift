@@ -205,6 +205,8 @@ final class Seat {
     var stateIsAmiss = false
     /// A majority of the others had another digest: remembered on the disk until a snapshot is there.
     var isDistrusted = false
+    /// The index of the last snapshot that replaced a distrusted state. Earlier states may have its damage.
+    var repairedAt: LogIndex?
     /// Something is damaged in the engine, which stays so whatever is written over it, until a new one
     /// takes its place.
     var engineIsDamaged = false

@@ -258,6 +258,10 @@ extension World {
         do throws(MachineFailure) {
             let persisted = try seat.machine.persistedIndex()
             if persisted < max(base, seat.ledger.base) { seat.stateIsAmiss = true }
+            // Undoing a repair brings back the silent damage that it had removed.
+            if let repairedAt = seat.repairedAt, persisted <= repairedAt {
+                (seat.isDistrusted, seat.stateIsAmiss) = (true, true)
+            }
         } catch {
             seat.stateIsAmiss = true
         }

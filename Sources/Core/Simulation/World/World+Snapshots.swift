@@ -139,6 +139,7 @@ extension World {
         }
         seat.installed = metadata
         seat.stateIsAmiss = seat.engineIsDamaged
+        if seat.isDistrusted { seat.repairedAt = metadata.index }
         seat.isDistrusted = false
         node.applyQueue.removeAll { $0.seat == transfer.seat }
         node.applyBatch.removeAll { $0.seat == transfer.seat }
