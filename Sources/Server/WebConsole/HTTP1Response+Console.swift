@@ -23,7 +23,6 @@ extension HTTP1Response {
             ("content-security-policy", Self.contentSecurityPolicy),
             ("x-content-type-options", "nosniff"), ("x-frame-options", "DENY"),
             ("referrer-policy", "no-referrer"), ("cross-origin-resource-policy", "same-origin"),
-            ("cache-control", "no-store"),
         ]
         if status == 401 { response.headers.append(("www-authenticate", "Bearer")) }
         return response

@@ -250,6 +250,8 @@ final class HTTP1Connection: ChannelInboundHandler {
             headers.replaceOrAdd(
                 name: "content-length", value: String(response.body.readableBytes))
         }
+        // Any route may return records, so no cache may keep a response (RFC 9111 §5.2.2.5).
+        headers.replaceOrAdd(name: "cache-control", value: "no-store")
         headers.replaceOrAdd(name: "connection", value: keepAlive ? "keep-alive" : "close")
         let responseHead = HTTPResponseHead(
             version: head.version, status: HTTPResponseStatus(statusCode: response.status),
