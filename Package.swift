@@ -194,6 +194,10 @@ let package = Package(
                 "Primitives", "Threading", "TransportSecurity", httpClient, log, nioCore, nioHTTP1,
                 nioPosix,
             ], swiftSettings: strict),
+        .plugin(
+            name: "StampCommit", capability: .buildTool(), path: "Plugins/StampCommit",
+            exclude: ["stamp.sh"]),
+        .target(name: "ProductVersion", swiftSettings: strict, plugins: ["StampCommit"]),
         .target(name: "Threading", swiftSettings: strict),
         .target(
             name: "Telemetry", dependencies: ["Primitives", nioCore, log], swiftSettings: strict),
@@ -224,7 +228,7 @@ let package = Package(
             [
                 "Consensus", "MultiRaft", "Primitives", "RPC", "RecordModel", "RecordStore",
                 "ResourceLimits", "Routing", "Threading", "TransportSecurity",
-                "WireProtocol", nioCore, nioHTTP1, nioPosix, protobuf, "AccessModel",
+                "WireProtocol", nioCore, nioHTTP1, nioPosix, protobuf, "AccessModel", "JSON",
             ]),
         api(
             "RecordsAPI",
@@ -310,7 +314,7 @@ let package = Package(
             name: "SpineClient",
             dependencies: [
                 "Primitives", "RecordModel", "WireProtocol", "RPC", "TransportSecurity", nioCore,
-                nioPosix, protobuf, log, metrics, tracing, lifecycle,
+                nioPosix, protobuf, log, metrics, tracing, lifecycle, "JSON",
             ],
             swiftSettings: strict),
         .target(
@@ -379,7 +383,7 @@ let package = Package(
                 "Routing", "EtcdAPI", "RecordsAPI", "AdminAPI", "FHIRAPI", "AccessControl",
                 "AccessModel", "AuditTrail", "BearerTokens", "WebConsole", nioCore, nioPosix,
                 arguments, log, unixSignals, "Threading", "JSON", "NHSAPI", "WireProtocol",
-                "OutgoingHTTP", "DispatchShim", "Telemetry", nioHTTP1,
+                "OutgoingHTTP", "DispatchShim", "Telemetry", "ProductVersion", nioHTTP1,
             ],
             swiftSettings: strict),
         .executableTarget(
@@ -390,6 +394,7 @@ let package = Package(
                 "RecoveryTools", "AccessModel", "AuditTrail", "BearerTokens",
                 arguments, unixSignals, "FHIRCore", "NodeRuntime", "Diagnosis", "OperatorTools",
                 "Transfers", "RecordStore", "FHIRSearch", "OutgoingHTTP", "FHIRValidation",
+                "ProductVersion",
             ],
             swiftSettings: strict),
 
@@ -446,6 +451,7 @@ let package = Package(
             "TransportSecurityTests",
             ["OperatorTools", "TransportSecurity", nioCore, nioPosix, log]),
         test("OperatorToolsTests", ["Diagnosis", "OperatorTools", "Primitives"]),
+        test("CommandLineTests", ["spinectl", arguments]),
         test("BoltFileTests", ["BoltFile", "Primitives"]),
         test("ConsensusTests", ["Consensus", "Primitives", deque]),
         test("MultiRaftTests", ["MultiRaft", "Consensus", "Primitives"]),
@@ -539,7 +545,7 @@ let folders: [String: Set<String>] = [
         "BearerTokens", "CExpat", "CJemalloc", "COpenSSL", "CRocksDB", "CZlib", "CZstd",
         "Cryptography", "Gzip", "RPC", "ResourceLimits", "RocksDBEngine", "RocksDBShim",
         "Threading", "TransportSecurity", "WireProtocol", "XMLReading", "YAMLReading",
-        "OutgoingHTTP", "DispatchShim", "Telemetry",
+        "OutgoingHTTP", "DispatchShim", "Telemetry", "ProductVersion",
     ],
     "Server": [
         "AccessControl", "AdminAPI", "AuditTrail", "CConsoleAssets", "EtcdAPI", "NodeRuntime",
@@ -585,7 +591,7 @@ if Context.environment["SPINE_PART"] == "computing" {
 // SPINE_PART=programs leaves spined and spinectl: `swift build --product` takes only one of them.
 if Context.environment["SPINE_PART"] == "programs" {
     package.targets.removeAll {
-        $0.path?.hasPrefix("Sources/") != true || computing.contains($0.name)
+        $0.path?.hasPrefix("Sources/") != true && $0.type != .plugin || computing.contains($0.name)
             || $0.name == "SpineTesting" || $0.name == "SpineFHIR"
     }
     package.products.removeAll { !["spined", "spinectl"].contains($0.name) }

@@ -19,7 +19,7 @@ install_tools() {
 
 # Prints the files that match the conditions for find(1) and are not exempt.
 files() {
-    find .ci conftest.py Benchmarks Cluster Sources Tests -type f \( "$@" \) | grep -vxFf Cluster/lint-exempt.txt | sort
+    find .ci conftest.py Benchmarks Cluster Plugins Sources Tests -type f \( "$@" \) | grep -vxFf Cluster/lint-exempt.txt | sort
 }
 
 install_tools || exit 1
@@ -28,7 +28,7 @@ mapfile -t python < <(files -name '*.py')
 mapfile -t typed < <(files -name '*.py' ! -path 'Tests/*' ! -name conftest.py)
 
 code=0
-find Package.swift Sources Tests Benchmarks docs -name .build -prune -o -name '*.swift' ! -name '*.pb.swift' ! -path '*/Generated/*' -print0 |
+find Package.swift Plugins Sources Tests Benchmarks docs -name .build -prune -o -name '*.swift' ! -name '*.pb.swift' ! -path '*/Generated/*' -print0 |
     xargs -0 swift format lint --strict --parallel --configuration .swift-format || code=1
 shellcheck --external-sources "${shell[@]}" || code=1
 "$TOOLS/bin/ruff" check --quiet "${python[@]}" || code=1

@@ -62,7 +62,7 @@ def replace_contents(folder, sources, keep):
 
 def publish():
     """Commits the working tree to REPOSITORY, so that uncommitted changes are tested too."""
-    replace_contents(REPOSITORY, [ROOT / name for name in ("Sources", "Tests", "Benchmarks", "Package.swift")], {".git"})
+    replace_contents(REPOSITORY, [ROOT / name for name in ("Sources", "Tests", "Benchmarks", "Plugins", "Package.swift")], {".git"})
     git = ["git", "-C", REPOSITORY, "-c", "user.name=test", "-c", "user.email=test@example.org"]
     ok(*git, "init", "--quiet", "--initial-branch", "main")
     ok(*git, "add", "--all", ".", ":!*.pyc")

@@ -79,7 +79,7 @@ enum Rings {
         "NodeRuntime", "SpineClient", "FHIRServer", "FHIRTools", "BackupRepository", "AuditTrail",
     ]
     /// Above the shell, for executables.
-    static let tools: Set<String> = ["RecoveryTools", "OperatorTools"]
+    static let tools: Set<String> = ["RecoveryTools", "OperatorTools", "ProductVersion"]
     /// What tests of other packages link: above the shell, like executables.
     static let testing: Set<String> = ["SpineTesting"]
     /// Libraries for services that are built on `SpineClient`.

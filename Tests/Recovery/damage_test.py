@@ -127,15 +127,23 @@ def test_damage_is_found_across_splits_and_merges(site, level):
             ("fhir-trial", "shortened retention"), ("fhir-trial", "keyspace deletion"), ("people", "keyspace deletion")}
 
 
-def test_verbs_for_all_keyspaces_reject_a_keyspace(site):
-    """The verbs that cover all keyspaces reject --keyspace."""
+def test_verbs_for_all_keyspaces_ignore_a_keyspace(site):
+    """The verbs that cover all keyspaces ignore --keyspace, with a warning."""
     source = Source(site)
-    sealing = ["--recipient", site.recipient]
-    for words in (["backup", "enable", "--repository", source.repository, *sealing], ["backup", "status"], ["backup", "now"],
-                  ["backup", "disable"], ["backup", "list"], ["backup", "audit"], ["backup", "prune"],
-                  ["snapshot", "create", site.path("point")], ["snapshot", "abort"], ["snapshot", "release"],
-                  ["drill", "run", *site.identity]):
-        assert "omit --keyspace" in site.ctl.fails(*words, *source.at, "--keyspace", "default"), words
+
+    def run(*words, code=0):
+        result = site.ctl.run(*words, *source.at, "--keyspace", "absent", code=code)
+        assert result.stderr.count("warning: --keyspace is ignored") == 1, words
+        return result
+
+    assert {"default", "fhir"} <= set(run("snapshot", "create", site.path("point")).stdout.split())
+    run("backup", "enable", "--repository", source.repository, "--recipient", site.recipient, "--archive-interval", "1s")
+    source.archived()
+    for verb in ("status", "list", "audit", "prune", "now", "disable"):
+        run("backup", verb)
+    # There is nothing to abort, release or restore, but 64 would mean that the command line is refused.
+    for words in (["snapshot", "abort"], ["snapshot", "release"], ["drill", "run", "--repository", site.path("absent"), *site.identity]):
+        assert run(*words, code=None).returncode in (0, 1), words
 
 
 @pytest.mark.full

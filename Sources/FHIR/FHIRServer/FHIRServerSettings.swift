@@ -65,7 +65,7 @@ package struct FHIRServerSettings: Sendable {
     package init(
         host: String = "127.0.0.1", port: Int = 0, baseURL: String? = nil,
         security: ServerSecurity? = nil,
-        limits: FHIRLimits = FHIRLimits(), softwareVersion: String = "0.2.0-dev"
+        limits: FHIRLimits = FHIRLimits(), softwareVersion: String = "unknown"
     ) {
         self.host = host
         self.port = port

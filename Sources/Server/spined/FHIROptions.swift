@@ -5,6 +5,7 @@ import FHIRServer
 import Logging
 import NHSAPI
 import NodeRuntime
+import ProductVersion
 import RecordModel
 
 /// The flags of the FHIR layer (docs/fhir.md). Give every member the same ones.
@@ -100,7 +101,7 @@ struct FHIROptions: ParsableArguments {
     }
 
     var settings: FHIRServerSettings {
-        var settings = FHIRServerSettings()
+        var settings = FHIRServerSettings(softwareVersion: ProductVersion.number)
         settings.baseURL = fhirBaseUrl
         var facades = NHSFacades()
         facades.pdsBase = pdsBase

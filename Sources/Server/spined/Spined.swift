@@ -12,6 +12,7 @@ import NIOPosix
 import NodeRuntime
 import OutgoingHTTP
 import Primitives
+import ProductVersion
 import RPC
 import RecordModel
 import ResourceLimits
@@ -26,7 +27,9 @@ struct Spined: AsyncParsableCommand {
         commandName: "spined",
         abstract:
             "One node of a Spine record store. Flags and ports are etcd's where the meaning is.",
-        version: "spined 0.2.0-dev (etcd API \(EtcdService.version))")
+        version:
+            "spined \(ProductVersion.number) (commit \(ProductVersion.commit)) (etcd API \(EtcdService.version))"
+    )
 
     @Option(
         help: "A YAML file whose keys are these flags. Flags and ETCD_ variables override it.")

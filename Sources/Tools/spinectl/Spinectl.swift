@@ -1,5 +1,6 @@
 import ArgumentParser
 import Foundation
+import ProductVersion
 
 /// The operators' CLI: one file per verb; what verbs share is `ConnectionOptions` and `Output`.
 ///
@@ -14,7 +15,7 @@ struct Spinectl: AsyncParsableCommand {
             Developers need the data and FHIR subcommands. Operators need those from monitoring to \
             backup, and access administrators those for security. The help of each has examples.
             """,
-        version: "spinectl 0.2.0-dev",
+        version: "spinectl \(ProductVersion.number) (commit \(ProductVersion.commit))",
         groupedSubcommands: [
             CommandGroup(
                 name: "Data",

@@ -181,8 +181,8 @@ struct BackupEnableCommand: AsyncParsableCommand {
         }
     }
 
-    func validate() throws {
-        try connection.rejectKeyspace(for: "backup enable")
+    mutating func validate() throws {
+        connection.ignoreKeyspace(for: "backup enable")
         _ = try differentialSeconds()
         guard !sealing.recipient.isEmpty else {
             throw ValidationError("give at least one --recipient (age1…)")
@@ -229,7 +229,7 @@ struct BackupStatusCommand: AsyncParsableCommand {
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
 
-    func validate() throws { try connection.rejectKeyspace(for: "backup status") }
+    mutating func validate() { connection.ignoreKeyspace(for: "backup status") }
 
     func run() async throws {
         try await BackupCommand.change(MethodPath.Backup.status, connection, output)
@@ -245,7 +245,7 @@ struct BackupNowCommand: AsyncParsableCommand {
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
 
-    func validate() throws { try connection.rejectKeyspace(for: "backup now") }
+    mutating func validate() { connection.ignoreKeyspace(for: "backup now") }
 
     func run() async throws {
         try await BackupCommand.change(MethodPath.Backup.takePoint, connection, output)
@@ -261,7 +261,7 @@ struct BackupDisableCommand: AsyncParsableCommand {
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
 
-    func validate() throws { try connection.rejectKeyspace(for: "backup disable") }
+    mutating func validate() { connection.ignoreKeyspace(for: "backup disable") }
 
     func run() async throws {
         try await BackupCommand.change(MethodPath.Backup.disable, connection, output)

@@ -42,7 +42,9 @@ struct BackupCopyCommand: AsyncParsableCommand {
     }
 
     func validate() throws {
-        try repository.connection.rejectKeyspace(for: "backup copy")
+        guard repository.connection.namedKeyspace == nil else {
+            throw ValidationError("`backup copy` applies to all keyspaces; omit --keyspace")
+        }
         guard objectLock.map({ $0 == "none" || ObjectLock.Mode(rawValue: $0) != nil }) ?? true
         else {
             throw ValidationError("--object-lock is compliance, governance or none")

@@ -46,7 +46,7 @@ struct BackupListCommand: AsyncParsableCommand {
         var problems: [String]
     }
 
-    func validate() throws { try repository.connection.rejectKeyspace(for: "backup list") }
+    mutating func validate() { repository.connection.ignoreKeyspace(for: "backup list") }
 
     private func read(_ location: RepositoryLocation) async throws -> (
         Chain, (segments: Int, restorable: [ClosedRange<UTCTime>], problems: [BackupProblem])
@@ -139,7 +139,7 @@ struct BackupAuditCommand: AsyncParsableCommand {
         var findingsOmitted: Int
     }
 
-    func validate() throws { try repository.connection.rejectKeyspace(for: "backup audit") }
+    mutating func validate() { repository.connection.ignoreKeyspace(for: "backup audit") }
 
     func run() async throws {
         try await reportingFailures {
@@ -213,7 +213,7 @@ struct BackupPruneCommand: AsyncParsableCommand {
         var failures: [String]
     }
 
-    func validate() throws { try repository.connection.rejectKeyspace(for: "backup prune") }
+    mutating func validate() { repository.connection.ignoreKeyspace(for: "backup prune") }
 
     func run() async throws {
         try await reportingFailures {

@@ -89,7 +89,7 @@ struct DrillRunCommand: AsyncParsableCommand {
         return spined ?? (FileManager.default.isExecutableFile(atPath: beside) ? beside : "spined")
     }
 
-    func validate() throws { try repository.connection.rejectKeyspace(for: "drill run") }
+    mutating func validate() { repository.connection.ignoreKeyspace(for: "drill run") }
 
     func run() async throws {
         try await reportingFailures {

@@ -303,10 +303,11 @@ struct SelectionOptions: ParsableArguments {
 }
 
 extension ConnectionOptions {
-    /// For the verbs that cannot be limited to one keyspace. A context's keyspace is only a default, and is not rejected.
-    func rejectKeyspace(for verb: String) throws {
+    /// For the verbs that cannot be limited to one keyspace. Scripts may give `--keyspace` to every verb.
+    mutating func ignoreKeyspace(for verb: String) {
         guard namedKeyspace != nil else { return }
-        throw ValidationError("`\(verb)` applies to all keyspaces; omit --keyspace")
+        complain("warning: --keyspace is ignored, because `\(verb)` applies to all keyspaces")
+        namedKeyspace = nil
     }
 
     /// nil without `--keyspace`.

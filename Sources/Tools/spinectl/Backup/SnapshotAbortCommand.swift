@@ -20,8 +20,8 @@ struct SnapshotAbortCommand: AsyncParsableCommand {
         var manifestSha256: String
     }
 
-    func validate() throws {
-        try connection.rejectKeyspace(for: "snapshot abort")
+    mutating func validate() throws {
+        connection.ignoreKeyspace(for: "snapshot abort")
         try connection.requireNamedCluster()
     }
 

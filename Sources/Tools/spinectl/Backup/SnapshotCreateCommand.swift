@@ -3,6 +3,7 @@ import BackupRepository
 import Cryptography
 import Foundation
 import Primitives
+import ProductVersion
 import RecordModel
 import RecoveryTools
 import SpineClient
@@ -66,8 +67,8 @@ struct SnapshotCreateCommand: AsyncParsableCommand {
     private var isSealed: Bool { !sealing.recipient.isEmpty }
     private var workspace: Workspace { Workspace(say: complain) }
 
-    func validate() throws {
-        try connection.rejectKeyspace(for: "snapshot create")
+    mutating func validate() throws {
+        connection.ignoreKeyspace(for: "snapshot create")
         try encryption.check(hasDataDirectory: dataDir != nil)
         guard !(stale && dataDir != nil) else {
             throw ValidationError("give only one of --stale and --data-dir")
@@ -131,7 +132,7 @@ struct SnapshotCreateCommand: AsyncParsableCommand {
     {
         guard isSealed else {
             return DirectorySink(
-                path: directory, productVersion: Spinectl.configuration.version,
+                path: directory, productVersion: "spinectl \(ProductVersion.number)",
                 workspace: workspace)
         }
         let location = try RepositoryLocation(parsing: directory)

@@ -342,8 +342,8 @@ struct SnapshotReleaseCommand: AsyncParsableCommand {
     @OptionGroup var connection: ConnectionOptions
     @OptionGroup var output: OutputOptions
 
-    func validate() throws {
-        try connection.rejectKeyspace(for: "snapshot release")
+    mutating func validate() throws {
+        connection.ignoreKeyspace(for: "snapshot release")
         try connection.requireNamedCluster()
     }
 
