@@ -182,8 +182,7 @@ package final class RocksDBEngine: StorageEngine {
     ///
     /// - Throws: `.corruption` with the file and the offset.
     package func verifyChecksums() throws(StorageError) {
-        requireOpen()
-        try check(rocksdb_shim_verify_checksums(handle), directory)
+        for table in tables { try verify(table) }
     }
 
     package struct TableFile: Hashable, Sendable {
@@ -325,6 +324,7 @@ extension RocksDBSettings {
             compression: compression.number,
             deep_compression: deepCompression.number,
             bloom_bits_per_key: bloomBitsPerKey, block_bytes: blockBytes,
+            partition_bytes: partitionBytes ?? 0,
             table_format_version: tableFormatVersion,
             level0_compaction_trigger: Int32(level0CompactionTrigger),
             deletion_window: deletionWindow, deletion_trigger: deletionTrigger,

@@ -38,6 +38,10 @@ package struct RocksDBSettings: Hashable, Sendable {
     /// Uncompressed bytes of a block, the unit of checksums and of reads.
     package var blockBytes = 16 << 10
 
+    /// Bytes of a partition of a table's index or filter: a lookup reads one partition, not the whole. Nil writes
+    /// each as one block, as releases up to 0.3.0 did.
+    package var partitionBytes: Int? = 8 << 10
+
     /// Version of the table files, RocksDB's `format_version`: 5 is the newest that 7.8 writes.
     package var tableFormatVersion: UInt32 = 5
 

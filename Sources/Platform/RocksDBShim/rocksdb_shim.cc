@@ -5,22 +5,19 @@
 #include "file_checks.h"
 #include "file_encryption.h"
 #include "file_room.h"
-#include "guarded_cache.h"
 #include "guarded_files.h"
 #include "memtable.h"
 #include "scan_guard.h"
+#include "table_layout.h"
 
-#include <rocksdb/cache.h>
 #include <rocksdb/convenience.h>
 #include <rocksdb/db.h>
 #include <rocksdb/env.h>
-#include <rocksdb/filter_policy.h>
 #include <rocksdb/listener.h>
 #include <rocksdb/options.h>
 #include <rocksdb/perf_level.h>
-#include <rocksdb/sst_file_reader.h>
 #include <rocksdb/sst_file_writer.h>
-#include <rocksdb/table.h>
+#include <rocksdb/statistics.h>
 #include <rocksdb/write_buffer_manager.h>
 
 #include <algorithm>
@@ -114,23 +111,11 @@ rocksdb_shim_status deliver(
 
 rocksdb::Options make_options(
     const rocksdb_shim_settings &settings, std::shared_ptr<BackgroundErrors> errors) {
-    rocksdb::BlockBasedTableOptions table;
-    table.format_version = settings.table_format_version;
-    table.checksum = rocksdb::kXXH3;
-    table.block_size = settings.block_bytes;
-    const auto cache = rocksdb::NewLRUCache(settings.cache_bytes);
-    table.block_cache = make_guarded_cache(cache);
-    // Indexes and filters count against the cache, so that memory does not grow with the data.
-    table.cache_index_and_filter_blocks = true;
-    table.cache_index_and_filter_blocks_with_high_priority = true;
-    table.pin_l0_filter_and_index_blocks_in_cache = true;
-    table.whole_key_filtering = true;
-    if (settings.bloom_bits_per_key > 0) {
-        table.filter_policy.reset(rocksdb::NewBloomFilterPolicy(settings.bloom_bits_per_key));
-    }
-
+    const auto cache = make_block_cache(settings.cache_bytes);
     rocksdb::Options options;
-    options.table_factory.reset(rocksdb::NewBlockBasedTableFactory(table));
+    options.table_factory = make_table_factory(settings, cache);
+    options.statistics = rocksdb::CreateDBStatistics();
+    options.statistics->set_stats_level(rocksdb::StatsLevel::kExceptHistogramOrTimers);
     options.create_if_missing = settings.create_if_missing;
     options.paranoid_checks = true;
     options.verify_sst_unique_id_in_manifest = true;
@@ -213,16 +198,6 @@ Status make_directory(rocksdb::Env *env, const std::string &path) {
     return status.ok() ? directory->Fsync() : status;
 }
 
-/// Reads every block of a table file and compares its checksum.
-Status verify_table(rocksdb::Env *env, const std::string &path, bool direct_reads) {
-    rocksdb::Options options;
-    options.env = env;
-    options.use_direct_reads = direct_reads;
-    rocksdb::SstFileReader reader(options);
-    Status status = reader.Open(path);
-    return status.ok() ? reader.VerifyChecksum(rocksdb::ReadOptions()) : status;
-}
-
 }  // namespace
 
 struct rocksdb_shim_db {
@@ -235,6 +210,7 @@ struct rocksdb_shim_db {
     std::unique_ptr<rocksdb::Env> env;
     std::unique_ptr<rocksdb::DB> db;
     std::shared_ptr<BackgroundErrors> errors;
+    std::shared_ptr<rocksdb::Statistics> statistics;
     /// Shared by writes and flushes, which can switch memtables; exclusive during an ingestion.
     std::shared_mutex memtable_switch;
     /// Calls of `rocksdb_shim_compact_range` that have not returned.
@@ -363,6 +339,7 @@ rocksdb_shim_status rocksdb_shim_open(
     handle->env = std::move(own_env);
     handle->db.reset(opened);
     handle->errors = errors;
+    handle->statistics = options.statistics;
     handle->encryption = std::move(encryption);
     handle->side_env = std::move(side_env);
     if (handle->encryption) status = handle->encryption->remove_leftovers();
@@ -577,8 +554,9 @@ rocksdb_shim_status rocksdb_shim_get_persisted(
     return deliver(status, value, sink, context);
 }
 
-rocksdb_shim_status rocksdb_shim_verify_checksums(rocksdb_shim_db *db) {
-    return make_status(db->db->VerifyChecksum(rocksdb::ReadOptions()));
+rocksdb_shim_status rocksdb_shim_unpartitioned_tables(
+    rocksdb_shim_db *db, rocksdb_shim_unpartitioned_sink sink, void *context) {
+    return make_status(list_unpartitioned_tables(*db->db, sink, context));
 }
 
 void rocksdb_shim_tables(rocksdb_shim_db *db, rocksdb_shim_file_sink sink, void *context) {
@@ -615,6 +593,13 @@ rocksdb_shim_status rocksdb_shim_reencrypt(
 uint64_t rocksdb_shim_int_property(rocksdb_shim_db *db, const char *name) {
     uint64_t value = 0;
     return db->db->GetIntProperty(name, &value) ? value : 0;
+}
+
+uint64_t rocksdb_shim_ticker(rocksdb_shim_db *db, const char *name) {
+    for (const auto &[ticker, known] : rocksdb::TickersNameMap) {
+        if (known == name) return db->statistics->getTickerCount(ticker);
+    }
+    return 0;
 }
 
 uint64_t rocksdb_shim_approximate_bytes(

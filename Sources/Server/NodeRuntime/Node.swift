@@ -33,6 +33,7 @@ package final class Node: Sendable {
     private let healing: SelfHealing
     private let snapshots: SnapshotManager
     private let reclaimer: SpaceReclaimer
+    private let rewriter: TableRewriter
     private let integrity: IntegrityChecker
     private let activator: RestoreActivator
     /// nil without encryption at rest.
@@ -149,6 +150,7 @@ package final class Node: Sendable {
             roster: roster, levels: level.levels, directory: directory, directories: directories,
             eventLoops: eventLoops,
             removed: removed)
+        rewriter = TableRewriter(context, storage: storage, stateGuard: stateGuard)
         reclaimer = try SpaceReclaimer(
             context, storage: storage, trimmer: snapshots.trimmer, stateGuard: stateGuard
         ) { [membership] in
@@ -178,6 +180,8 @@ package final class Node: Sendable {
         addMetrics { [placements] in placements.availabilityMetrics }
         addMetrics { [healing] in healing.metricsText }
         addMetrics { [rotation] in KeyRotation.metricsText(of: rotation) }
+        addMetrics { [rewriter] in rewriter.metricsText }
+        addMetrics { [engine = storage.engine] in engine.statistics.metricsText }
     }
 
     /// Set once, before the transport listens or dials.
@@ -225,6 +229,7 @@ package final class Node: Sendable {
         await replicator.replayed()
         threads.repair.start("spine-replicas") { [host = placements.host] in host.run() }
         threads.repair.start("spine-reclaim") { [reclaimer] in reclaimer.run() }
+        threads.repair.start("spine-rewrite") { [rewriter] in rewriter.run() }
         _ = await placements.refresh(linearizable: false)
         rotation?.start(in: threads.repair)
         startTasks()
@@ -316,6 +321,8 @@ package final class Node: Sendable {
         // First, because a snapshot that is being installed needs the other threads until it is done.
         placements.host.close()
         reclaimer.close()
+        rewriter.close()
+        storage.engine.cancelCompactRange()
         snapshots.close()
         integrity.close()
         rotation?.close()

@@ -3,7 +3,8 @@ package enum Check: String, CaseIterable, Encodable, Sendable {
     case quorum, members, zones, replicas, lag, alarms
     case diskLatency = "disk-latency"
     case diskSpace = "disk-space"
-    case clocks, certificates, tls, authentication, backups, versions, keyspaces
+    case clocks, certificates, tls, authentication, backups, versions, keyspaces, cache
+    case writeStalls = "write-stalls"
 }
 
 /// A page of the operations manual.

@@ -88,6 +88,8 @@ extension Examination {
         case .authentication: checkAuthentication()
         case .backups: checkBackups()
         case .versions: checkVersions()
+        case .cache: checkCache()
+        case .writeStalls: checkWriteStalls()
         }
     }
 }

@@ -72,6 +72,8 @@ typedef struct rocksdb_shim_settings {
     double bloom_bits_per_key;
     /// Uncompressed bytes of a block: the unit of checksums and of reads.
     size_t block_bytes;
+    /// Bytes of a partition of a table's index or filter; zero writes each as one block.
+    size_t partition_bytes;
     /// RocksDB's version of the table file format.
     uint32_t table_format_version;
     /// Files of level 0 that start a compaction.
@@ -225,8 +227,15 @@ rocksdb_shim_status rocksdb_shim_get_persisted(
     rocksdb_shim_db *db, const void *key, size_t key_count, rocksdb_shim_value_sink sink,
     void *context);
 
-/// Reads every block of every table and compares its checksum.
-rocksdb_shim_status rocksdb_shim_verify_checksums(rocksdb_shim_db *db);
+/// Receives a table, the size of its filter or index, whichever is larger, and its first key. The pointers
+/// are valid only while it runs.
+typedef void (*rocksdb_shim_unpartitioned_sink)(
+    void *context, const char *path, uint64_t bytes, uint64_t block_bytes, const void *key,
+    size_t key_count);
+
+/// Names the tables of the current version whose index and filter are one block each.
+rocksdb_shim_status rocksdb_shim_unpartitioned_tables(
+    rocksdb_shim_db *db, rocksdb_shim_unpartitioned_sink sink, void *context);
 
 /// Receives the path and the size of a table file; the path is valid only while it runs.
 typedef void (*rocksdb_shim_file_sink)(void *context, const char *path, uint64_t bytes);
@@ -255,6 +264,9 @@ rocksdb_shim_status rocksdb_shim_reencrypt(
 /// A number of RocksDB's, such as `rocksdb.total-sst-files-size`; zero when it has none of that
 /// name.
 uint64_t rocksdb_shim_int_property(rocksdb_shim_db *db, const char *name);
+
+/// A counter of RocksDB's, such as `rocksdb.stall.micros`; zero when it has none of that name.
+uint64_t rocksdb_shim_ticker(rocksdb_shim_db *db, const char *name);
 
 /// The bytes that the keys from `lower` up to `upper` take in table files, estimated from their indexes.
 uint64_t rocksdb_shim_approximate_bytes(

@@ -76,10 +76,8 @@ final class SpaceReclaimer: NodeComponent {
     /// The alarms reflect the freed space. Until then the erasures stay listed, so that a crash cannot leave NOSPACE on.
     func acknowledge(_ token: Int) { progress.withLock { $0.acknowledged = token } }
 
-    func close() {
-        mailbox.close()
-        storage.engine.cancelCompactRange()
-    }
+    /// The caller then cancels the compaction that may be in flight.
+    func close() { mailbox.close() }
 
     /// The thread's body.
     func run() {

@@ -1,0 +1,36 @@
+import RocksDBShim
+
+extension RocksDBEngine {
+    /// The block cache and write stalls. Counters start when the engine is opened.
+    package struct Statistics: Sendable {
+        /// By kind of block. Compactions and scans count too.
+        package var cacheLookups: [(kind: String, hits: UInt64, misses: UInt64)]
+        /// Uncompressed bytes that were read from table files into the cache.
+        package var cacheFillBytes: UInt64
+        package var cacheUsedBytes: UInt64
+        package var cacheCapacityBytes: UInt64
+        /// Whether commits are slowed or stopped until flushes or compactions catch up.
+        package var isWriteStalled: Bool
+        package var writeStallMicroseconds: UInt64
+        package var pendingCompactionBytes: UInt64
+    }
+
+    package var statistics: Statistics {
+        requireOpen()
+        func property(_ name: String) -> UInt64 {
+            rocksdb_shim_int_property(handle, "rocksdb.\(name)")
+        }
+        func ticker(_ name: String) -> UInt64 { rocksdb_shim_ticker(handle, "rocksdb.\(name)") }
+        return Statistics(
+            cacheLookups: ["data", "index", "filter"].map {
+                ($0, ticker("block.cache.\($0).hit"), ticker("block.cache.\($0).miss"))
+            },
+            cacheFillBytes: ticker("block.cache.bytes.write"),
+            cacheUsedBytes: property("block-cache-usage"),
+            cacheCapacityBytes: property("block-cache-capacity"),
+            isWriteStalled: property("is-write-stopped") > 0
+                || property("actual-delayed-write-rate") > 0,
+            writeStallMicroseconds: ticker("stall.micros"),
+            pendingCompactionBytes: property("estimate-pending-compaction-bytes"))
+    }
+}
