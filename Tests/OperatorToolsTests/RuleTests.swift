@@ -95,7 +95,34 @@ import Testing
         ([#"spine_clock_offset_seconds{server_id="1"}"#: 0.4], nil),
     ]
 
-    @Test(arguments: metricCases)
+    private static let hits = #"spine_rocksdb_cache_hits_total{kind="index"}"#
+    private static let misses = #"spine_rocksdb_cache_misses_total{kind="filter"}"#
+    private static let stalled = "spine_rocksdb_write_stall_seconds_total"
+    private static let started = "process_start_time_seconds"
+
+    private static let engineCases: [([String: Double?], String?)] = [
+        ([hits: 400_000, misses: 100_000], nil),
+        ([hits: 390_000, misses: 100_000], "warning cache n2 stalls"),
+        ([hits: 0, misses: 49_000], nil),
+        ([#"spine_rocksdb_cache_misses_total{kind="data"}"#: 1e9], nil),
+        (["spine_rocksdb_unpartitioned_block_bytes": 1e6], nil),
+        (["spine_rocksdb_unpartitioned_block_bytes": 14e6], "warning cache n2 stalls"),
+        ([stalled: 0, "spine_rocksdb_write_stalled": 1], "warning write-stalls n2 stalls"),
+        ([stalled: 30, started: now - 3_600], nil),
+        ([stalled: 40, started: now - 3_600], "warning write-stalls n2 stalls"),
+    ]
+
+    @Test func aGoodPastDoesNotHideTheEnginesPresent() throws {
+        var facts = try cluster()
+        facts.members[0].earlierMetrics = try metrics([
+            Self.hits: 1e9, Self.misses: 1e6, Self.stalled: 1,
+        ])
+        facts.members[0].metrics = .success(
+            try metrics([Self.hits: 1e9, Self.misses: 1.1e6, Self.stalled: 1.5]))
+        #expect(found(facts) == ["warning cache n1 stalls", "warning write-stalls n1 stalls"])
+    }
+
+    @Test(arguments: metricCases + engineCases)
     func aMetricOfOneMember(changes: [String: Double?], expected: String?) throws {
         var facts = try cluster()
         facts.members[1].metrics = .success(try metrics(changes))

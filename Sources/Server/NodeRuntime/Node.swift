@@ -4,6 +4,7 @@ import MultiRaft
 import NIOCore
 import Primitives
 import RPC
+import RocksDBEngine
 import StoreAPI
 import Synchronization
 import Threading
