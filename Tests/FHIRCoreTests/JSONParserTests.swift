@@ -13,7 +13,7 @@ import Testing
             _ = try JSONParser.parse(bytes)
             return nil
         } catch {
-            return error
+            return JSONParseError(reason: error.reason, offset: error.offset)
         }
     }
 

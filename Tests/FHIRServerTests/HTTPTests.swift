@@ -160,10 +160,19 @@ import Testing
     }
 
     @Test(arguments: [
-        (#"{"resourceType":"Patient","id":"p""#, "the text ends inside a value at byte 34"),
-        (#"{"resourceType":"Patient",}"#, "unexpected byte 0x7D at byte 26"),
-        (#"{"id":"p","id":"p"}"#, "a second member of the same name at byte 10"),
-        ("", "the text ends inside a value at byte 0"),
+        (
+            #"{"resourceType":"Patient","id":"p""#,
+            "expected ',' or '}', but the text ends at line 1, column 35"
+        ),
+        (
+            #"{"resourceType":"Patient",}"#,
+            "expected a member name in double quotes, but found '}' at line 1, column 27"
+        ),
+        (
+            #"{"id":"p","id":"p"}"#,
+            "expected a unique member name, but found a duplicate at line 1, column 11"
+        ),
+        ("", "expected a value, but the text ends at line 1, column 1"),
         ("[]", "A resource is a JSON object"),
         (#"{"id":"p"}"#, "The resource has no resourceType"),
         (#"{"resourceType":"Basic","id":"p"}"#, "The resource's resourceType is not Patient"),

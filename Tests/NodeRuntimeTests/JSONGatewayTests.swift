@@ -57,6 +57,18 @@ import WireProtocol
         }
     }
 
+    @Test(arguments: [
+        ("/v3/kv/range", "{\n\"key\" 1}", "expected ':', but found '1' at line 2, column 7"),
+        ("/v3/kv/range", #"{"key":"?"}"#, "encode keys and values in base64"),
+        ("/v3/kv/get", "{}", "/v3/kv/range"),
+    ])
+    func aRefusalNamesItsCause(_ path: String, _ body: String, _ cause: String) async throws {
+        try await Self.serving([:]) { client in
+            let response = await Self.post(path, body, client)
+            #expect(String(buffer: response.body).contains(cause))
+        }
+    }
+
     /// Patroni takes its lease for lost when a keep-alive succeeds without a time to live.
     @Test func aStreamThatFailsAtOnceSaysSoInItsStatus() async throws {
         let failing = RPCMethod.serverStreaming { _, _, writer in writer.finish(Self.noLeader) }

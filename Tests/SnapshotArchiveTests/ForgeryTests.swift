@@ -284,7 +284,7 @@ import Testing
             ("\"revision\": 100", "\"revision\": 9223372036854775808", "not within"),
             ("\"revision\": 100", "\"revision\": 99999999999999999999", "of 64 bits"),
             ("\"revision\": 100", "\"revision\": -1", "not an unsigned integer"),
-            ("\"revision\": 100", "\"revision\": 0100", "not a JSON number"),
+            ("\"revision\": 100", "\"revision\": 0100", "expected a number"),
             ("\"revision\": 100", "\"revision\": \"100\"", "not an integer"),
             ("\"compactRevision\": 0", "\"compactRevision\": 101", "not within"),
             (sha, "../../../../etc/passwd", "sha256 is not"),
@@ -294,7 +294,7 @@ import Testing
             ("\"clusterId\": \"c", "\"clusterId\": \"0", "clusterId is not"),
             ("\"firstKey\": \"61\"", "\"firstKey\": \"6\"", "firstKey is not"),
             ("\"packs\": 1", "\"packs\": 2", "the totals are not"),
-            ("\"keyspaces\": [", "\"keyspaces\": {", "unexpected byte"),
+            ("\"keyspaces\": [", "\"keyspaces\": {", "expected a member name"),
             ("\"productVersion\": \"0.1.0\"", "\"productVersion\": \"\\ud800\"", "surrogate"),
         ]
         for (from, to, reason) in changes {

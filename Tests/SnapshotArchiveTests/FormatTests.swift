@@ -87,7 +87,7 @@ import Testing
     @Test func jsonValuesAreCounted() throws {
         let text = Bytes("[0, [1, null], {\"a\": 2}]".utf8)
         #expect(throws: Never.self) { try JSONText(text, valuesMax: 7) }
-        #expect(throws: JSONText.Problem(reason: "more than 6 values at byte 21")) {
+        #expect(throws: JSONText.Problem(reason: "more than 6 values at line 1, column 22")) {
             try JSONText(text, valuesMax: 6)
         }
     }

@@ -76,8 +76,8 @@ import Testing
     }
 
     @Test(arguments: [
-        ("SECRET", "the value is not valid JSON"),
-        ("", "the value is not valid JSON"),
+        ("SECRET", "not valid JSON: expected a value at line 1, column 1"),
+        ("", "not valid JSON: expected a value, but the text ends at line 1, column 1"),
         (#"{"name": {"SECRET": 1}}"#, "name.family is missing"),
         (#"{"name": {"family": null}}"#, "name.family is null"),
         (#"{"name": {"family": "a"}, "sex": "SECRET"}"#, "sex has an invalid value"),

@@ -1,4 +1,5 @@
 import Foundation
+import JSON
 
 /// A key or value could not be converted from or to text or JSON.
 ///
@@ -36,7 +37,7 @@ enum ValueCoding {
             throw SpineValueError(
                 reason: isJSON
                     ? "the value is not a valid \(type): \(describe(error))"
-                    : "the value is not valid JSON", modRevision: revision)
+                    : "the value is not valid JSON\(syntaxError(in: bytes))", modRevision: revision)
         }
     }
 
@@ -49,6 +50,15 @@ enum ValueCoding {
             throw SpineValueError(
                 reason: "the \(Value.self) cannot be encoded as JSON: \(describe(error))",
                 modRevision: nil)
+        }
+    }
+
+    private static func syntaxError(in bytes: [UInt8]) -> String {
+        do throws(JSONParseError) {
+            _ = try JSONParser.parse(bytes)
+            return ""
+        } catch {
+            return ": \(error.text(quotingByte: false))"
         }
     }
 

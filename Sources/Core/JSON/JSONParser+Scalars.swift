@@ -40,7 +40,7 @@ extension JSONParser {
         position += 1
         let start = position
         position = bytes.endOfPlainText(from: start)
-        guard position < bytes.count else { throw failure(.unexpectedEnd) }
+        guard position < bytes.count else { throw expected(.closingQuote) }
         let byte = bytes[position]
         if byte == UInt8(ascii: "\\") { return try parseEscapedString(from: start) }
         if byte < 0x20 { throw failure(.controlCharacter(byte)) }
@@ -80,12 +80,12 @@ extension JSONParser {
             try parseEscape()
             plainStart = position
         }
-        throw failure(.unexpectedEnd)
+        throw expected(.closingQuote)
     }
 
     private mutating func parseEscape() throws(JSONParseError) {
         let start = position
-        guard position + 1 < bytes.count else { throw failure(.unexpectedEnd, at: bytes.count) }
+        guard position + 1 < bytes.count else { throw expected(.closingQuote, at: bytes.count) }
         let kind = bytes[position + 1]
         position += 2
         switch kind {

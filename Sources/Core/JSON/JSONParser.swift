@@ -1,57 +1,3 @@
-/// Why bytes are not a JSON text that is taken here, and where.
-package struct JSONParseError: Error, Equatable, Sendable, CustomStringConvertible {
-    package enum Reason: Equatable, Sendable {
-        case unexpectedEnd
-        case unexpectedByte(UInt8)
-        case trailingBytes
-        case invalidLiteral
-        case invalidNumber
-        case invalidEscape
-        /// A `\u` escape of half a surrogate pair stands for no character.
-        case loneSurrogate
-        case controlCharacter(UInt8)
-        case invalidUTF8
-        /// RFC 8259 leaves two members of one name open; no reading of them is without loss.
-        case duplicateName
-        case tooDeep(limit: Int)
-        case tooManyValues(limit: Int)
-    }
-
-    package var reason: Reason
-    /// Bytes before the first byte that does not fit.
-    package var offset: Int
-
-    package init(reason: Reason, offset: Int) {
-        self.reason = reason
-        self.offset = offset
-    }
-
-    /// Names no content of the text: it may be a patient's.
-    package var description: String {
-        let what =
-            switch reason {
-            case .unexpectedEnd: "the text ends inside a value"
-            case .unexpectedByte(let byte): "unexpected byte 0x" + hexadecimal(byte)
-            case .trailingBytes: "more text after the end of the value"
-            case .invalidLiteral: "neither true, false nor null"
-            case .invalidNumber: "not a JSON number"
-            case .invalidEscape: "not a JSON escape sequence"
-            case .loneSurrogate: "half of a surrogate pair"
-            case .controlCharacter(let byte):
-                "control character 0x" + hexadecimal(byte) + " in a string"
-            case .invalidUTF8: "not UTF-8"
-            case .duplicateName: "a second member of the same name"
-            case .tooDeep(let limit): "nested deeper than \(limit) levels"
-            case .tooManyValues(let limit): "more than \(limit) values"
-            }
-        return "\(what) at byte \(offset)"
-    }
-
-    private func hexadecimal(_ byte: UInt8) -> String {
-        (byte < 16 ? "0" : "") + String(byte, radix: 16, uppercase: true)
-    }
-}
-
 /// A strict parser of one JSON text (RFC 8259): UTF-8 without a byte order mark, nothing after the
 /// value.
 package struct JSONParser {
@@ -92,13 +38,19 @@ package struct JSONParser {
         return value
     }
 
+    /// Lines are counted only here, so valid text does not pay for them.
+    @inline(never)
     func failure(_ reason: JSONParseError.Reason, at offset: Int? = nil) -> JSONParseError {
-        JSONParseError(reason: reason, offset: offset ?? position)
+        let offset = offset ?? position
+        return JSONParseError(reason: reason, offset: offset).after(bytes[..<offset])
     }
 
-    func unexpected() -> JSONParseError {
-        if position < bytes.count { return failure(.unexpectedByte(bytes[position])) }
-        return failure(.unexpectedEnd)
+    func expected(_ token: JSONParseError.Token, at offset: Int? = nil) -> JSONParseError {
+        let offset = offset ?? position
+        var error = failure(
+            offset < bytes.count ? .unexpectedByte(bytes[offset]) : .unexpectedEnd, at: offset)
+        error.expected = token
+        return error
     }
 
     mutating func skipWhitespace() {
@@ -111,7 +63,7 @@ package struct JSONParser {
     }
 
     private mutating func parseValue(depth: Int) throws(JSONParseError) -> JSONValue {
-        guard position < bytes.count else { throw failure(.unexpectedEnd) }
+        guard position < bytes.count else { throw expected(.value) }
         guard valueCount < valuesMax else { throw failure(.tooManyValues(limit: valuesMax)) }
         valueCount += 1
         switch bytes[position] {
@@ -123,7 +75,7 @@ package struct JSONParser {
         case UInt8(ascii: "t"): return try parseLiteral("true", .bool(true))
         case UInt8(ascii: "f"): return try parseLiteral("false", .bool(false))
         case UInt8(ascii: "n"): return try parseLiteral("null", .null)
-        default: throw unexpected()
+        default: throw expected(.value)
         }
     }
 
@@ -150,7 +102,7 @@ package struct JSONParser {
             values.append(try parseValue(depth: depth))
             skipWhitespace()
             if take(UInt8(ascii: "]")) { return values }
-            if !take(UInt8(ascii: ",")) { throw unexpected() }
+            if !take(UInt8(ascii: ",")) { throw expected(.commaOrBracket) }
         }
     }
 
@@ -165,14 +117,14 @@ package struct JSONParser {
             skipWhitespace()
             let nameOffset = position
             guard position < bytes.count, bytes[position] == UInt8(ascii: "\"") else {
-                throw unexpected()
+                throw expected(.name)
             }
             let name = try parseString()
             if isDuplicate(name, of: members, &names) {
                 throw failure(.duplicateName, at: nameOffset)
             }
             skipWhitespace()
-            if !take(UInt8(ascii: ":")) { throw unexpected() }
+            if !take(UInt8(ascii: ":")) { throw expected(.colon) }
             skipWhitespace()
             let value = try parseValue(depth: depth)
             skipWhitespace()
@@ -180,7 +132,7 @@ package struct JSONParser {
             if members.isEmpty, !isLast { members.reserveCapacity(4) }
             members.append(JSONObject.Member(name, value))
             if isLast { return JSONObject(members) }
-            if !take(UInt8(ascii: ",")) { throw unexpected() }
+            if !take(UInt8(ascii: ",")) { throw expected(.commaOrBrace) }
         }
     }
 

@@ -36,7 +36,7 @@ struct KeySet: Sendable {
                 bytes.dropFirst(bytes.starts(with: [0xEF, 0xBB, 0xBF]) ? 3 : 0))
         } catch {
             throw BearerError(
-                #"it is not JSON (byte \#(error.offset)); expected a JSON Web Key Set, {"keys": [...]}"#
+                #"it is not JSON (\#(error)); expected a JSON Web Key Set, {"keys": [...]}"#
             )
         }
         guard let listed = json["keys"]?.array else {

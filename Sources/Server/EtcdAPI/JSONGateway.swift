@@ -1,3 +1,4 @@
+import JSON
 import NIOCore
 import NIOHTTP1
 import NIOPosix
@@ -15,6 +16,9 @@ import WireProtocol
 /// so on (`JSONGateway+Routes`). Each request becomes a gRPC call to this server itself, so that both
 /// ways mean the same.
 package struct JSONGateway: Sendable {
+    /// Bounds the memory of the search for a syntax error.
+    private static let explainedValuesMax = 100_000
+
     private let client: LocalClient
     private let origins: OriginPolicy
 
@@ -81,7 +85,8 @@ package struct JSONGateway: Sendable {
         do {
             message = try route.request(request.body)
         } catch {
-            return respond(Self.refusal(RPCStatus(.invalidArgument, ErrorText.describe(error))))
+            return respond(
+                Self.refusal(RPCStatus(.invalidArgument, Self.explain(error, in: request.body))))
         }
         let lasts = route.lane == .jsonStreams
         let slot = lasts ? client.jsonStreams.take() : nil
@@ -113,6 +118,20 @@ package struct JSONGateway: Sendable {
         } catch {
             respond(Self.refusal(error.status))
         }
+    }
+
+    /// Protobuf's decoder reports no position, so a body that it rejects is parsed again to find a syntax error.
+    private static func explain(_ failure: any Error, in body: ByteBuffer) -> String {
+        do throws(JSONParseError) {
+            _ = try JSONParser.parse(body.readableBytesView, valuesMax: explainedValuesMax)
+        } catch {
+            if error.reason != .tooManyValues(limit: explainedValuesMax) {
+                return "the body is not valid JSON: \(error)"
+            }
+        }
+        return
+            "the body is not a valid request: \(ErrorText.describe(failure)); check the fields' types, "
+            + "and encode keys and values in base64"
     }
 
     /// `Grpc-Metadata-Spine-Keyspace: fhir` is the metadata `spine-keyspace: fhir`, as grpc-gateway

@@ -77,6 +77,7 @@ struct DocumentReader {
     ) throws {
         var (text, start, number): ([UInt8], Int, Int) = ([], first.number, first.number)
         var boundaries = JSONBoundaries()
+        var lineStart: ArraySlice<UInt8> = []
         var next: Lines.Line? = first
         while let line = next {
             text += repeatElement(0x0A, count: min(line.number - number, bytesMax))
@@ -86,8 +87,11 @@ struct DocumentReader {
             for offset in isXML || line.text.count > bytesMax
                 ? [] : boundaries.starts(in: line.text)
             {
-                try parse(text + line.text[taken..<offset], line: start, keepsText: true)
+                try parse(
+                    text + line.text[taken..<offset], line: start, after: lineStart, keepsText: true
+                )
                 (text, start, taken) = ([], number, offset)
+                lineStart = line.text[..<offset]
             }
             text += line.text[taken...]
             guard text.count <= bytesMax else {
@@ -99,7 +103,7 @@ struct DocumentReader {
             next = number == first.number ? second : try lines.next()
         }
         guard isXML else {
-            try parse(text, line: start, keepsText: true)
+            try parse(text, line: start, after: lineStart, keepsText: true)
             if boundaries.hasMissedObjects {
                 try fail(start, "brackets do not match, so the rest of the file was not read")
             }
@@ -140,7 +144,10 @@ struct DocumentReader {
         text.count > bytesMax ? nil : try? JSONParser.parse(text, valuesMax: Self.valuesMax)
     }
 
-    private func parse(_ text: [UInt8], line: Int, keepsText: Bool = false) throws {
+    /// - Parameter lineStart: the bytes before `text` on its first line.
+    private func parse(
+        _ text: [UInt8], line: Int, after lineStart: ArraySlice<UInt8> = [], keepsText: Bool = false
+    ) throws {
         guard text.count <= bytesMax else {
             return try fail(line, "a line or document is limited to \(bytesMax) bytes")
         }
@@ -148,8 +155,8 @@ struct DocumentReader {
         do {
             value = try JSONParser.parse(text, valuesMax: Self.valuesMax)
         } catch {
-            let before = text.prefix(error.offset).count { $0 == 0x0A }
-            return try fail(line + before, "invalid JSON: \(error)")
+            let inFile = error.after(lines: line - 1, lineStart)
+            return try fail(inFile.line, "invalid JSON: \(inFile)")
         }
         try emit(
             document(
