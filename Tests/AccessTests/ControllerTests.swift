@@ -189,6 +189,6 @@ import WireProtocol
         }
         #expect(recorder.cancelled.withLock { $0 } == [1])
         watch.deliver(.cancelled(stream, watch: 1, revision: .initial), term: Term(1))
-        #expect(recorder.denied.withLock { $0 } == [1: .permissionDenied])
+        #expect(recorder.denied.withLock { $0 } == [1: .permissionDenied(.read(.default))])
     }
 }

@@ -76,15 +76,15 @@ extension Policy {
         let allowed = Operation.put(PutRequest(key: bytes("p/orders/1"), value: []))
         let forbidden = Operation.put(PutRequest(key: bytes("p/stock"), value: []))
         #expect(try denial(.operation(.txn(TxnRequest(success: [allowed])))) == nil)
-        #expect(try denial(.operation(allowed), in: .fhir) == .permissionDenied)
+        #expect(try denial(.operation(allowed), in: .fhir) == .permissionDenied(.write(.fhir)))
         let nested = Operation.txn(TxnRequest(failure: [forbidden]))
         #expect(
             try denial(.operation(.txn(TxnRequest(success: [allowed], failure: [nested]))))
-                == .permissionDenied)
+                == .permissionDenied(.write(.default)))
         let probe = Compare(range: .key(bytes("q")), relation: .equal, target: .value([1]))
         #expect(
             try denial(.operation(.txn(TxnRequest(compares: [probe], success: [allowed]))))
-                == .permissionDenied)
+                == .permissionDenied(.read(.default)))
     }
 
     @Test func returningPreviousValuesNeedsReadPermission() throws {
@@ -102,7 +102,9 @@ extension Policy {
             ]
             for operation in operations {
                 let denial = privileges.denial(of: KeyAccess(operation), in: .default)
-                #expect(denial == (wantsPrevious ? .permissionDenied : nil), "\(operation)")
+                #expect(
+                    denial == (wantsPrevious ? .permissionDenied(.read(.default)) : nil),
+                    "\(operation)")
             }
         }
     }
@@ -116,7 +118,8 @@ extension Policy {
         }
         #expect(try denial(write(.version(0))) == nil)
         #expect(
-            try denial(write(.termUnused(IndexTerm(name: [1], value: [2])))) == .permissionDenied)
+            try denial(write(.termUnused(IndexTerm(name: [1], value: [2]))))
+                == .permissionDenied(.read(.default)))
     }
 
     @Test func keyPermissionsAllowNoOtherCommand() {

@@ -28,7 +28,7 @@ def set_up(sites):
         site.ok("user", "grant-role", user, role)
     site.ok("auth", "enable")
     with check("create needs the role operator, and delete needs root"):
-        site.refuses("keyspace", "create", RX, user="pharmacy", saying="permission denied")
+        site.refuses("keyspace", "create", RX, user="pharmacy", saying="permission denied: the user needs the role operator")
         site.ok("keyspace", "create", RX, user="operator", at=site.nodes[3])
         site.ok("keyspace", "create", OTHER, "--replicas", 1, user="operator")
         site.refuses("keyspace", "delete", RX, "--confirm", RX, user="operator", saying="permission denied")

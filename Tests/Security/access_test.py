@@ -315,8 +315,13 @@ def test_the_common_name_of_a_certificate_is_a_user(clusters, spinectl):
     for words in (["user", "add", "root", "--no-password"], ["user", "grant-role", "root", "root"], ["auth", "enable"], ["put", "k", "v"]):
         root.ok(*words)
     assert "permission denied" in client.fails("get", "k") and "permission denied" in gateway("client")
+    assert '"message":"etcdserver: permission denied","code":7,"detail":"the client certificate' in gateway("client")
     for words in (["user", "add", "client", "--no-password"], ["role", "add", "r"], ["role", "grant-permission", "r", "read", "k"],
                   ["user", "grant-role", "client", "r"]):
         root.ok(*words)
     assert "v" in client.ok("get", "k").stdout and '"value":"dg=="' in gateway("client")
-    assert "permission denied" in client.fails("put", "k", "w")
+    assert "permission denied: the user needs write permission on the requested keys in keyspace default" in client.fails("put", "k", "w")
+    assert "needs read permission" in client.fails("get", "other") and "needs read permission" in client.fails("watch", "other")
+    assert "needs read permission" in client.fails("history", "other")
+    assert "needs the role auditor or root" in client.fails("user", "get", "root")
+    assert "needs the role root" in client.fails("role", "add", "mine")

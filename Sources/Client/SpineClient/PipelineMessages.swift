@@ -74,7 +74,7 @@ enum PipelineMessages {
                 serializedBytes: Array(bytes.readableBytesView)),
             let code = RPCStatusCode(rawValue: Int(error.code)), code != .ok
         else { return RPCStatus(.unknown, "an error that is not known here") }
-        return RPCStatus(code, error.message)
+        return RPCStatus(code, error.message, detail: error.detail.isEmpty ? nil : error.detail)
     }
 
     private static func varintBytes(_ value: UInt64) -> Int {

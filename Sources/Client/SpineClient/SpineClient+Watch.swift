@@ -98,9 +98,14 @@ public struct SpineWatch: AsyncSequence, Sendable {
             }
             let reason = response.cancelReason
             let isPassing = reason.isEmpty || reason == "etcdserver: no leader"
-            return SpineError(
+            var error = SpineError(
                 code: isPassing ? .unavailable : .refused,
                 message: reason.isEmpty ? "the server has ended the watch" : reason)
+            // etcd's WatchResponse has no field for a detail, but a watch needs only one right.
+            if reason.hasSuffix(EtcdError.permissionDenied.message) {
+                error.detail = "the user needs read permission on the watched keys"
+            }
+            return error
         }
     }
 }

@@ -533,5 +533,6 @@ extension SpineError {
             code: code,
             message: code == .outcomeUnknown ? "outcome unknown: \(text)" : text,
             grpcStatus: status.code.rawValue, endpoint: endpoint.description)
+        detail = status.detail
     }
 }

@@ -24,6 +24,8 @@ public struct SpineError: Error, Sendable, CustomStringConvertible {
     /// For people; for `refused` it is the server's own text, such as etcd's
     /// "etcdserver: mvcc: required revision has been compacted".
     public var message: String
+    /// Explains a `message` that is fixed by etcd's API. For "etcdserver: permission denied", the missing right.
+    public internal(set) var detail: String?
     /// gRPC's status code, where a server gave one.
     public var grpcStatus: Int?
     /// The endpoint that was asked last.
@@ -40,6 +42,6 @@ public struct SpineError: Error, Sendable, CustomStringConvertible {
 
     public var description: String {
         let place = endpoint.map { " (\($0))" } ?? ""
-        return "\(message)\(place)"
+        return "\(message)\(detail.map { ": \($0)" } ?? "")\(place)"
     }
 }

@@ -70,9 +70,11 @@ struct WriteAttempts {
     }
 
     private func refusal(_ status: RPCStatus, _ endpoint: Endpoint) -> SpineError {
-        SpineError(
+        var error = SpineError(
             code: .refused, message: status.message.isEmpty ? "\(status.code)" : status.message,
             grpcStatus: status.code.rawValue, endpoint: endpoint.description)
+        error.detail = status.detail
+        return error
     }
 
     private func unknown(_ failure: SpineError) -> SpineError {

@@ -3,7 +3,7 @@ package enum AccessDenial: Error, Hashable, Sendable {
     case noCredentials
     /// The token is forged or expired, or its user's credentials have changed.
     case invalidToken
-    case permissionDenied
+    case permissionDenied(MissingRight)
     /// The range includes the `system` keyspace's secrets or audit log, which no role may read as keys.
     case secretKeys
     /// The text names the limit.

@@ -39,15 +39,21 @@ package struct Privileges: Sendable {
     }
 
     package func denial(reading ranges: [KeyRange], in keyspace: KeyspaceID) -> AccessDenial? {
-        guard ranges.allSatisfy(readable(in: keyspace).covers) else { return .permissionDenied }
+        guard ranges.allSatisfy(readable(in: keyspace).covers) else {
+            return .permissionDenied(.read(keyspace))
+        }
         let isSecret =
             keyspace == .system && ranges.contains(where: Self.secretSystemKeys.intersects)
         return isSecret ? .secretKeys : nil
     }
 
     package func denial(of access: KeyAccess, in keyspace: KeyspaceID) -> AccessDenial? {
-        guard hasPermissions(in: keyspace), access.writes.allSatisfy(writable(in: keyspace).covers)
-        else { return .permissionDenied }
+        guard access.writes.allSatisfy(writable(in: keyspace).covers)
+        else { return .permissionDenied(.write(keyspace)) }
+        guard hasPermissions(in: keyspace) else {
+            return .permissionDenied(
+                access.reads.isEmpty ? .anyPermission(keyspace) : .read(keyspace))
+        }
         return access.reads.isEmpty ? nil : denial(reading: access.reads, in: keyspace)
     }
 }

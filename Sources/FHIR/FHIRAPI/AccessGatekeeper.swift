@@ -133,7 +133,8 @@ package struct AccessGatekeeper: FHIRGatekeeper {
         let kind: AuditEntry.Kind = event.isDenied ? .denied : event.isWrite ? .write : .read
         var entry = AuditEntry(
             kind, actor: admission.actor, operation: "FHIR/\(event.interaction)", context)
-        entry.outcome = event.isDenied ? AccessDenial.permissionDenied.code : "\(event.status)"
+        entry.outcome =
+            event.isDenied ? AccessDenial.permissionDenied(.method).code : "\(event.status)"
         (entry.keys, entry.patients) = (
             event.resources.map { .key(Bytes($0.utf8)) }, event.patients
         )
@@ -211,9 +212,9 @@ extension FHIRDenial {
         case .noCredentials:
             self.init(.unauthenticated, "Send an access token as Authorization: Bearer TOKEN")
         case .invalidToken: self.init(.unauthenticated, "The token is invalid or has expired")
-        case .permissionDenied, .secretKeys: self.init(.forbidden, "Permission denied")
+        case .permissionDenied(let right): self.init(.forbidden, "Permission denied: \(right)")
         case .throttled(let limit): self.init(.throttled(retryAfterSeconds: 1), limit)
-        case .approvalRequired: self.init(.forbidden, EtcdError(denial).message)
+        case .approvalRequired, .secretKeys: self.init(.forbidden, EtcdError(denial).message)
         case .auditUnavailable: self.init(.unavailable, "The audit log cannot be written")
         case .policyUnconfirmed:
             self.init(.unavailable, "No quorum has confirmed the users and roles")

@@ -24,10 +24,15 @@ package struct RPCStatus: Error, Hashable, Sendable, CustomStringConvertible {
     package var code: RPCStatusCode
     /// UTF-8 text; percent-encoded on the wire (gRPC over HTTP/2, "Responses").
     package var message: String
+    /// Explains a message that clients compare exactly. It travels in its own trailer, encoded like the message.
+    package var detail: String?
 
-    package init(_ code: RPCStatusCode, _ message: String = "") {
+    static let detailTrailer = "spine-error-detail"
+
+    package init(_ code: RPCStatusCode, _ message: String = "", detail: String? = nil) {
         self.code = code
         self.message = message
+        self.detail = detail
     }
 
     package static let ok = RPCStatus(.ok)

@@ -5,6 +5,8 @@ import RecordModel
 package struct EtcdError: Error, Hashable, Sendable {
     package var code: Int
     package var message: String
+    /// Explains a message that clients compare exactly, and that can therefore say no more.
+    package var detail: String?
 
     package init(_ code: Int, _ message: String) {
         self.code = code

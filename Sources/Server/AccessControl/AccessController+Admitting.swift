@@ -34,7 +34,7 @@ extension AccessController {
                 }
                 if case .duty(let duty) = entry.requirement, !known.privileges.duties.contains(duty)
                 {
-                    throw .permissionDenied
+                    throw .permissionDenied(.duty(duty))
                 }
             }
             return .success(
@@ -62,7 +62,9 @@ extension AccessController {
             else { throw .invalidToken }
             return principal
         case .certificate(let name):
-            guard let principal = snapshot.principal(named: name) else { throw .permissionDenied }
+            guard let principal = snapshot.principal(named: name) else {
+                throw .permissionDenied(.certificateUser)
+            }
             return principal
         case .forwarded(let identity):
             guard let principal = snapshot.principal(identity: identity) else {
@@ -122,7 +124,8 @@ extension AccessController {
             guard record.detail.utf8.count <= Self.summaryBytesMax,
                 content.count <= Self.summaryBytesMax
             else {
-                throw AccessDenial.permissionDenied
+                throw AccessDenial.permissionDenied(
+                    .approvalOfLargeRequest(bytesMax: Self.summaryBytesMax))
             }
             let digest = try Crypto.sha256(request.encoded)
             var approver = ""

@@ -10,7 +10,8 @@ extension AccessController {
     /// Exported from the start, because Prometheus sees no increase in a series' first sample.
     private static let denialReasons =
         [
-            AccessDenial.noCredentials, .invalidToken, .permissionDenied, .approvalRequired(""),
+            AccessDenial.noCredentials, .invalidToken, .permissionDenied(.method),
+            .approvalRequired(""),
             .throttled(""), .auditUnavailable, .policyUnconfirmed,
         ].map(\.code) + [loginFailed, issuerUnavailable]
 

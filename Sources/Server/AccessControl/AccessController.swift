@@ -142,16 +142,16 @@ package final class AccessController: Sendable {
             stream.end?(RPCStatus(EtcdError.credentialsChanged))
             return
         }
-        var isAllowed =
-            stream.followed.map { privileges.denial(reading: [$0.range], in: $0.keyspace) == nil }
-            ?? true
-        if case .duty(let duty) = admission.entry.requirement {
-            isAllowed = privileges.duties.contains(duty)
+        var denial = stream.followed.flatMap {
+            privileges.denial(reading: [$0.range], in: $0.keyspace)
         }
-        if isAllowed {
-            stream.watchers?.review(privileges)
+        if case .duty(let duty) = admission.entry.requirement {
+            denial = privileges.duties.contains(duty) ? nil : .permissionDenied(.duty(duty))
+        }
+        if let denial {
+            stream.end?(RPCStatus(EtcdError(denial)))
         } else {
-            stream.end?(RPCStatus(EtcdError.permissionDenied))
+            stream.watchers?.review(privileges)
         }
     }
 

@@ -202,9 +202,9 @@ package struct AuthService: PolicyService {
             !principal.privileges.duties.contains(.audit), !isOwn(principal.name)
         else { return }
         controller.record(
-            .permissionDenied,
+            .permissionDenied(.duty(.audit)),
             AuditEntry(.denied, actor: principal.name, operation: admission.entry.name, context))
-        throw .permissionDenied
+        throw .permissionDenied(.duty(.audit))
     }
 
     private func user(_ name: String, _ context: RequestContext) async throws

@@ -15,7 +15,7 @@ extension SecuredStore {
             return denied(.noCredentials, [], context)
         }
         return isChange && !principal.privileges.duties.contains(.operate)
-            ? denied(.permissionDenied, [], context) : nil
+            ? denied(.permissionDenied(.duty(.operate)), [], context) : nil
     }
 
     private func denialOfChange(_ context: RequestContext) async -> NodeError? {
@@ -74,7 +74,7 @@ extension SecuredStore {
             return .failure(EtcdError(AccessController.beforeWrite(error)))
         }
         guard !controller.isEnabled || isForDuty(context) else {
-            return .failure(EtcdError(denied(.permissionDenied, [], context)))
+            return .failure(EtcdError(denied(.permissionDenied(.method), [], context)))
         }
         if case .delete(let keyspace) = request,
             let error = await controller.announceDeletion(of: keyspace)

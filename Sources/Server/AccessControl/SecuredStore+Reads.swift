@@ -60,7 +60,7 @@ extension SecuredStore {
             guard !ranges.isEmpty else {
                 guard
                     privileges.hasPermissions(in: keyspace) || privileges.duties.contains(.monitor)
-                else { throw .permissionDenied }
+                else { throw .permissionDenied(.anyPermission(keyspace)) }
                 return nil
             }
             if let denial = privileges.denial(reading: ranges, in: keyspace) { throw denial }

@@ -32,7 +32,7 @@ extension SecuredStore {
                 if context.keyspace != .system, isForDuty(context),
                     KeyAccess(body)?.writes.isEmpty == false
                 {
-                    throw .permissionDenied
+                    throw .permissionDenied(.method)
                 }
                 store.submit(body, authored, completion: completion)
             case .keys(let principal, let admission, let snapshot):
@@ -87,14 +87,14 @@ extension SecuredStore {
     ) -> Permitted? {
         let (access, keyspace) = (KeyAccess(body), context.keyspace)
         do throws(AccessDenial) {
-            guard let access else { throw .permissionDenied }
+            guard let access else { throw .permissionDenied(.method) }
             let reservation =
                 admission.isStream
                 ? try controller.tenants.request(by: principal, bytes: body.valueBytes) : nil
             if let denial = principal.privileges.denial(of: access, in: keyspace) { throw denial }
             if access.deletesEverything, snapshot.policy.twoPerson.isEnabled, !admission.isApproved
             {
-                throw .permissionDenied
+                throw .permissionDenied(.approvalOfDeletion)
             }
             let isAudited =
                 snapshot.policy.auditedWrites.contains(keyspace)
@@ -158,7 +158,11 @@ extension SecuredStore {
                 switch result {
                 case .success(nil): store.submit(body, context, completion: completion)
                 case .success(let key?):
-                    completion(.failure(denied(.permissionDenied, [.key(key)], context)))
+                    completion(
+                        .failure(
+                            denied(
+                                .permissionDenied(.leaseKeys(context.keyspace)), [.key(key)],
+                                context)))
                 case .failure(let error): completion(.failure(AccessController.beforeWrite(error)))
                 }
             })

@@ -39,7 +39,7 @@ package final class SecuredStore: Store {
         switch admission.entry.requirement {
         case .duty: return .method(actor: principal.name)
         case .fhir where context.keyspace.isFHIR: return .method(actor: principal.name)
-        case .fhir, .anyone, .user: throw .permissionDenied
+        case .fhir, .anyone, .user: throw .permissionDenied(.method)
         case .keys where !admission.isStream: return .keys(principal, admission, admission.snapshot)
         case .keys:
             let snapshot = controller.cache.snapshot

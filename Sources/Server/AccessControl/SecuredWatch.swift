@@ -143,7 +143,8 @@ final class SecuredWatch: WatchSession, WatchSubscriber {
             }
         case .cancelled(_, let id, let revision):
             if state.withLock({ $0.watchers.removeValue(forKey: id) })?.isRevoked == true {
-                return subscriber.deny(id, .permissionDenied, revision: revision, term: term)
+                return subscriber.deny(
+                    id, .permissionDenied(.read(keyspace)), revision: revision, term: term)
             }
         case .compacted(_, let id, _): state.withLock { $0.watchers[id] = nil }
         case .events(var delivery):

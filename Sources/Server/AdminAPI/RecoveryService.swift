@@ -271,9 +271,6 @@ package struct RecoveryService: StoreService {
     }
 
     static func status(_ error: EtcdError) -> RPCStatus {
-        guard let code = RPCStatusCode(rawValue: error.code) else {
-            preconditionFailure("gRPC has no code \(error.code)")
-        }
-        return RPCStatus(code, error.message)
+        RPCStatus(error)
     }
 }

@@ -82,7 +82,9 @@ extension Etcdserverpb_WatchResponse {
         self.init(cancelled: watch ?? Self.noWatch)
         created = watch == nil
         // etcd sends the text of its gRPC error.
-        let prefix = denial == .permissionDenied ? "rpc error: code = PermissionDenied desc = " : ""
+        let prefix =
+            if case .permissionDenied = denial { "rpc error: code = PermissionDenied desc = " } else
+            { "" }
         cancelReason = prefix + EtcdError(denial).message
     }
 

@@ -44,11 +44,16 @@ package struct JSONGateway: Sendable {
         }
         let path = request.path.drop { $0 != "3" }.drop { $0 != "/" }
         guard let route = Self.routes[String(path)] else {
-            respond(Self.refusal(RPCStatus(.notFound, "Not Found")))
+            let paths = Self.routes.keys.sorted().map { "/v3\($0)" }.joined(separator: ", ")
+            respond(
+                Self.refusal(
+                    RPCStatus(.notFound, "Not Found", detail: "the gateway serves \(paths)")))
             return true
         }
         guard request.method == "POST" else {
-            respond(Self.refusal(RPCStatus(.unimplemented, "Method Not Allowed")))
+            respond(
+                Self.refusal(
+                    RPCStatus(.unimplemented, "Method Not Allowed", detail: "send a POST request")))
             return true
         }
         guard let metadata = Self.metadata(request) else {
@@ -215,7 +220,7 @@ package struct JSONGateway: Sendable {
         return ByteBuffer(
             string: "{\"error\":{\"grpc_code\":\(status.code.rawValue),\"http_code\":\(http.code),"
                 + "\"message\":\(quoted(status.message)),"
-                + "\"http_status\":\(quoted(http.reasonPhrase))}}\n")
+                + "\"http_status\":\(quoted(http.reasonPhrase))\(detailMember(status))}}\n")
     }
 
     private static func json(_ status: HTTPResponseStatus, _ body: ByteBuffer) -> HTTP1Response {
@@ -228,7 +233,13 @@ package struct JSONGateway: Sendable {
         return json(
             httpStatus(status.code),
             ByteBuffer(
-                string: "{\"error\":\(text),\"message\":\(text),\"code\":\(status.code.rawValue)}"))
+                string:
+                    "{\"error\":\(text),\"message\":\(text),\"code\":\(status.code.rawValue)\(detailMember(status))}"
+            ))
+    }
+
+    private static func detailMember(_ status: RPCStatus) -> String {
+        status.detail.map { ",\"detail\":\(quoted($0))" } ?? ""
     }
 
     /// A string of JSON (RFC 8259 §7).

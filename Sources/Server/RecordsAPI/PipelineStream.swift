@@ -365,7 +365,7 @@ extension Spine_V1_PipelineResult.OneOf_Result {
                 $0 + 16 + $1.name.count + $1.value.count
             }
         case .write(let answer): 64 + 24 * answer.results.count
-        case .error(let error): 16 + error.message.utf8.count
+        case .error(let error): 20 + error.message.utf8.count + error.detail.utf8.count
         }
     }
 }
@@ -375,6 +375,7 @@ extension EtcdError {
         var wire = Spine_V1_OperationError()
         wire.code = Int32(code)
         wire.message = message
+        wire.detail = detail ?? ""
         return .error(wire)
     }
 }

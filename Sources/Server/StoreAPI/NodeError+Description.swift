@@ -26,7 +26,9 @@ extension EtcdError {
         switch denial {
         case .noCredentials: self = .userEmpty
         case .invalidToken: self = .invalidAuthToken
-        case .permissionDenied: self = .permissionDenied
+        case .permissionDenied(let right):
+            self = .permissionDenied
+            detail = right.description
         case .secretKeys:
             self.init(
                 7,

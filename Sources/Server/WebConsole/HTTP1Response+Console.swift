@@ -55,8 +55,8 @@ extension HTTP1Response {
         switch denial {
         case .noCredentials: self = .failure(401, "send a token as Authorization: Bearer TOKEN")
         case .invalidToken: self = .failure(401, "the token is invalid or has expired")
-        case .permissionDenied, .secretKeys, .approvalRequired:
-            self = .failure(403, "permission denied")
+        case .permissionDenied(let right): self = .failure(403, "permission denied: \(right)")
+        case .secretKeys, .approvalRequired: self = .failure(403, EtcdError(denial).message)
         case .throttled(let limit): self = Self.failure(429, limit).adding("retry-after", "1")
         case .auditUnavailable, .policyUnconfirmed: self = .failure(503, EtcdError(denial).message)
         }

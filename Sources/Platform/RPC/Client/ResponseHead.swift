@@ -41,7 +41,8 @@ enum ResponseHead {
             return RPCStatus(.unknown, "unknown grpc-status \(text)")
         }
         let message = headers.first(name: "grpc-message").map(GRPCWire.percentDecode) ?? ""
-        return RPCStatus(code, message)
+        let detail = headers.first(name: RPCStatus.detailTrailer).map(GRPCWire.percentDecode)
+        return RPCStatus(code, message, detail: detail)
     }
 
     /// grpc/grpc `doc/http-grpc-status-mapping.md`.

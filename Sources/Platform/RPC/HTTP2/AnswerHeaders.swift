@@ -15,6 +15,9 @@ enum AnswerHeaders {
         if !status.message.isEmpty {
             block += field("grpc-message", GRPCWire.percentEncode(status.message))
         }
+        if let detail = status.detail {
+            block += field(RPCStatus.detailTrailer, GRPCWire.percentEncode(detail))
+        }
         return block
     }
 

@@ -67,6 +67,7 @@ extension ShardedCall {
             (result.error.code, result.error.message) = (
                 Int32(status.code.rawValue), status.message
             )
+            result.error.detail = status.detail ?? ""
         }
         return result
     }
