@@ -1,4 +1,4 @@
-"""Every row of ../shared/cases/fhir/README.md, against a cluster of three nodes."""
+"""Every row of cases/README.md, against a cluster of three nodes."""
 
 import json
 import socket
@@ -13,13 +13,11 @@ from Harness.cluster import BASES
 from lib import fhir, processes
 from lib.cluster import HOST
 
-CASES = ROOT.parent / "shared" / "cases" / "fhir"
+CASES = ROOT / "Tests/FHIR/cases"
 SECONDS = 45  # below the server's idle timeout, so that a hang fails
 NHS = "https://fhir.nhs.uk/Id/nhs-number"
 UCUM = "http://unitsofmeasure.org"
 JSON_PATCH = {"Content-Type": "application/json-patch+json"}
-
-pytestmark = pytest.mark.skipif(not CASES.is_dir(), reason="provide ../shared/cases/fhir (CONTRIBUTING.md)")
 
 MATCHES = {
     "AllergyIntolerance?patient=ada": "",

@@ -33,19 +33,4 @@ struct SharedDataTests {
             #expect(try result.canonical == resource("output").canonical, "\(text.prefix(50))")
         }
     }
-
-    @Test func requestCases() throws {
-        func load(_ name: String) throws -> JSONValue {
-            try SharedData.load("cases/fhir/\(name).json")
-        }
-        let ben = try json(
-            "{'resourceType':'Patient','active':false,'gender':'male','birthDate':'1951'}")
-        #expect(try JSONPatch(load("patch")).applied(to: ben)["active"] == true)
-        #expect(
-            try FHIRPathPatch(load("patch-fhirpath")).applied(to: ben)["birthDate"] == "1951-02-11")
-        let error = #expect(throws: PatchError.self) {
-            try JSONPatch(load("patch-failing-test")).applied(to: ben)
-        }
-        #expect(error?.kind == .testFailed)
-    }
 }

@@ -60,26 +60,6 @@ struct SharedDataTests {
         try check("nhs", files: files.filter { !invalid.contains(where: $0.hasPrefix) })
     }
 
-    @Test(arguments: [
-        "date-day-first": "Patient.birthDate", "unknown-element": "Patient.dateOfBirth",
-        "number-as-text": "Observation.value.ofType(Quantity).value",
-        "object-for-array": "Patient.identifier", "unknown-code": "Patient.gender",
-        "missing-element": "Observation.code", "two-of-a-choice": "Patient.deceased",
-        "null": "Patient.birthDate", "period-backwards": "Patient.name[0].period",
-    ])
-    func invalidResources(name: String, location: String) throws {
-        let result = validator.validate(try SharedData.load("cases/fhir/\(name).json"))
-        #expect(result.errors.map(\.location) == [location])
-    }
-
-    @Test func validRequests() throws {
-        let names = [
-            "ward", "patient", "versioned-reference", "attachment-url", "bundle-in-bundle",
-            "plus-in-criteria", "same-nhs-number", "patch-fhirpath",
-        ]
-        try check("cases/fhir", files: names.map { $0 + ".json" })
-    }
-
     /// The JSON cases on which HL7's Java validator has another verdict, with the reason.
     private static let differences = [
         "contract-binding-test.json": "codes outside required bindings need their code systems",

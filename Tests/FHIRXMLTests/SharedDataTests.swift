@@ -30,11 +30,6 @@ struct SharedDataTests {
         }
     }
 
-    @Test func requestCase() throws {
-        let resource = try FHIRXML.read(SharedData.bytes("cases/fhir/patient.xml"))
-        #expect(try resource == SharedData.load("cases/fhir/patient.json"))
-    }
-
     /// The XML cases on which HL7's Java validator has another verdict, with the reason.
     private static let differences = [
         "bad-bundle-reference-type.xml": "R4 does not resolve Type/id against a urn:uuid fullUrl",
