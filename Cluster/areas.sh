@@ -25,7 +25,7 @@ s3-faults                 -       apart  Tests/Recovery/s3_faults_test.py
 s3                        -       apart  Tests/Recovery/s3_test.py
 sealed                    -       apart  Tests/Recovery/sealed_test.py
 shard-backups             -       apart  Tests/Recovery/shards_test.py
-bench-national            -       apart  Tests/Clients/bench_national_test.py
+bench-national,bench-spine -       apart  Tests/Clients/bench_national_test.py
 bench-publish             -       apart  Tests/Clients/bench_publish_test.py
 bench-scale               -       apart  Tests/Clients/bench_scale_test.py
 bench-population          -       apart  Tests/Clients/bench_population_test.py

@@ -4,7 +4,7 @@
 # shellcheck source=Cluster/progress.sh
 . "$(dirname "${BASH_SOURCE[0]}")/progress.sh"
 
-# The first release build of the two programs takes about 20 minutes on two cores.
+# The first release build of the two programs takes 20 to 37 minutes on two cores.
 PRODUCT_BUILD_SECONDS=4500
 # Symbols remain, for backtraces and profiles. Every release build in .build needs the same options, or each
 # recompiles the other's work.
@@ -32,7 +32,7 @@ build_product() {
 }
 
 # A build that changed nothing still costs SwiftPM seconds, so a stamp remembers when the last
-# one began: whatever is newer (files, and directories that gained or lost one) asks for another.
+# one began: whatever is newer (files, and directories that gained or lost one) asks for another. So does a new commit.
 build_binaries() {
     local configuration="$1" stamp log options=("${RELEASE_OPTIONS[@]}")
     case "$configuration" in
@@ -48,7 +48,8 @@ build_binaries() {
     BIN="$ROOT/.build/$configuration"
     stamp="$ROOT/.build/built-$configuration"
     if [ -x "$BIN/spined" ] && [ -x "$BIN/spinectl" ] && [ -e "$stamp" ] &&
-        [ -z "$(find "$ROOT/Sources" "$ROOT/Package.swift" -newer "$stamp" -print -quit)" ]; then
+        [ -z "$(find "$ROOT/Sources" "$ROOT/Package.swift" -newer "$stamp" -print -quit)" ] &&
+        [[ "$("$BIN/spinectl" --version)" == *"(commit $(sh "$ROOT/Plugins/StampCommit/stamp.sh"))"* ]]; then
         return 0
     fi
     echo "Building spined and spinectl ($configuration); the first time takes minutes"

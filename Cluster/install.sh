@@ -22,6 +22,8 @@ TEST_PACKAGES=("${POWER_PACKAGES[@]}" etcd-client etcd-server nghttp2-client str
     curl iproute2 python3-grpcio python3-pytest python3-etcd3 python3-pip python3-jwt python3-cryptography "${RECOVERY_PACKAGES[@]}")
 # From conda-forge.
 KUBERNETES_TOOLS=(kubernetes-helm=4.2.0 kubernetes-server=1.34.3 kubernetes-client=1.34.3)
+SBOM_TOOLS=(syft=1.44.0)
+WORKFLOW_TOOLS=(actionlint=1.7.12)
 TERRAFORM_TOOLS=(opentofu=1.11.5 terraform-provider-aws=6.46.0)
 
 # Prints those of its arguments that are not installed.

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# swift format on all Swift; ruff and shellcheck on scripts; mypy on Python outside Tests. Scripts that are listed in
-# lint-exempt.txt are not checked.
+# swift format on all Swift; ruff and shellcheck on scripts; mypy on Python outside Tests; actionlint on the workflows.
+# Scripts that are listed in lint-exempt.txt are not checked.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
+ROOT="$PWD"
 . Cluster/install.sh
 
 # Debian 12 has no ruff. The versions are pinned, so that a new release cannot fail an unchanged commit.
@@ -22,6 +23,17 @@ files() {
     find .ci conftest.py Benchmarks Cluster Plugins Sources Tests -type f \( "$@" \) | grep -vxFf Cluster/lint-exempt.txt | sort
 }
 
+lint_workflows() {
+    if install_conda actionlint "${WORKFLOW_TOOLS[@]}"; then
+        .build/actionlint/bin/actionlint .github/workflows/*.yml
+    elif command -v actionlint >/dev/null; then
+        actionlint .github/workflows/*.yml
+    else
+        echo "skipped actionlint: it is not in PATH, and micromamba is missing or could not install it" | tee -a "${SPINE_SKIPS:-/dev/null}"
+        [ -z "${SPINE_CI:-}" ]
+    fi
+}
+
 install_tools || exit 1
 mapfile -t shell < <(files -name '*.sh' -o -name run)
 mapfile -t python < <(files -name '*.py')
@@ -33,4 +45,5 @@ find Package.swift Plugins Sources Tests Benchmarks docs -name .build -prune -o 
 shellcheck --external-sources "${shell[@]}" || code=1
 "$TOOLS/bin/ruff" check --quiet "${python[@]}" || code=1
 "$TOOLS/bin/mypy" "${typed[@]}" || code=1
+lint_workflows || code=1
 exit "$code"

@@ -91,6 +91,8 @@ add_documentation() {
     done
     "$PYTHON" "$FILES/notices.py" "$ROOT/.build/checkouts" "$runtime/../../../share/swift/LICENSE.txt" \
         >"$doc/THIRD-PARTY-NOTICES"
+    mkdir "$share/$NAME"
+    "$PYTHON" "$FILES/components.py" "$ROOT/Package.resolved" "$runtime/../../../bin/swiftc" >"$share/$NAME/Package.resolved"
     install -m 644 "$FILES/debian/copyright" "$doc/copyright"
     install -m 644 "$ROOT/CHANGELOG.md" "$doc/NEWS"
     install -m 644 "$ROOT"/docs/operations/*.md -D -t "$doc/operations"

@@ -1,23 +1,37 @@
 # shellcheck shell=bash
-# Builds the first release from this repository's history, once. Sourced by run; sets RELEASED_BIN.
+# Builds a release from this repository's history, once. Sourced by run; sets RELEASED_BIN.
 
-RELEASED_COMMIT=998d1de
+# Each line has a version, its commit and its highest cluster level. The newest is last.
+RELEASES="$ROOT/Cluster/releases.txt"
 
-# SPINE_RELEASED_BIN names a directory with binaries of that commit that are built already.
+# Prints the commit of a version, or fails.
+released_commit() {
+    awk -v version="$1" '$1 == version { print $2; found = 1 } END { exit !found }' "$RELEASES"
+}
+
+# build_released VERSION PROGRAM...: SPINE_RELEASED_BIN names a directory in which they are built already.
 build_released() {
-    local place="$ROOT/.build/released"
+    local version="$1" commit place program
+    shift
+    commit="$(released_commit "$version")"
+    place="$ROOT/.build/released-$commit"
     RELEASED_BIN="${SPINE_RELEASED_BIN:-$place/.build/debug}"
-    [ ! -x "$RELEASED_BIN/spined" ] || return 0
-    if [ -n "${SPINE_RELEASED_BIN:-}" ]; then
-        echo "SPINE_RELEASED_BIN: $RELEASED_BIN has no spined" >&2
-        return 1
-    fi
-    if ! git -C "$ROOT" cat-file -e "$RELEASED_COMMIT^{commit}" 2>/dev/null; then
-        echo "Commit $RELEASED_COMMIT is not in this clone: run git fetch --unshallow" >&2
-        return 1
-    fi
-    echo "Building spined of commit $RELEASED_COMMIT (debug); the first time takes minutes"
-    mkdir -p "$place"
-    git -C "$ROOT" archive "$RELEASED_COMMIT" | tar -x -C "$place"
-    timeout --kill-after=10 2400 swift build --package-path "$place" --product spined </dev/null
+    for program in "$@"; do
+        [ ! -x "$RELEASED_BIN/$program" ] || continue
+        if [ -n "${SPINE_RELEASED_BIN:-}" ]; then
+            echo "SPINE_RELEASED_BIN: $RELEASED_BIN has no $program" >&2
+            return 1
+        fi
+        if [ ! -e "$place/unpacked" ]; then
+            if ! git -C "$ROOT" cat-file -e "$commit^{commit}" 2>/dev/null; then
+                echo "Commit $commit is not in this clone: run git fetch --unshallow, or set SPINE_RELEASED_BIN" >&2
+                return 1
+            fi
+            mkdir -p "$place"
+            git -C "$ROOT" archive "$commit" | tar -x -C "$place"
+            touch "$place/unpacked"
+        fi
+        echo "Building $program $version (debug); the first time takes minutes"
+        build_product "$place/build.log" "$program $version" --package-path "$place" --product "$program" || return 1
+    done
 }

@@ -335,7 +335,22 @@ def test_the_suites_accept_the_options_of_a_full_run():
     assert result.returncode == 0, result.stderr
 
 
+def test_a_released_suite_runs_its_replacement():
+    script = ("import sys, bench\n"
+              "for line in sys.argv[1:]:\n"
+              "    print(*bench.replace_suite(line.split()[0], line.split()))\n"
+              "    sys.argv[1:] = ['--check', *line.split(), '--bin', '.']\n"
+              "    bench.main()")
+    lines = {"spine --quick --sizes 100,200 --requests 100 --nodes=3 --seed 2": "national --quick --sizes 100,200 --seed 2",
+             "native --servers spined --rounds 1": "head-to-head --only native-get,native-put --servers spined --rounds 1",
+             "limits --quick --seconds 1": "head-to-head --only put --quick --seconds 1"}
+    result = subprocess.run([sys.executable, "-c", script, *lines], cwd=ROOT / "Benchmarks", capture_output=True, text=True,
+                            timeout=60, check=False)
+    assert (result.returncode, result.stdout.splitlines()) == (0, list(lines.values())), result
+    assert result.stderr.count("warning: suite") == 3 and "--requests is ignored; --nodes is ignored" in result.stderr
+
+
 def test_a_removed_suite_names_its_replacement():
-    result = subprocess.run([sys.executable, ROOT / "Benchmarks" / "bench.py", "--check", "spine", "--bin", ROOT],
+    result = subprocess.run([sys.executable, ROOT / "Benchmarks" / "bench.py", "--check", "prescriptions", "--bin", ROOT],
                             capture_output=True, text=True, timeout=60, check=False)
     assert result.returncode == 2 and "use `Cluster/run bench national`" in result.stderr, result
