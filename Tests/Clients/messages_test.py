@@ -115,6 +115,11 @@ def test_gateway_error_is_plain(cluster):
     assert_plain(json.loads(text)["message"], "malformed number")
 
 
+def test_the_peer_port_explains_itself_to_an_http_client(cluster):
+    status, text = http("GET", f"{cluster.nodes[0].peer}/health")
+    assert status == 400 and "this is the peer port" in str(text), text
+
+
 @pytest.mark.full
 def test_member_add_prints_the_zone(spinectl, cluster):
     needs("etcdctl")

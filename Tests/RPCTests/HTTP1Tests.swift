@@ -78,6 +78,26 @@ import Testing
         #expect(!answer.contains("200"))
     }
 
+    @Test func aMalformedRequestIsGivenTheCause() async throws {
+        let long = String(repeating: "x", count: 100_000)
+        let cases: [(String, String)] = [
+            ("GET /\(long) HTTP/1.1\r\n\r\n", "URL or the headers are too large"),
+            ("GET / HTTP/1.1\r\na: \(long)\(long)\(long)\r\n\r\n", "headers are too large"),
+            ("GARBAGE\r\n\r\n", "known method"),
+            ("GET / HTTP/1.1\r\n\r\nGARBAGE\r\n\r\n", "known method"),
+            ("GET /a b HTTP/1.1\r\n\r\n", "percent-encode spaces"),
+            ("GET / HTTP/9.9\r\n\r\n", "unsupported version"),
+            ("GET / HTTP/1.1\r\nbad header\r\n\r\n", "invalid character"),
+            ("POST / HTTP/1.1\r\ncontent-length: x\r\n\r\n", "one Content-Length"),
+            ("POST / HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\nx\r\n", "chunk's size"),
+        ]
+        for (request, cause) in cases {
+            let response = try await exchange(request)
+            #expect(response.contains("HTTP/1.1 400 "))
+            #expect(response.contains(cause))
+        }
+    }
+
     @Test func withoutAHandlerNothingIsFound() async throws {
         let answer = try await exchange(
             "GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n", http1: nil)

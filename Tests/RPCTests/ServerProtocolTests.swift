@@ -57,7 +57,16 @@ import Testing
             var headers = RawHTTP2Client.headers(TestMethods.echo)
             headers.replaceOrAdd(name: "content-type", value: "application/json")
             raw.send(1, headers: headers, endStream: true)
-            #expect(await raw.answer(on: 1).blocks.last?.first(name: ":status") == "415")
+            let response = await raw.answer(on: 1)
+            #expect(response.blocks.last?.first(name: ":status") == "415")
+            #expect(String(decoding: response.bytes, as: UTF8.self).contains("application/grpc"))
+            for (stream, method) in [(3, "GET"), (5, "HEAD")] {
+                let plain = HPACKHeaders([(":method", method), (":scheme", "http"), (":path", "/")])
+                raw.send(stream, headers: plain, endStream: true)
+                let response = await raw.answer(on: stream)
+                #expect(response.blocks.last?.first(name: "allow") == "POST")
+                #expect(response.bytes.isEmpty == (method == "HEAD"))
+            }
             await raw.close()
         }
     }
@@ -202,10 +211,24 @@ import Testing
                 let second = try await RawTCPClient.connect(to: test)
                 await second.send(Array("GET / HTTP/1.1\r\nconnection: close\r\n\r\n".utf8))
                 // One that was taken would have been answered with 404.
-                #expect(await second.untilClosed == "")
+                let refusal = await second.untilClosed
+                #expect(refusal.hasPrefix("HTTP/1.1 503 "))
+                #expect(refusal.contains("limit of 1 connections"))
+                let third = try await RawTCPClient.connect(to: test)
+                await third.send(Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8))
+                #expect(await third.untilClosed == "")
                 let answer2 = try await client.unary(TestMethods.echo, buffer("y"))
                 #expect(answer2 == buffer("y"))
             }
+        }
+    }
+
+    @Test func aGoAwayNamesTheFault() async throws {
+        try await TestServer.with { test in
+            let raw = try await RawTCPClient.connect(to: test)
+            let emptyData: [UInt8] = [0, 0, 0, 0, 0, 0, 0, 0, 1]
+            await raw.send(Array("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".utf8) + emptyData)
+            #expect(await raw.untilClosed.hasSuffix("a frame before the first SETTINGS"))
         }
     }
 

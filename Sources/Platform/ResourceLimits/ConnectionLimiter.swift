@@ -26,6 +26,8 @@ package final class ConnectionLimiter: Sendable {
         var handshaking: [Int: ConnectionHandle] = [:]
         var established: [Int: ConnectionHandle] = [:]
         var nextID = 0
+        /// A refused connection is open, to be given the reason.
+        var isExplaining = false
         var closed: [CloseReason: Int] = [:]
         var nextWarning = NIODeadline.distantPast
 
@@ -81,7 +83,12 @@ package final class ConnectionLimiter: Sendable {
 
     /// Call on an accepted channel's event loop, before adding TLS. A refused channel is closed on
     /// the loop's next turn, and its other handlers receive no data.
-    package func admit(_ channel: any Channel) throws {
+    ///
+    /// - Parameter explainsRefusal: keeps a refused channel open for the handshake timeout instead. Only one at a time is kept, so
+    ///   that refused connections never pause `accept`.
+    /// - Returns: for a channel that is so kept, the reason that the caller must send instead of serving it.
+    @discardableResult
+    package func admit(_ channel: any Channel, explainsRefusal: Bool = false) throws -> String? {
         let handle = ConnectionHandle(channel)
         let (id, replaced): (Int?, ConnectionHandle?) = state.withLock { state in
             var replaced: ConnectionHandle?
@@ -94,13 +101,35 @@ package final class ConnectionLimiter: Sendable {
             return (state.nextID, replaced)
         }
         if let replaced { close(replaced, .replaced) }
+        var refusal: String?
         if let id {
             channel.closeFuture.whenComplete { _ in _ = self.state.withLock { $0.remove(id) } }
+        } else if explainsRefusal, keepForExplanation(channel) {
+            count(.refused)
+            refusal =
+                "the \(name) port is at its limit of \(connectionsMax) connections; retry later or at another member"
         } else {
             close(handle, .refused)
         }
         try channel.pipeline.syncOperations.addHandler(
-            ConnectionMonitor(id: id, handle: handle, limiter: self), position: .first)
+            ConnectionMonitor(
+                id: id, handle: handle, limiter: self, dropsReads: id == nil && refusal == nil),
+            position: .first)
+        return refusal
+    }
+
+    private func keepForExplanation(_ channel: any Channel) -> Bool {
+        let isFree: Bool = state.withLock { state in
+            defer { state.isExplaining = true }
+            return !state.isExplaining
+        }
+        guard isFree else { return false }
+        let timer = channel.eventLoop.scheduleTask(in: handshakeTimeout) { channel.abort() }
+        channel.closeFuture.whenComplete { _ in
+            timer.cancel()
+            self.state.withLock { $0.isExplaining = false }
+        }
+        return true
     }
 
     /// Call on the channel's event loop. Does nothing for a channel that no limiter has admitted.
@@ -133,6 +162,11 @@ package final class ConnectionLimiter: Sendable {
     }
 
     private func close(_ handle: ConnectionHandle, _ reason: CloseReason) {
+        count(reason)
+        handle.close()
+    }
+
+    private func count(_ reason: CloseReason) {
         let now = NIODeadline.now()
         let shouldWarn = state.withLock { state in
             state.closed[reason, default: 0] += 1
@@ -148,6 +182,5 @@ package final class ConnectionLimiter: Sendable {
                     "reason": "\(reason.rawValue)",
                 ])
         }
-        handle.close()
     }
 }

@@ -24,11 +24,13 @@ final class ConnectionMonitor: ChannelInboundHandler {
     private let id: Int?
     private let handle: ConnectionHandle
     private let limiter: ConnectionLimiter
+    private let dropsReads: Bool
     private var hasRead = false
     /// Set until the handshake completes.
     private var timer: Scheduled<Void>?
 
-    init(id: Int?, handle: ConnectionHandle, limiter: ConnectionLimiter) {
+    init(id: Int?, handle: ConnectionHandle, limiter: ConnectionLimiter, dropsReads: Bool) {
+        self.dropsReads = dropsReads
         self.id = id
         self.handle = handle
         self.limiter = limiter
@@ -51,8 +53,8 @@ final class ConnectionMonitor: ChannelInboundHandler {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        guard let id else { return }
-        if !hasRead {
+        guard !dropsReads else { return }
+        if !hasRead, let id {
             hasRead = true
             limiter.receivedFirstBytes(id)
         }

@@ -29,6 +29,8 @@ final class HTTP1Connection: ChannelInboundHandler {
     private let processing: MemoryReservation
     private let sending: MemoryReservation
     private let handler: HTTP1Handler?
+    /// Why no request of this connection is served.
+    private let refusal: String?
     private let certificateName: String?
     private let allowsKeepAlive: @Sendable () -> Bool
     private var state = State.idle
@@ -40,12 +42,14 @@ final class HTTP1Connection: ChannelInboundHandler {
 
     init(
         settings: RPCServerSettings, channel: any Channel, certificateName: String?,
-        handler: HTTP1Handler?, allowsKeepAlive: @escaping @Sendable () -> Bool = { true }
+        handler: HTTP1Handler?, refusal: String? = nil,
+        allowsKeepAlive: @escaping @Sendable () -> Bool = { true }
     ) {
         self.allowsKeepAlive = allowsKeepAlive
         self.certificateName = certificateName
         self.settings = settings
         self.handler = handler
+        self.refusal = refusal
         let evict: @Sendable () -> Void = { [weak channel] in
             channel?.eventLoop.execute { [weak channel] in
                 channel?.pipeline.fireUserInboundEventTriggered(EvictionEvent())
@@ -88,6 +92,7 @@ final class HTTP1Connection: ChannelInboundHandler {
 
     private func received(_ head: HTTPRequestHead, context: ChannelHandlerContext) {
         state = .receiving(head, ByteBuffer())
+        if let refusal { return refuse(head, Self.retryLater(503, refusal), context: context) }
         // The decoder has checked the digits, so only an overflow fails here.
         if let length = head.headers.first(name: "content-length"),
             Int(length.filter(\.isNumber)) ?? .max > settings.http1BodyBytesMax
@@ -142,9 +147,22 @@ final class HTTP1Connection: ChannelInboundHandler {
         context.fireChannelInactive()
     }
 
-    /// The decoder has answered a malformed request with 400 where it could.
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        context.close(promise: nil)
+        var head = HTTPRequestHead(version: .http1_1, method: .GET, uri: "/")
+        switch state {
+        case .idle: break
+        case .receiving(let received, _): head = received
+        // A failed decoder reports every further read, while the refusal is still on its way.
+        case .discarding where error is HTTPParserError || error is ByteToMessageDecoderError:
+            return
+        case .discarding, .answering: return context.close(promise: nil)
+        }
+        guard let cause = (error as? HTTPParserError)?.explanation, context.channel.isActive else {
+            return context.close(promise: nil)
+        }
+        refuse(
+            head, HTTP1Response(status: 400, contentType: "text/plain", cause + "\n"),
+            context: context)
     }
 
     /// Sent to a connection whose server stops.
@@ -160,9 +178,11 @@ final class HTTP1Connection: ChannelInboundHandler {
     }
 
     private func memoryExhausted(_ status: Int, _ prefix: String = "") -> HTTP1Response {
-        var response = HTTP1Response(
-            status: status, contentType: "text/plain",
-            prefix + settings.memory.exhaustedMessage + "\n")
+        Self.retryLater(status, prefix + settings.memory.exhaustedMessage)
+    }
+
+    private static func retryLater(_ status: Int, _ cause: String) -> HTTP1Response {
+        var response = HTTP1Response(status: status, contentType: "text/plain", cause + "\n")
         response.headers.append(("retry-after", "1"))
         return response
     }
@@ -212,7 +232,9 @@ final class HTTP1Connection: ChannelInboundHandler {
         guard let handler else {
             return write(
                 context: context,
-                HTTP1Response(status: 404, contentType: "text/plain", "not found\n"), to: head,
+                HTTP1Response(
+                    status: 404, contentType: "text/plain", "this port serves only gRPC\n"),
+                to: head,
                 keepAlive: head.isKeepAlive)
         }
         let (path, query) = Self.split(head.uri)

@@ -20,7 +20,7 @@ enum HTTP2Code: UInt32, Sendable {
 /// so with GOAWAY, and the connection is closed (RFC 9113 §5.4.1).
 struct ConnectionFault: Error {
     var code: HTTP2Code
-    /// For logs.
+    /// For logs, and GOAWAY's debug data.
     var reason: StaticString
 
     init(_ code: HTTP2Code, _ reason: StaticString) {

@@ -113,8 +113,8 @@ package final class RPCServer: Sendable {
             }
             .childChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    try self.limiter.admit(channel)
-                    try self.accept(channel, security: self.security)
+                    let refusal = try self.limiter.admit(channel, explainsRefusal: true)
+                    try self.accept(channel, security: self.security, refusal: refusal)
                 }
             }
         do {
@@ -221,7 +221,10 @@ package final class RPCServer: Sendable {
 
     // MARK: Connections, on their event loops
 
-    private func accept(_ channel: any Channel, security: ServerSecurity?) throws {
+    /// - Parameter refusal: why the connection is not served.
+    private func accept(_ channel: any Channel, security: ServerSecurity?, refusal: String? = nil)
+        throws
+    {
         let id = ObjectIdentifier(channel)
         let isTaken = state.withLock { state in
             guard !state.isStopping else { return false }
@@ -241,8 +244,12 @@ package final class RPCServer: Sendable {
             configure: { channel, detected in
                 let name = security?.certificateName(on: channel)
                 switch detected {
+                // A GOAWAY must follow SETTINGS, which resets a gRPC client's backoff
+                // (grpc/grpc `doc/connection-backoff.md`): it would reconnect at once.
+                case .http2 where refusal != nil: channel.abort()
                 case .http2: try self.configureHTTP2(channel, certificateName: name)
-                case .http1: try self.configureHTTP1(channel, certificateName: name)
+                case .http1:
+                    try self.configureHTTP1(channel, certificateName: name, refusal: refusal)
                 }
             },
             failed: { [logger, remote = channel.remoteAddress] error in
@@ -284,16 +291,18 @@ package final class RPCServer: Sendable {
         }
     }
 
-    private func configureHTTP1(_ channel: any Channel, certificateName: String?) throws {
+    private func configureHTTP1(_ channel: any Channel, certificateName: String?, refusal: String?)
+        throws
+    {
         let pipeline = channel.pipeline.syncOperations
         try pipeline.configureHTTPServerPipeline(
-            withPipeliningAssistance: true, withErrorHandling: true)
+            withPipeliningAssistance: true, withErrorHandling: false)
         try pipeline.addHandler(
             IdleStateHandler(allTimeout: settings.http1IdleTimeout.timeAmount))
         try pipeline.addHandler(
             HTTP1Connection(
                 settings: settings, channel: channel, certificateName: certificateName,
-                handler: http1,
+                handler: http1, refusal: refusal,
                 allowsKeepAlive: { !self.isShutdownAnnounced.load(ordering: .relaxed) }))
         if state.withLock({ $0.isStopping }) {
             channel.pipeline.fireUserInboundEventTriggered(HTTP1Connection.DrainEvent())

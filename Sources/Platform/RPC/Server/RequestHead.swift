@@ -37,6 +37,8 @@ struct RequestHead {
     private var isMalformed = false
     private var path: HeaderField?
     private var isPost = false
+    /// The response must have no body.
+    private(set) var isHead = false
     private var isGRPC = false
     private var encoding: String?
     private var timeout: TimeAmount?
@@ -56,6 +58,7 @@ struct RequestHead {
         case .method(let isPost):
             add(.method)
             self.isPost = isPost
+            isHead = !isPost && field.value == "HEAD"
         case .scheme: add(.scheme)
         case .authority: add(.authority)
         case .contentType(let isGRPC):

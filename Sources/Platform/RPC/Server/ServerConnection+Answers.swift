@@ -190,11 +190,12 @@ extension ServerConnection {
         }
     }
 
-    func goAway(_ code: HTTP2Code, lastStream: UInt32) {
+    func goAway(_ code: HTTP2Code, lastStream: UInt32, reason: StaticString = "") {
         write { out in
-            out.writeFrameHeader(.goAway, on: 0, length: 8)
+            out.writeFrameHeader(.goAway, on: 0, length: 8 + reason.utf8CodeUnitCount)
             out.writeInteger(lastStream)
             out.writeInteger(code.rawValue)
+            out.writeStaticString(reason)
         }
     }
 

@@ -28,7 +28,7 @@ extension ServerConnection {
             logger.debug(
                 "a client broke the protocol",
                 metadata: ["reason": "\(error.reason)", "code": "\(error.code)"])
-            fail(error.code)
+            fail(error)
         }
         if unread.readableBytes == 0 || phase == .closing { unread = ByteBuffer() }
     }

@@ -19,7 +19,7 @@ extension ServerConnection {
             open(request, on: streamID, requestEnded: requestEnded)
         case .failure(.malformed): try streamFailed(streamID, .protocolError)
         case .failure(.httpStatus(let status)):
-            reject(streamID, AnswerHeaders.status(status), requestEnded: requestEnded)
+            reject(streamID, httpStatus: status, isHead: head.isHead, requestEnded: requestEnded)
         case .failure(.status(let status)):
             reject(streamID, status, requestEnded: requestEnded)
         }
@@ -74,6 +74,27 @@ extension ServerConnection {
         var block = AnswerHeaders.trailersOnly(status)
         if status.code == .unimplemented { block += acceptEncodingField }
         reject(streamID, block, requestEnded: requestEnded)
+    }
+
+    /// Responds to a request that is not gRPC. The body is left out if flow control would make it wait.
+    private func reject(_ streamID: UInt32, httpStatus: Int, isHead: Bool, requestEnded: Bool) {
+        var block =
+            AnswerHeaders.status(httpStatus) + AnswerHeaders.field("content-type", "text/plain")
+        if httpStatus == 405 { block += AnswerHeaders.field("allow", "POST") }
+        let needed = httpStatus == 405 ? "the method POST" : "Content-Type: application/grpc"
+        let body =
+            "HTTP/2 serves only gRPC here, which needs \(needed); use HTTP/1.1 for other requests\n"
+        let count = body.utf8.count
+        guard !isHead, isWritable, count <= min(sendWindow, client.streamWindow) else {
+            return reject(streamID, block, requestEnded: requestEnded)
+        }
+        write(headers: block, on: streamID, endsStream: false)
+        write { out in
+            out.writeFrameHeader(.data, .endStream, on: streamID, length: count)
+            out.writeString(body)
+        }
+        sendWindow -= count
+        if !requestEnded { reset(streamID, .noError) }
     }
 
     private func reject(_ streamID: UInt32, _ block: [UInt8], requestEnded: Bool) {

@@ -80,6 +80,6 @@ extension ServerConnection {
         logger.warning(
             "closing a connection whose client has stopped reading",
             metadata: ["bytesWaiting": "\(pendingBytes)"])
-        fail(.enhanceYourCalm)
+        fail(ConnectionFault(.enhanceYourCalm, "the client has stopped reading its responses"))
     }
 }

@@ -145,9 +145,9 @@ final class ServerConnection: ChannelInboundHandler {
     }
 
     /// Says why and closes.
-    func fail(_ code: HTTP2Code) {
+    func fail(_ fault: ConnectionFault) {
         guard phase != .closing else { return }
-        goAway(code, lastStream: highestStream)
+        goAway(fault.code, lastStream: highestStream, reason: fault.reason)
         flushIfNeeded()
         close()
     }

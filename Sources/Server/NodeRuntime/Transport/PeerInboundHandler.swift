@@ -119,6 +119,13 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
         // Before the hello nobody may make this node hold more than a hello.
         let limit = peer == nil ? 64 : PeerFrame.bodyBytesMax
         guard Int(length) <= limit else {
+            // No hello's length starts with three capital letters, and every HTTP method does.
+            if peer == nil,
+                buffer.readableBytesView.prefix(3).allSatisfy({ (0x41...0x5A).contains($0) })
+            {
+                refuseHTTP(context)
+                return nil
+            }
             refuse(context, "a frame of \(length) bytes")
             return nil
         }
@@ -178,7 +185,19 @@ final class PeerInboundHandler: ChannelInboundHandler, RemovableChannelHandler {
     /// The last word on this connection. It is closed for writing at once, and for reading a little
     /// later: closing over unread bytes would take back what was written (RFC 1122, 4.2.2.13).
     private func say(_ traffic: MembershipTraffic, _ context: ChannelHandlerContext) {
-        let bytes = PeerFrame.membership(traffic).encoded()
+        close(after: PeerFrame.membership(traffic).encoded(), context)
+    }
+
+    private func refuseHTTP(_ context: ChannelHandlerContext) {
+        warn(context, "it sent an HTTP request; clients must use the client port")
+        let body =
+            "this is the peer port, which only members use; send requests to a URL of --advertise-client-urls\n"
+        let head = "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n"
+        close(
+            after: Bytes("\(head)content-length: \(body.utf8.count)\r\n\r\n\(body)".utf8), context)
+    }
+
+    private func close(after bytes: Bytes, _ context: ChannelHandlerContext) {
         isRefused = true
         buffer.clear()
         context.writeAndFlush(wrapOutboundOut(ByteBuffer(bytes: bytes)), promise: nil)
