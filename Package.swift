@@ -300,7 +300,7 @@ let package = Package(
             dependencies: [
                 "FHIRCore", "FHIRProfiles", "FHIRSchema", "FHIRTerminology", "FHIRValidation",
                 "Gzip", "JSON", "SnapshotArchive", "Threading", "TransportSecurity",
-                deque, nioCore, nioHTTP1, nioPosix, log,
+                "OutgoingHTTP", nioCore, nioHTTP1, log,
             ],
             swiftSettings: strict),
         .target(
@@ -346,9 +346,7 @@ let package = Package(
                 "NodeRuntime",
                 "ObjectStorage", "Primitives", "RecordModel", "RecordStore", "SnapshotArchive",
                 "SpineClient", "StorageEngine", "OutgoingHTTP", "Threading", "Transfers",
-                "WireProtocol", heap,
-                httpClient, nioCore,
-                nioHTTP1, protobuf,
+                "WireProtocol", heap, protobuf,
             ],
             swiftSettings: strict),
 
@@ -359,7 +357,7 @@ let package = Package(
                 "Cryptography", "Diagnosis", "Gzip", "RPC", "SpineClient", "TransportSecurity",
                 "WireProtocol",
                 "Primitives", "RecordModel", "Threading", "Transfers",
-                "YAMLReading", log, nioCore, nioHTTP1, nioPosix, protobuf,
+                "YAMLReading", "OutgoingHTTP", log, nioCore, protobuf,
             ],
             swiftSettings: strict),
 

@@ -21,12 +21,16 @@ class _Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"]))
         status, response = self.server.response if self.path == "/v1/traces" else (404, b"")
-        if status == 200:
+        if status != 200:
+            self.server.refused.append((status, hash(body)))
+        else:
             self.server.spans += [
                 span | {"attributes": _attributes(member["resource"]) | _attributes(span)}
                 for member in json.loads(body)["resourceSpans"] for scope in member["scopeSpans"] for span in scope["spans"]]
         self.send_response(status)
         self.send_header("Content-Length", str(len(response)))
+        if status == 429:
+            self.send_header("Retry-After", "3600")
         self.end_headers()
         self.wfile.write(response)
 
@@ -41,6 +45,7 @@ class Receiver(ThreadingHTTPServer):
         super().__init__((HOST, 0), _Handler)
         self.spans: list[dict[str, Any]] = []
         self.response = (200, b"{}")
+        self.refused: list[tuple[int, int]] = []
         if certificate:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(*certificate)

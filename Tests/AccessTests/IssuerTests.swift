@@ -43,6 +43,26 @@ import Testing
                 == SMARTGrant(scope: expected, patient: "p"))
     }
 
+    @Test func aNullClaimIsAnAbsentOne() throws {
+        let allow = "  allow: user/*.rs\n"
+        #expect(
+            try grant(
+                allow + "  forbid: act",
+                #""patient":null,"nbf":null,"act":null,"scope":null,"scp":"user/Flag.r""#)
+                == SMARTGrant(scope: "user/Flag.r", patient: nil))
+        for claims in ["", "  claims: {nhs-number: a.b, subject: [oid, sub]}"] {
+            let confined = try grant(
+                allow + claims, #""patient":null,"a":{"b":null},"oid":null,"scope":"patient/*.rs""#)
+            #expect(confined.scopes.isEmpty && confined.patient == nil)
+        }
+        #expect(throws: BearerError.self) {
+            try grant(allow + "  require: {azp: '*'}", #""azp":null"#)
+        }
+        for value in [#""""#, "false", "[null]"] {
+            #expect(throws: BearerError.self) { try grant(allow, #""patient":\#(value)"#) }
+        }
+    }
+
     @Test func aRoleWithSpacesIsOneWord() throws {
         let settings =
             "  allow: user/*.rs spine/nrl.consumer\n  claims: {scopes: 'https://a.example/x.roles'}\n  roles: {Ward clerk: user/Flag.r}"

@@ -250,8 +250,16 @@ def test_a_failing_receiver_is_reported_and_costs_no_request(clusters, folder):
     assert re.search(r"operation=etcdserverpb.KV/Put .*status=ok .*request served", log(node))
     receiver.response = (200, b"")
     eventually("exports", lambda: client.put(b"a", b"") and "spans are exported again" in log(node))
-    receiver.response = (200, b'{"partialSuccess": {"rejectedSpans": "1"}}')
-    eventually("a partial success", lambda: client.put(b"a", b"") and "rejected 1 spans" in log(node))
+    receiver.response = (200, b'{"partialSuccess": {"rejectedSpans": "1", "errorMessage": "too old"}}')
+    eventually("a partial success", lambda: client.put(b"a", b"") and "rejected 1 spans: too old" in log(node))
+    for status, said in ((500, 'status 500: {"message": "full"}'), (429, "waiting 3600 s")):
+        receiver.response, before = (200, b""), log(node).count("exported again")
+        eventually("exports", lambda n=before: client.put(b"a", b"") and log(node).count("exported again") > n)
+        receiver.response = (status, b'{"message": "full"}')
+        eventually(said, lambda text=said: client.put(b"a", b"") and text in log(node).replace("\\", ""))
+    assert cluster.stop() == []
+    assert len(set(receiver.refused)) == len(receiver.refused), "a batch was sent again"
+    assert [status for status, _ in receiver.refused].count(429) == 1
 
 
 @pytest.mark.full

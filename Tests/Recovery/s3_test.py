@@ -127,7 +127,7 @@ def test_pruning_keeps_a_manifest_with_a_locked_overlay(server, admin, create):
 
 def test_each_source_of_credentials_is_used(site, server, admin, create, request):
     admin.ok(*create, server.url(BUCKET, "readable"))
-    role, requests = server.role("recovery", BUCKET, "readable"), []
+    role, requests, faults = server.role("recovery", BUCKET, "readable"), [], []
     fields = {"AccessKeyId": role["AWS_ACCESS_KEY_ID"], "SecretAccessKey": role["AWS_SECRET_ACCESS_KEY"],
               "Expiration": "2999-01-01T00:00:00Z"}
     document = json.dumps({**fields, "Token": role["AWS_SESSION_TOKEN"]})
@@ -137,6 +137,13 @@ def test_each_source_of_credentials_is_used(site, server, admin, create, request
         def respond(self):
             body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
             requests.append(self.path)
+            if faults:
+                status, code = faults.pop(0)
+                self.send_response(status)
+                self.send_header("x-amz-bucket-region", "eu-north-1")
+                self.end_headers()
+                self.wfile.write(f"<R><Error><Code>{code}</Code><Message>not\nt0ken</Message></Error></R>".encode())
+                return
             has_session = self.headers.get("x-aws-ec2-metadata-token") == "session"
             text = {
                 "/container": self.headers.get("Authorization") == "t0ken" and document,
@@ -163,14 +170,23 @@ def test_each_source_of_credentials_is_used(site, server, admin, create, request
     profile.write_text("\ufeff[other]\r\naws_access_key_id=x\r\n[team]\r\n"
                        + "".join(f"{name.lower()} = {value}\r\n" for name, value in role.items()))
     verify = ["snapshot", "verify", f"s3://{BUCKET}/readable/"]
+    identity = {"AWS_WEB_IDENTITY_TOKEN_FILE": str(token), "AWS_ROLE_ARN": "r", "AWS_ENDPOINT_URL_STS": f"{base}/sts"}
     for name, variables in {
             "a profile": {"AWS_SHARED_CREDENTIALS_FILE": str(profile), "AWS_PROFILE": "team"},
-            "a web identity": {"AWS_WEB_IDENTITY_TOKEN_FILE": str(token), "AWS_ROLE_ARN": "r", "AWS_ENDPOINT_URL_STS": f"{base}/sts"},
+            "a web identity": identity,
             "the container endpoint": {"AWS_CONTAINER_CREDENTIALS_FULL_URI": f"{base}/container",
                                        "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": str(token)},
             "instance metadata": {"AWS_EC2_METADATA_DISABLED": "false", "AWS_EC2_METADATA_SERVICE_ENDPOINT": base}}.items():
-        with check(f"credentials come from {name}"):
+        with check(f"credentials come from {name}, after transient errors"):
+            faults[:] = ([(400, "InvalidIdentityToken"), (400, "IDPCommunicationError"), (400, "Throttling")]
+                         if variables is identity else [(429, "Busy")])
             Spinectl(site.binaries, {**variables, "AWS_ENDPOINT_URL_S3": server.endpoint}).ok(*verify)
+    with check("a denial of STS is final, and keeps its message"):
+        faults[:] = [(403, "AccessDenied")]
+        Spinectl(site.binaries, {**identity, "AWS_ENDPOINT_URL_S3": server.endpoint}).fails(*verify, saying=r"AccessDenied: not\n********")
+    with check("a redirect names the bucket's region"):
+        faults[:] = [(301, "PermanentRedirect")] * 10
+        Spinectl(site.binaries, {**role, "AWS_ENDPOINT_URL_S3": base}).fails(*verify, saying="set ?region=eu-north-1")
     with check("missing and wrong credentials are named, without the secret"):
         del requests[:]
         isolated = {"AWS_ENDPOINT_URL": server.endpoint, "AWS_EC2_METADATA_SERVICE_ENDPOINT": base}

@@ -13,6 +13,9 @@ struct AWSCredentials: Equatable, Sendable, CustomStringConvertible {
     var sessionToken: String?
     var expiry: UTCTime?
 
+    /// The secret key is never sent.
+    var sentSecrets: [String] { sessionToken.map { [$0] } ?? [] }
+
     func isValid(at time: UTCTime) -> Bool { expiry.map { time < $0 } ?? true }
 
     var description: String { "credentials of \(accessKey)" }
@@ -66,10 +69,14 @@ actor CredentialChain {
         if let found = try await webIdentity() { return found }
         if let found = try await profile(environment.profileName) { return found }
         if let found = try await container() { return found }
-        if let found = await instance() { return found }
-        throw ObjectStoreError(
+        if let found = try await instance() { return found }
+        throw Self.notFound()
+    }
+
+    private static func notFound(_ detail: String = "") -> ObjectStoreError {
+        ObjectStoreError(
             "no AWS credentials were found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY or "
-                + "AWS_PROFILE, or attach a role")
+                + "AWS_PROFILE, or attach a role" + detail)
     }
 
     private func variables() throws -> AWSCredentials? {
@@ -127,7 +134,7 @@ actor CredentialChain {
         case (let other?, nil): source = try await profile(other, dependants: dependants + [name])
         case (nil, "environment"): source = try variables()
         case (nil, "ecscontainer"): source = try await container()
-        case (nil, "ec2instancemetadata"): source = await instance()
+        case (nil, "ec2instancemetadata"): source = try await instance()
         default:
             throw ObjectStoreError(
                 "AWS profile \(name) has role_arn, so it needs one of source_profile, web_identity_token_file and "
@@ -162,34 +169,45 @@ actor CredentialChain {
         }
         let response = try await HTTPExchange(
             .credentials, url: url, headers: authorization.map { [("authorization", $0)] } ?? [],
-            timeoutSeconds: 5
-        ).send(retrying: .quick)
+            timeoutSeconds: 5, secrets: authorization.map { [$0] } ?? []
+        ).send(to: "the container's credential endpoint", retrying: .immediate)
         guard let found = Self.credentials(json: response) else {
             throw ObjectStoreError(
-                "the container's credential endpoint gave no credentials (HTTP \(response.status))")
+                "the container's credential endpoint gave no credentials: \(AWSError(response))")
         }
         return found
     }
 
-    private func instance() async -> AWSCredentials? {
+    private func instance() async throws -> AWSCredentials? {
         guard environment["AWS_EC2_METADATA_DISABLED"]?.lowercased() != "true" else { return nil }
         let base = environment["AWS_EC2_METADATA_SERVICE_ENDPOINT"] ?? "http://169.254.169.254"
-        func fetch(_ method: HTTPMethod, _ path: String, _ header: (String, String)) async
-            -> HTTPExchange.Response?
+        func fetch(_ method: HTTPMethod, _ path: String, _ header: (String, String)) async throws
+            -> HTTPExchange.Response
         {
             let url = "\(base.hasSuffix("/") ? base.dropLast() : base[...])/latest/\(path)"
-            let exchange = HTTPExchange(
-                .credentials, method: method, url: url, headers: [header], timeoutSeconds: 1)
-            return (try? await exchange.send()).flatMap { $0.status == 200 ? $0 : nil }
+            let isFirst = method == .PUT
+            let cause: String
+            do {
+                // Outside EC2, nothing responds to the first request.
+                let response = try await HTTPExchange(
+                    .credentials, method: method, url: url, headers: [header], timeoutSeconds: 1,
+                    secrets: isFirst ? [] : [header.1]
+                ).send(retrying: .immediate, mayBeAbsent: isFirst)
+                if response.status == 200 { return response }
+                cause = AWSError(response).description
+            } catch {
+                cause = OutgoingClient.describe(error)
+            }
+            throw Self.notFound(". Instance metadata, \(path): \(cause)")
         }
         let lifetime = ("x-aws-ec2-metadata-token-ttl-seconds", "300")
-        guard let token = await fetch(.PUT, "api/token", lifetime)?.body else { return nil }
+        guard let token = try await fetch(.PUT, "api/token", lifetime).body else { return nil }
         let session = ("x-aws-ec2-metadata-token", String(decoding: token, as: UTF8.self))
         let roles = "meta-data/iam/security-credentials/"
-        guard let role = await fetch(.GET, roles, session)?.body?.prefix(while: { $0 > 0x20 })
+        guard let role = try await fetch(.GET, roles, session).body?.prefix(while: { $0 > 0x20 })
         else { return nil }
         let path = roles + HTTPExchange.escaped(String(decoding: role, as: UTF8.self))
-        return await fetch(.GET, path, session).flatMap(Self.credentials(json:))
+        return Self.credentials(json: try await fetch(.GET, path, session))
     }
 
     private func token(in file: String) async throws -> String {

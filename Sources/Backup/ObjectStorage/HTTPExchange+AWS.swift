@@ -7,6 +7,24 @@ extension HTTPExchange.Response {
 }
 
 extension HTTPExchange {
+    /// Asks a source of credentials, and retries its transient errors.
+    ///
+    /// - Parameter source: for the message, since the failure is not that of S3.
+    func send(to source: String, retrying policy: RetryPolicy) async throws -> Response {
+        do {
+            return try await send(retrying: policy) { response in
+                let error = AWSError(response)
+                if error.isTransient { return .outage }
+                // STS also gives this code when it cannot fetch the provider's keys. The AWS SDK for Go retries it.
+                return error.code == "InvalidIdentityToken" ? .suspectedMistake : nil
+            }
+        } catch {
+            try Task.checkCancellation()
+            throw ObjectStoreError(
+                "cannot get credentials from \(source): \(OutgoingClient.describe(error))")
+        }
+    }
+
     /// Percent-encodes all but RFC 3986's unreserved characters, as Signature Version 4 requires.
     static func escaped(_ text: String, keepingSlashes: Bool = false) -> String {
         var output = ""

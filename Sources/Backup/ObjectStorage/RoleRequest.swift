@@ -25,10 +25,14 @@ struct RoleRequest {
         ]
         form["DurationSeconds"] = settings["duration_seconds"]
         let action: String
+        let secrets: [String]
         switch proof {
         case .webIdentity(let token):
             (action, form["WebIdentityToken"]) = ("AssumeRoleWithWebIdentity", token)
-        case .credentials: (action, form["ExternalId"]) = ("AssumeRole", settings["external_id"])
+            secrets = [token]
+        case .credentials(let source):
+            secrets = source.sentSecrets
+            (action, form["ExternalId"]) = ("AssumeRole", settings["external_id"])
         }
         form["Action"] = action
         let body = Bytes(RequestSigner.canonical(query: form).utf8)
@@ -36,13 +40,12 @@ struct RoleRequest {
         let response = try await HTTPExchange(
             .credentials, method: .POST, url: url, headers: try headers(url, body, region: region),
             body: body,
-            timeoutSeconds: 10, authorities: environment["AWS_CA_BUNDLE"]
-        ).send(retrying: .quick)
+            timeoutSeconds: 10, authorities: environment["AWS_CA_BUNDLE"], secrets: secrets
+        ).send(to: "STS", retrying: .brief)
         guard let fields = response.xml?.child(action + "Result")?.child("Credentials"),
             let found = CredentialChain.credentials(token: "SessionToken", fields.text(of:))
         else {
-            let code = response.xml?.child("Error")?.text(of: "Code") ?? "HTTP \(response.status)"
-            throw ObjectStoreError("STS did not grant role \(role): \(code)")
+            throw ObjectStoreError("STS did not grant role \(role): \(AWSError(response))")
         }
         return found
     }

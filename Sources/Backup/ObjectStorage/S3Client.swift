@@ -4,8 +4,6 @@ import OutgoingHTTP
 import Primitives
 import Synchronization
 import Threading
-import TransportSecurity
-import XMLReading
 
 /// Sends signed requests to one bucket, and retries those that fail for a passing reason.
 struct S3Client: Sendable {
@@ -28,6 +26,8 @@ struct S3Client: Sendable {
     }
 
     private static let reportInterval: Duration = .seconds(15)
+    /// The AWS SDKs' longest back-off. A longer `Retry-After` is cut to it.
+    private static let requestedWaitMax: Duration = .seconds(20)
 
     var retries = RetryPolicy.patient
     private let history = History()
@@ -36,6 +36,7 @@ struct S3Client: Sendable {
     private let host: String
     private let root: String
     private let region: String
+    private let hasCustomEndpoint: Bool
     private let authorities: String?
     private let credentials: CredentialChain
 
@@ -56,6 +57,7 @@ struct S3Client: Sendable {
         root = isVirtualHost ? "/" : "/\(location.bucket)/"
         self.location = location
         self.region = region
+        hasCustomEndpoint = endpoint != nil
         authorities = environment["AWS_CA_BUNDLE"]
         credentials = CredentialChain(environment, region: region)
     }
@@ -67,14 +69,14 @@ struct S3Client: Sendable {
             let hasResponded = history.hasResponded.load(ordering: .relaxed)
             var kind: RetryPolicy.Failure = hasResponded ? .outage : .suspectedMistake
             let cause: String
+            var wait: Duration?
             do {
                 let response = try await exchange(request).send()
-                let code = response.status < 300 ? nil : response.xml?.text(of: "Code")
-                switch (response.status, code) {
+                let error = AWSError(response)
+                switch (response.status, error.code) {
                 // From a gateway, which may have no server behind it.
                 case (502, _), (504, _): break
-                case (429, _), (500, _), (503, _), (_, "ConditionalRequestConflict"),
-                    (_, "RequestTimeout"):
+                case _ where error.isTransient, (_, "ConditionalRequestConflict"):
                     history.hasResponded.store(true, ordering: .relaxed)
                     kind = .outage
                 case (_, "ExpiredToken"):
@@ -86,14 +88,15 @@ struct S3Client: Sendable {
                     history.hasResponded.store(true, ordering: .relaxed)
                     return response
                 }
-                cause = Self.cause(response)
+                cause = error.description
+                wait = response.retryAfter.map { min($0, Self.requestedWaitMax, retries.outageMax) }
             } catch  where error is OutgoingError || error is ObjectStoreError && !hasResponded {
                 throw ObjectStoreError("\(location): \(error)")
             } catch {
                 try Task.checkCancellation()
-                cause = (error as? ObjectStoreError)?.description ?? ErrorText.describe(error)
+                cause = OutgoingClient.describe(error)
             }
-            guard try await attempts.pause(after: kind) else {
+            guard try await attempts.pause(after: kind, atLeast: wait) else {
                 throw failure(
                     request,
                     "\(scheme)://\(host) is unreachable after \(attempts.count) attempts: \(cause)")
@@ -114,7 +117,9 @@ struct S3Client: Sendable {
     }
 
     func refusal(_ request: Request, _ response: HTTPExchange.Response) -> ObjectStoreError {
-        failure(request, Self.cause(response))
+        let error = AWSError(response)
+        let advice = error.regionAdvice(signedFor: region, hasCustomEndpoint: hasCustomEndpoint)
+        return failure(request, (advice.map { "\($0). " } ?? "") + error.description)
     }
 
     func failure(_ request: Request, _ cause: String) -> ObjectStoreError {
@@ -122,19 +127,10 @@ struct S3Client: Sendable {
             "\(request.method.rawValue) s3://\(location.bucket)/\(request.key): \(cause)")
     }
 
-    private static func cause(_ response: HTTPExchange.Response) -> String {
-        let error = response.xml
-        let words = [
-            "HTTP \(response.status)", error?.text(of: "Code"), error?.text(of: "Message"),
-        ]
-        return String(
-            words.compactMap(\.self).joined(separator: ": ").prefix(300)
-                .filter { $0.unicodeScalars.allSatisfy { $0.value >= 0x20 } })
-    }
-
     private func exchange(_ request: Request) async throws -> HTTPExchange {
         let path = root + HTTPExchange.escaped(request.key, keepingSlashes: true)
-        let signer = RequestSigner(credentials: try await credentials.credentials(), region: region)
+        let current = try await credentials.credentials()
+        let signer = RequestSigner(credentials: current, region: region)
         let headers = try signer.sign(
             method: request.method.rawValue, path: path, query: request.query,
             headers: request.headers.merging(["host": host]) { $1 },
@@ -146,6 +142,6 @@ struct S3Client: Sendable {
             method: request.method,
             url: "\(scheme)://\(host)\(path)\(query.isEmpty ? "" : "?")\(query)",
             headers: headers, body: request.body, responseBytesMax: request.responseBytesMax,
-            authorities: authorities)
+            authorities: authorities, secrets: current.sentSecrets)
     }
 }

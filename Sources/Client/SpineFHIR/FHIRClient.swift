@@ -1,4 +1,3 @@
-import AsyncHTTPClient
 import NIOCore
 import OutgoingHTTP
 @_exported import SpineClient
@@ -64,21 +63,11 @@ public final class FHIRClient: Sendable {
             try TokenCache(method, settings)
         }
         (self.bases, timeout) = (bases, settings.timeout)
-        http = OutgoingClient { configuration in
-            configuration.tlsConfiguration = security?.configuration
-            configuration.httpVersion = .http1Only
-            // Shorter than an attempt's time, so that a write to a silent host is known not to have been sent.
-            configuration.timeout.connect = TimeAmount(
-                min(.seconds(5), settings.timeout / (bases.count + 1)))
-            configuration.connectionPool.concurrentHTTP1ConnectionsPerHostSoftLimit = 64
-            // The server closes a connection after 60 idle seconds, which could cut off a write.
-            configuration.connectionPool.idleTimeout = .seconds(30)
-            // The library's spans would hold URLs, which name patients.
-            configuration.tracing.tracer = nil
-        }
+        // Shorter than an attempt's time, so that a write to a silent host is known not to have been sent.
+        http = .toCluster(
+            security: security,
+            connectTimeout: min(.seconds(5), settings.timeout / (bases.count + 1)))
     }
-
-    deinit { http.shutDown() }
 
     /// Ends the calls in flight and closes the connections. Releasing the client does the same.
     public func close() async {

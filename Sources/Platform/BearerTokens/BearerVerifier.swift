@@ -158,7 +158,7 @@ package final class BearerVerifier: Sendable {
             throw BearerError("The token's algorithm must be one of \(KeySet.Algorithm.names)")
         }
         // RFC 7515 §4.1.11. Keys that the header offers (jwk, jku, x5c, x5u) are never used.
-        guard header["crit"] == nil else {
+        guard header[present: "crit"] == nil else {
             throw BearerError("The token has critical header parameters, which are not supported")
         }
         let id = header["kid"]?.string

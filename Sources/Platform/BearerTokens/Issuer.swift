@@ -89,7 +89,9 @@ package struct Issuer: Sendable {
     /// Separated by spaces.
     func scopes(in claims: JSONValue) -> String {
         let values: [JSONValue?] =
-            scopeClaims?.map { Self.claim($0, in: claims) } ?? [claims["scope"] ?? claims["scp"]]
+            scopeClaims?.map { Self.claim($0, in: claims) } ?? [
+                claims[present: "scope"] ?? claims["scp"]
+            ]
         // An element of an array is one word, since the name of a role may have spaces.
         let words: [String] = values.flatMap { value -> [String] in
             value?.string?.utf8.split(separator: 0x20).map { String(decoding: $0, as: UTF8.self) }
@@ -103,7 +105,7 @@ package struct Issuer: Sendable {
 
     /// Dots lead into objects, but may also be part of a member's name, as in a URL.
     static func claim(_ path: String, in claims: JSONValue) -> JSONValue? {
-        if let whole = claims[path] { return whole }
+        if let whole = claims[present: path] { return whole }
         for dot in path.indices where path[dot] == "." {
             if let inner = claims[String(path[..<dot])],
                 let found = claim(String(path[dot...].dropFirst()), in: inner)

@@ -48,10 +48,10 @@ struct KeySet: Sendable {
     }
 
     private static func key(_ jwk: JSONValue) throws(BearerError) -> Key {
-        guard jwk["d"] == nil else {
+        guard jwk[present: "d"] == nil else {
             throw BearerError("is a private key; publish only public keys")
         }
-        guard jwk["use"] == nil || jwk["use"] == "sig",
+        guard jwk[present: "use"] == nil || jwk["use"] == "sig",
             jwk["key_ops"]?.array?.contains("verify") != false
         else { throw BearerError("is not for signatures") }
         func member(_ name: String) -> String { jwk[name]?.string ?? "" }
@@ -76,7 +76,9 @@ struct KeySet: Sendable {
         guard let material else {
             throw BearerError("is malformed, or an RSA key of fewer than 2048 bits")
         }
-        let algorithms = fitting.filter { jwk["alg"] == nil || member("alg") == $0.rawValue }
+        let algorithms = fitting.filter {
+            jwk[present: "alg"] == nil || member("alg") == $0.rawValue
+        }
         guard !algorithms.isEmpty else {
             throw BearerError("has an alg that is not accepted for it")
         }

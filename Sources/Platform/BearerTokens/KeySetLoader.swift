@@ -1,6 +1,6 @@
 import Logging
+import OutgoingHTTP
 import Synchronization
-import TransportSecurity
 
 /// Keeps a key set current. Calls of `keys` trigger the reloads, one at a time.
 final class KeySetLoader: Sendable {
@@ -14,6 +14,8 @@ final class KeySetLoader: Sendable {
     static let staleMax = Duration.seconds(3_600)
     /// Between two log lines about the same failure.
     private static let warningInterval = Duration.seconds(600)
+    /// A longer `Retry-After` is cut to this, so that one response cannot outlast the cached keys.
+    private static let requestedWaitMax = Duration.seconds(900)
 
     private struct State {
         var keys: Keys?
@@ -21,7 +23,9 @@ final class KeySetLoader: Sendable {
         var loadedAt: ContinuousClock.Instant?
         var attemptedAt: ContinuousClock.Instant?
         var reload: Task<Void, Never>?
-        /// The cause of the last failure.
+        /// From the provider's `Retry-After`.
+        var notBefore: ContinuousClock.Instant?
+        /// The status or cause of the last failure. A response's text may differ each time.
         var failure: String?
         var loggedAt: ContinuousClock.Instant?
     }
@@ -68,7 +72,9 @@ final class KeySetLoader: Sendable {
             let keys = Self.trusted(state, at: now)
             let isUrgent = isKeyMissing || keys == nil
             let pause = isUrgent || state.failure != nil ? intervalMin : interval
-            if state.reload == nil, state.attemptedAt.map({ now - $0 >= pause }) ?? true {
+            if state.reload == nil, now >= state.notBefore ?? now,
+                state.attemptedAt.map({ now - $0 >= pause }) ?? true
+            {
                 state.attemptedAt = now
                 state.reload = Task { await self.reload() }
             }
@@ -101,10 +107,15 @@ final class KeySetLoader: Sendable {
             let known = state.withLock { $0.bytes == bytes ? $0.keys?.set : nil }
             install(try known ?? KeySet(bytes), bytes)
         } catch {
-            let cause = ErrorText.describe(error)
+            let cause = OutgoingClient.describe(error)
+            let response = (error as? KeySetSource.Refusal)?.response
+            let kind = response.map { "\($0.status)" } ?? cause
             let isNew = state.withLock { state in
-                defer { (state.failure, state.reload) = (cause, nil) }
-                if state.failure == cause, let last = state.loggedAt,
+                defer { (state.failure, state.reload) = (kind, nil) }
+                state.notBefore = response?.retryAfter.map {
+                    clock() + min($0, Self.requestedWaitMax)
+                }
+                if state.failure == kind, let last = state.loggedAt,
                     clock() - last < Self.warningInterval
                 {
                     return false

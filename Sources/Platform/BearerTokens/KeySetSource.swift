@@ -9,6 +9,13 @@ package enum KeySetSource: Sendable, CustomStringConvertible {
     case file(String)
     case url(String)
 
+    /// The provider responded with another status than 200.
+    struct Refusal: Error, CustomStringConvertible {
+        let response: HTTPExchange.Response
+
+        var description: String { response.summary }
+    }
+
     /// A larger key set is refused.
     static let bytesMax = 1 << 20
     /// For a whole download.
@@ -90,13 +97,10 @@ package enum KeySetSource: Sendable, CustomStringConvertible {
     private static func download(_ url: String, authorities: String?) async throws -> [UInt8] {
         let response = try await HTTPExchange(
             .keySet, url: url, headers: [("Accept", "application/jwk-set+json, application/json")],
-            responseBytesMax: bytesMax, authorities: authorities
+            responseBytesMax: bytesMax, authorities: authorities,
+            secrets: RemoteText.secrets(inQueryOf: url)
         ).send(retrying: .quick)
-        guard response.status == 200 else {
-            throw BearerError(
-                "HTTP status \(response.status)"
-                    + (response.status / 100 == 3 ? "; redirects are not followed" : ""))
-        }
+        guard response.status == 200 else { throw Refusal(response: response) }
         guard let body = response.body else { throw tooLarge }
         return body
     }

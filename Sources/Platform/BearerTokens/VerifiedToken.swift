@@ -22,7 +22,7 @@ package struct VerifiedToken: Equatable, Sendable {
     init(claims: JSONValue, issuer: Issuer, base: String = "fhir") throws(BearerError) {
         try issuer.checkConditions(claims, base: base)
         guard let expiry = Self.seconds(claims["exp"]),
-            let notBefore = Self.seconds(claims["nbf"] ?? 0)
+            let notBefore = Self.seconds(claims[present: "nbf"] ?? 0)
         else {
             throw BearerError("The token needs an expiry (exp), and exp and nbf must be numbers")
         }

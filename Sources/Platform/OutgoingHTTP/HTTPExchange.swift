@@ -11,6 +11,22 @@ package struct HTTPExchange: Sendable {
         package var body: Bytes?
         /// Of the object, in the response to a HEAD request.
         package var contentLength: Int?
+        package var headers: HTTPHeaders = [:]
+        /// The service's protocol allows a retry after this status.
+        package var isTransient = false
+        var secrets: [String] = []
+
+        package var retryAfter: Duration? { RetryAfter.wait(in: headers) }
+
+        /// The status and the start of the body, for a message.
+        package var summary: String {
+            RemoteText.describe(
+                status: Int(status), body: String(decoding: body ?? [], as: UTF8.self),
+                hiding: secrets)
+        }
+
+        /// A part of the response, for a message.
+        package func quote(_ text: String) -> String { RemoteText.quote(text, hiding: secrets) }
     }
 
     private static let client = OutgoingClient {
@@ -23,15 +39,19 @@ package struct HTTPExchange: Sendable {
     private let responseBytesMax: Int
     private let timeoutSeconds: Int64
     private let authorities: String?
+    private let secrets: [String]
 
     /// - Parameters:
     ///   - timeoutSeconds: until the response's head arrives.
     ///   - authorities: a PEM file of CAs; nil for the system's.
+    ///   - secrets: the request's credentials, which no message about the response may show.
     package init(
         _ service: OutgoingClient.Service, method: HTTPMethod = .GET, url: String,
         headers: [(String, String)], body: Bytes = [],
-        responseBytesMax: Int = 1 << 20, timeoutSeconds: Int64 = 600, authorities: String? = nil
+        responseBytesMax: Int = 1 << 20, timeoutSeconds: Int64 = 600, authorities: String? = nil,
+        secrets: [String] = []
     ) {
+        self.secrets = secrets
         request = HTTPClientRequest(url: url)
         (request.method, request.headers) = (method, HTTPHeaders(headers))
         if !body.isEmpty { request.body = .bytes(ByteBuffer(bytes: body)) }
@@ -45,30 +65,44 @@ package struct HTTPExchange: Sendable {
         let status = response.status.code
         let limit = status == 200 ? responseBytesMax : 1 << 20
         let stated = response.headers.first(name: "content-length").flatMap { Int($0) } ?? 0
+        var whole = Response(
+            status: status, headers: response.headers, isTransient: service.retries(status: status),
+            secrets: secrets)
         if request.method == .HEAD {
-            return Response(status: status, body: [], contentLength: stated)
+            (whole.body, whole.contentLength) = ([], stated)
+            return whole
         }
-        guard stated <= limit else { return Response(status: status, body: nil) }
+        guard stated <= limit else { return whole }
         var bytes: Bytes = []
         bytes.reserveCapacity(max(stated, 0))
         for try await buffer in response.body {
             buffer.withUnsafeReadableBytes { bytes.append(contentsOf: $0) }
-            guard bytes.count <= limit else { return Response(status: status, body: nil) }
+            guard bytes.count <= limit else { return whole }
         }
-        return Response(status: status, body: bytes)
+        whole.body = bytes
+        return whole
     }
 
-    /// Repeats the request after a network error, 429 or a server error.
-    package func send(retrying policy: RetryPolicy) async throws -> Response {
+    /// Repeats the request after a network error or a transient status, and never before its `Retry-After`.
+    ///
+    /// - Parameters:
+    ///   - mayBeAbsent: the service need not exist, so a network error is final.
+    ///   - classify: returns nil for a final response.
+    package func send(
+        retrying policy: RetryPolicy, mayBeAbsent: Bool = false,
+        classify: (Response) -> RetryPolicy.Failure? = { $0.isTransient ? .outage : nil }
+    ) async throws -> Response {
         var attempts = RetryPolicy.Attempts(policy)
         while true {
             do {
                 let response = try await send()
-                guard [429, 500, 502, 503, 504].contains(response.status),
-                    try await attempts.pause(after: .outage)
+                guard let failure = classify(response),
+                    try await attempts.pause(after: failure, atLeast: response.retryAfter)
                 else { return response }
             } catch {
-                guard !(error is OutgoingError), try await attempts.pause(after: .outage) else {
+                guard !mayBeAbsent, !(error is OutgoingError),
+                    try await attempts.pause(after: .outage)
+                else {
                     throw error
                 }
             }

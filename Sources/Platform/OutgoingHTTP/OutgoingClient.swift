@@ -17,13 +17,25 @@ package struct OutgoingError: Error, CustomStringConvertible {
 
 /// Sends requests to other services with the process's trusted CAs, proxy and `User-Agent`, and counts them.
 ///
-/// It follows no redirects, which could leave https or the allowed hosts. Keep it in a static property, or
-/// call `shutDown`. Its idle connections close by themselves.
+/// It follows no redirects, which could leave https or the allowed hosts. Releasing it shuts it down.
+/// Its idle connections close by themselves.
 package final class OutgoingClient: Sendable {
     /// The label of the metrics.
     package enum Service: String, CaseIterable, Sendable {
         case s3, credentials, subscription, otlp
         case keySet = "key-set"
+
+        /// Whether the service's protocol allows a retry after this status.
+        package func retries(status: UInt) -> Bool {
+            switch self {
+            // OTLP, "Retryable Response Codes": all others must not be retried.
+            case .otlp: [429, 502, 503, 504].contains(status)
+            // The AWS SDKs' server errors, and RFC 9110 §15.5.9.
+            case .s3, .credentials, .keySet: [408, 429, 500, 502, 503, 504].contains(status)
+            // CloudEvents' "HTTP 1.1 Web Hooks" §2.2: 410 means that the endpoint is retired.
+            case .subscription: status / 100 != 2 && status != 410
+            }
+        }
     }
 
     private enum Outcome: String, CaseIterable {
@@ -60,6 +72,18 @@ package final class OutgoingClient: Sendable {
                     connectHeaders: ["User-Agent": Self.userAgent])
             }
             return HTTPClient(eventLoopGroupProvider: .singleton, configuration: configuration)
+        }
+    }
+
+    deinit { shutDown() }
+
+    /// The cause of a request's failure, for a message.
+    package static func describe(_ error: any Error) -> String {
+        guard let own = error as? HTTPClientError else { return ErrorText.describe(error) }
+        switch own {
+        case .deadlineExceeded, .readTimeout: return "no response in time"
+        case .remoteConnectionClosed: return "the server closed the connection"
+        default: return own.shortDescription
         }
     }
 
@@ -130,8 +154,7 @@ package final class OutgoingClient: Sendable {
                 response.status.code < 300 ? .ok : response.status.code < 500 ? .rejected : .failed
             return response
         } catch  where isProxied && !Task.isCancelled {
-            throw ProxiedFailure(
-                cause: (error as? HTTPClientError)?.shortDescription ?? ErrorText.describe(error))
+            throw ProxiedFailure(cause: Self.describe(error))
         }
     }
 

@@ -20,6 +20,8 @@ package struct RetryPolicy: Sendable {
     /// By default every failure gets these, with pauses of up to 3.1 seconds in total.
     package static let attemptsMin = 6
     private static let pauseMax: Duration = .seconds(5)
+    /// Every policy has time for a `Retry-After` of this length.
+    private static let requestedWaitMin: Duration = .seconds(2)
 
     /// Of one request.
     package var outageMax: Duration
@@ -39,6 +41,11 @@ package struct RetryPolicy: Sendable {
         return min(.milliseconds(50 << min(attempts, 10)), Self.pauseMax)
     }
 
+    /// Whether there is time for the wait that a service asks for.
+    func allows(wait: Duration, elapsed: Duration) -> Bool {
+        max(wait, elapsed) <= max(outageMax, Self.requestedWaitMin)
+    }
+
     /// The failed attempts of one request.
     package struct Attempts {
         private let policy: RetryPolicy
@@ -47,12 +54,17 @@ package struct RetryPolicy: Sendable {
 
         package init(_ policy: RetryPolicy) { self.policy = policy }
 
+        /// - Parameter requested: the service's `Retry-After`. The request is given up rather than repeated earlier.
         /// - Returns: false, at once, if the request must be given up.
-        package mutating func pause(after failure: Failure) async throws -> Bool {
+        package mutating func pause(after failure: Failure, atLeast requested: Duration? = nil)
+            async throws -> Bool
+        {
             count += 1
-            guard let pause = policy.pause(after: failure, attempts: count, elapsed: .now - start)
+            let (elapsed, wait) = (ContinuousClock.now - start, requested ?? .zero)
+            guard let pause = policy.pause(after: failure, attempts: count, elapsed: elapsed),
+                wait == .zero || policy.allows(wait: wait, elapsed: elapsed)
             else { return false }
-            try await Task.sleep(for: pause * Double.random(in: 0.5...1))
+            try await Task.sleep(for: max(wait, pause * Double.random(in: 0.5...1)))
             return true
         }
     }

@@ -27,11 +27,14 @@ struct OTLPEncoding {
     }
 
     /// Of an `ExportTraceServiceResponse`. Receivers also report success with an empty body.
-    static func rejectedSpans(in response: Bytes) -> Int {
-        switch (try? JSONParser.parse(response))?["partialSuccess"]?["rejectedSpans"] {
-        case .string(let count)?, .number(let count)?: max(0, Int(count) ?? 0)
-        default: 0
-        }
+    static func partialSuccess(in response: Bytes) -> (rejectedSpans: Int, message: String) {
+        let report = (try? JSONParser.parse(response))?["partialSuccess"]
+        let rejected: Int =
+            switch report?["rejectedSpans"] {
+            case .string(let count)?, .number(let count)?: max(0, Int(count) ?? 0)
+            default: 0
+            }
+        return (rejected, report?["errorMessage"]?.string ?? "")
     }
 
     private func encode(_ span: TraceSpan) -> JSONValue {

@@ -5,7 +5,6 @@ import OutgoingHTTP
 import Primitives
 import Synchronization
 import Telemetry
-import TransportSecurity
 
 /// Sends spans to an OTLP/HTTP receiver in batches. A request never waits for it.
 final class SpanExporter: Sendable {
@@ -21,6 +20,16 @@ final class SpanExporter: Sendable {
         var queue: [TraceSpan] = []
         var counts: [Fate: Int] = [:]
         var isFailing = false
+        var hasWarning = false
+        /// From the receiver's `Retry-After`. Spans queue until then.
+        var notBefore = ContinuousClock.now
+    }
+
+    /// Of one batch. Spans that are neither exported nor failed stay in the queue.
+    private struct Outcome {
+        var exported = 0
+        var failed = 0
+        var cause: String?
     }
 
     /// Further spans are dropped and counted.
@@ -31,6 +40,7 @@ final class SpanExporter: Sendable {
 
     private let url: String
     private let headers: [(String, String)]
+    private let secrets: [String]
     private let authorities: String?
     private let resource: [String: String]
     private let logger: Logger
@@ -42,6 +52,10 @@ final class SpanExporter: Sendable {
     ) {
         (self.url, self.authorities, self.resource) = (url, authorities, resource)
         self.headers = [("Content-Type", "application/json")] + headers
+        // The last word is a credential without its scheme.
+        secrets =
+            RemoteText.secrets(inQueryOf: url)
+            + headers.compactMap { $0.1.split(separator: " ").last.map(String.init) }
         self.logger = logger
     }
 
@@ -67,6 +81,11 @@ final class SpanExporter: Sendable {
             await group.next()
             group.cancelAll()
         }
+        let left = state.withLock { $0.queue.count }
+        guard left > 0 else { return }
+        logger.warning(
+            "discarding spans that --otlp-endpoint did not accept before shutdown",
+            metadata: ["spans": "\(left)"])
     }
 
     var metric: MetricLine {
@@ -79,16 +98,17 @@ final class SpanExporter: Sendable {
 
     /// Returns after a batch that was not full, so that a steady trickle of spans is still sent in batches.
     private func drain(retrying policy: RetryPolicy) async {
-        while true {
+        while state.withLock({ $0.notBefore <= .now }) {
             let batch = state.withLock { Array($0.queue.prefix(Self.batchSpansMax)) }
             guard !batch.isEmpty else { return }
-            let (failed, cause) = await send(batch, policy)
+            let outcome = await send(batch, policy)
+            let cause = outcome.cause
             // `flush` sends them again.
             if cause != nil, Task.isCancelled { return }
             let wasFailing = state.withLock { state in
-                state.queue.removeFirst(batch.count)
-                state.counts[.exported, default: 0] += batch.count - failed
-                state.counts[.failed, default: 0] += failed
+                state.queue.removeFirst(outcome.exported + outcome.failed)
+                state.counts[.exported, default: 0] += outcome.exported
+                state.counts[.failed, default: 0] += outcome.failed
                 defer { state.isFailing = cause != nil }
                 return state.isFailing
             }
@@ -102,22 +122,47 @@ final class SpanExporter: Sendable {
         }
     }
 
-    private func send(_ batch: [TraceSpan], _ policy: RetryPolicy) async -> (
-        failed: Int, cause: String?
-    ) {
+    private func send(_ batch: [TraceSpan], _ policy: RetryPolicy) async -> Outcome {
         let exchange = HTTPExchange(
             .otlp, method: .POST, url: url, headers: headers,
             body: OTLPEncoding(resource: resource).request(batch), timeoutSeconds: 10,
-            authorities: authorities)
+            authorities: authorities, secrets: secrets)
         do {
-            let response = try await exchange.send(retrying: policy)
-            guard 200..<300 ~= response.status else {
-                return (batch.count, "the receiver responded with status \(response.status)")
+            // OTLP, "OTLP/HTTP Throttling". The wait applies to all batches, so `drain` observes it.
+            let response = try await exchange.send(retrying: policy) {
+                $0.isTransient && $0.retryAfter == nil ? .outage : nil
             }
-            let rejected = min(batch.count, OTLPEncoding.rejectedSpans(in: response.body ?? []))
-            return (rejected, rejected > 0 ? "the receiver rejected \(rejected) spans" : nil)
+            if 200..<300 ~= response.status { return accepted(batch.count, response) }
+            let cause = "the receiver responded with \(response.summary)"
+            guard response.isTransient, let wait = response.retryAfter else {
+                return Outcome(failed: batch.count, cause: cause)
+            }
+            state.withLock { $0.notBefore = .now + wait }
+            return Outcome(cause: "\(cause); waiting \(wait.components.seconds) s, as it asks")
         } catch {
-            return (batch.count, ErrorText.describe(error))
+            return Outcome(failed: batch.count, cause: OutgoingClient.describe(error))
         }
+    }
+
+    /// OTLP, "Partial Success": it is never retried, and a message without rejected spans is a warning.
+    private func accepted(_ count: Int, _ response: HTTPExchange.Response) -> Outcome {
+        let report = OTLPEncoding.partialSuccess(in: response.body ?? [])
+        let (rejected, message) = (min(count, report.rejectedSpans), response.quote(report.message))
+        guard rejected == 0 else {
+            return Outcome(
+                exported: count - rejected, failed: rejected,
+                cause: "the receiver rejected \(rejected) spans"
+                    + (message.isEmpty ? "" : ": \(message)"))
+        }
+        let hadWarning = state.withLock { state in
+            defer { state.hasWarning = !message.isEmpty }
+            return state.hasWarning
+        }
+        if !message.isEmpty, !hadWarning {
+            logger.warning(
+                "--otlp-endpoint accepted spans with a warning", metadata: ["warning": "\(message)"]
+            )
+        }
+        return Outcome(exported: count)
     }
 }

@@ -2,6 +2,7 @@ import Foundation
 import JSON
 import NIOCore
 import NIOHTTP1
+import OutgoingHTTP
 import TransportSecurity
 
 /// Blocking requests with fail-over, for one dedicated thread.
@@ -10,6 +11,8 @@ final class FHIRClient {
         var status: Int
         var headers: HTTPHeaders
         var body: [UInt8] = []
+        /// The request's token, which a proxy's error page may echo.
+        var secrets: [String] = []
 
         var isSuccess: Bool { 200..<300 ~= status }
         var json: JSONValue? { try? JSONParser.parse(body) }
@@ -29,7 +32,13 @@ final class FHIRClient {
             guard texts.isEmpty else {
                 return "HTTP \(status): \(texts.joined(separator: " "))\(advice)"
             }
-            return "HTTP \(status)" + (status == 404 ? ": check that --url is a FHIR base" : "")
+            guard status != 404 else { return "HTTP 404: check that --url is a FHIR base" }
+            // A proxy's own message. A resource may hold a patient's data.
+            let isMessage = !isSuccess && json?["resourceType"] == nil
+            let text =
+                isMessage
+                ? RemoteText.quote(String(decoding: body, as: UTF8.self), hiding: secrets) : ""
+            return "HTTP \(status)" + (text.isEmpty ? "" : ": \(text)")
         }
         /// The failure is due to the resource that was sent, so other requests may succeed.
         var isRejection: Bool { [400, 409, 410, 412, 413, 422].contains(status) }
@@ -43,7 +52,8 @@ final class FHIRClient {
 
     let servers: Servers
     private var current = 0
-    private var connection: HTTPConnection?
+    /// Replaced after a failure, so that a load balancer can choose another server.
+    private var http: OutgoingClient?
 
     init(_ servers: Servers) { self.servers = servers }
 
@@ -60,6 +70,8 @@ final class FHIRClient {
         var failingSince: ContinuousClock.Instant?
         var (attempts, handshakeFailures, mayBeApplied) = (0, 0, false)
         var headers = headers
+        // By base, from its `Retry-After`.
+        var notBefore: [Int: ContinuousClock.Instant] = [:]
         while true {
             if let token = servers.token {
                 headers.replaceOrAdd(name: "Authorization", value: try token.header())
@@ -68,26 +80,28 @@ final class FHIRClient {
             var cause: String
             var pause = min(0.05 * Double(1 << min(attempts / servers.bases.count, 6)), 2)
             do {
-                let open = try connection ?? connect(base)
-                connection = open
-                servers.outage.connected()
-                open.send(head(method, target, base, headers, body.count), body: body)
-                let response = try receive(open, from: base, sink)
+                var response = try receive(
+                    start(method, target, base, headers, body), from: base, sink)
+                response.secrets = headers["Authorization"].map {
+                    String($0.trimmingPrefix("Bearer "))
+                }
                 guard [429, 502, 503, 504].contains(response.status) else { return response }
                 mayBeApplied = mayBeApplied || [502, 504].contains(response.status)
                 cause = response.cause
-                if servers.bases.count == 1 { pause = max(pause, response.retryAfter ?? 0) }
+                notBefore[current] = response.retryAfter.map { .now + .seconds($0) }
             } catch let failure as SinkFailure {
-                connection = nil
+                http = nil
                 throw failure.cause
             } catch {
-                let handshake = HandshakeFailure.describe(error)
-                if handshake != nil { handshakeFailures += 1 }
-                mayBeApplied = mayBeApplied || connection != nil && handshake == nil
-                cause = handshake ?? (error as? ToolError)?.description ?? ErrorText.describe(error)
+                let failure = OutgoingClient.DirectFailure(error)
+                if HandshakeFailure.describe(error) != nil { handshakeFailures += 1 }
+                if failure.mayBeSent { servers.outage.connected() }
+                mayBeApplied = mayBeApplied || failure.mayBeSent
+                cause = failure.cause
             }
-            connection = nil
+            http = nil
             current = (current + 1) % servers.bases.count
+            if let due = notBefore[current] { pause = max(pause, (due - .now) / .seconds(1)) }
             if path() != target { (failingSince, attempts, handshakeFailures) = (nil, 0, 0) }
             attempts += 1
             let since = failingSince ?? .now
@@ -109,46 +123,56 @@ final class FHIRClient {
         }
     }
 
-    private func connect(_ base: Servers.Base) throws -> HTTPConnection {
-        try HTTPConnection(
-            host: base.host, port: base.port, security: base.isSecure ? servers.security : nil,
-            timeout: servers.timeout)
-    }
-
-    private func head(
+    private func start(
         _ method: HTTPMethod, _ path: String, _ base: Servers.Base, _ headers: HTTPHeaders,
-        _ length: Int
-    ) -> HTTPRequestHead {
+        _ body: [UInt8]
+    ) throws -> BlockingResponse {
+        // Shorter than the wait for a response, so that a write to a silent host is known not to have been sent.
+        let client =
+            http
+            ?? .toCluster(
+                security: servers.security, connectTimeout: .seconds(min(servers.timeout * 0.9, 5)))
+        http = client
         var headers = headers
-        headers.add(name: "Host", value: base.authority)
         if !headers.contains(name: "Accept") {
             headers.add(name: "Accept", value: "application/fhir+json")
         }
-        if length > 0 {
-            headers.add(name: "Content-Type", value: "application/fhir+json")
-            headers.add(name: "Content-Length", value: "\(length)")
-        }
-        let uri = path.isEmpty && !base.path.isEmpty ? base.path : "\(base.path)/\(path)"
-        return HTTPRequestHead(version: .http1_1, method: method, uri: uri, headers: headers)
+        if !body.isEmpty { headers.add(name: "Content-Type", value: "application/fhir+json") }
+        return try BlockingResponse(
+            to: method, path.isEmpty ? base.url : "\(base.url)/\(path)", headers: headers,
+            body: body, on: client)
     }
 
-    private func receive(_ open: HTTPConnection, from base: Servers.Base, _ sink: Sink?) throws
+    private func nextPart(of open: BlockingResponse, from base: Servers.Base) throws
+        -> HTTPClientResponsePart
+    {
+        let deadline = DispatchTime.now() + servers.timeout
+        while true {
+            if let part = try open.next(until: min(deadline, .now() + Outage.noticeIntervalSeconds))
+            {
+                return part
+            }
+            guard .now() < deadline else {
+                throw ToolError("no response within \(servers.timeout) seconds")
+            }
+            servers.outage.report("\(base.url): waiting for a response")
+        }
+    }
+
+    private func receive(_ open: BlockingResponse, from base: Servers.Base, _ sink: Sink?) throws
         -> Response
     {
         var response = Response(status: 0, headers: [:])
-        var (offset, isKeepAlive) = (0, false)
+        var offset = 0
         func deliver(_ bytes: [UInt8], to sink: Sink) throws {
             do { try sink(offset, bytes) } catch { throw SinkFailure(cause: error) }
             offset += bytes.count
         }
         while true {
-            let part = try open.receive {
-                servers.outage.report("\(base.url): waiting for a response")
-            }
-            switch part {
+            switch try nextPart(of: open, from: base) {
             case .head(let head):
                 response = Response(status: Int(head.status.code), headers: head.headers)
-                isKeepAlive = head.isKeepAlive
+                servers.outage.connected()
                 if let sink, response.status == 200 { try deliver([], to: sink) }
             case .body(let buffer):
                 if let sink, response.status == 200 {
@@ -161,7 +185,6 @@ final class FHIRClient {
                         cause: ToolError("a response exceeds \(Self.responseBytesMax) bytes"))
                 }
             case .end:
-                if !isKeepAlive { connection = nil }
                 return response
             }
         }
@@ -171,7 +194,7 @@ final class FHIRClient {
 extension FHIRClient.Response {
     /// Seconds, at most 60.
     var retryAfter: Double? {
-        headers.first(name: "Retry-After").flatMap { UInt($0) }.map { Double(min($0, 60)) }
+        RetryAfter.wait(in: headers).map { min($0 / Duration.seconds(1), 60) }
     }
 }
 

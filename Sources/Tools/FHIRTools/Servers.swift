@@ -8,9 +8,6 @@ package struct Servers: Sendable {
         /// Without a final slash.
         let url: String
         package let isSecure: Bool
-        let host: String
-        let port: Int
-        let authority: String
         let path: String
 
         init(_ text: String) throws {
@@ -20,9 +17,7 @@ package struct Servers: Sendable {
                 1...65535 ~= parts.port ?? 1
             else { throw ToolError("--url takes base URLs such as http://localhost:8080/fhir") }
             isSecure = scheme == "https"
-            host = name.filter { $0 != "[" && $0 != "]" }
-            port = parts.port ?? (isSecure ? 443 : 80)
-            authority = name + (parts.port.map { ":\($0)" } ?? "")
+            let authority = name + (parts.port.map { ":\($0)" } ?? "")
             path = parts.percentEncodedPath.split(separator: "/").map { "/\($0)" }.joined()
             url = "\(scheme)://\(authority)\(path)"
         }

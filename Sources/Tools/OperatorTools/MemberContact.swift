@@ -10,7 +10,7 @@ struct MemberContact: Sendable {
     let cluster: UInt64
     let member: UInt64
     let client: SpineClient
-    let http: HTTPProbe
+    let http: StatusPages
     /// Once this fails, no further gRPC request is made, so a wrong password is tried only once.
     let status: Fact<Etcdserverpb_StatusResponse>
     let members: Fact<Etcdserverpb_MemberListResponse>
@@ -24,10 +24,10 @@ struct MemberContact: Sendable {
         var anonymous = settings
         anonymous.credentials = nil
         var client: SpineClient
-        let http: HTTPProbe
+        let http: StatusPages
         do {
             client = try SpineClient(endpoints: [endpoint], settings: anonymous)
-            http = try HTTPProbe(endpoint: endpoint, security: settings.security)
+            http = try StatusPages(endpoint: endpoint, settings: settings)
         } catch {
             return .failure(Unavailable(describing: error))
         }

@@ -69,7 +69,7 @@ struct MemberDetails: Sendable {
         case .success(let response) where response.status == 503:
             let line = response.body.prefix(200).prefix { !$0.isNewline }
             return .success(String(line.trimmingPrefix("[-]linearizable_read failed: ")))
-        case .success(let response): return .failure(Unavailable("HTTP status \(response.status)"))
+        case .success(let response): return .failure(Unavailable(response: response))
         case .failure(let error): return .now < deadline ? .failure(error) : .success(error.reason)
         }
     }

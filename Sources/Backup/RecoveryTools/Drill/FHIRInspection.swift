@@ -1,16 +1,16 @@
-import AsyncHTTPClient
 import BackupRepository
 import FHIRCore
 import Foundation
 import JSON
-import NIOCore
-import NIOHTTP1
+import OutgoingHTTP
 import Primitives
 import RecordModel
 
 /// Checks a restored FHIR keyspace: that resources parse, that local references resolve, and that the server finds
 /// samples of them.
 final class FHIRInspection {
+    private static let client = OutgoingClient.toCluster(
+        security: nil, connectTimeout: .seconds(30))
     private static let typesSampled = 20
 
     private struct Sample {
@@ -135,19 +135,18 @@ final class FHIRInspection {
     /// Waits while the server rebuilds its search index.
     private static func get(_ url: String, token: String, deadline: ContinuousClock.Instant)
         async throws -> (
-            UInt, JSONValue?
+            Int, JSONValue?
         )
     {
-        var request = HTTPClientRequest(url: url)
-        request.headers = [
-            "accept": "application/fhir+json", "prefer": "handling=strict",
-            "authorization": "Bearer \(token)",
+        let headers = [
+            ("accept", "application/fhir+json"), ("prefer", "handling=strict"),
+            ("authorization", "Bearer \(token)"),
         ]
         while true {
-            let response = try await HTTPClient.shared.execute(request, timeout: .seconds(120))
-            let body = try await response.body.collect(upTo: 64 << 20)
-            guard response.status.code == 503, .now < deadline else {
-                return (response.status.code, try? JSONParser.parse(body.readableBytesView))
+            let (status, body) = try await client.getDirectly(
+                url, headers: headers, timeout: .seconds(120), responseBytesMax: 64 << 20)
+            guard status == 503, .now < deadline else {
+                return (status, try? JSONParser.parse(body))
             }
             try await Task.sleep(for: .milliseconds(250))
         }

@@ -178,12 +178,12 @@ extension FHIRClient {
             // A proxy's error page is not JSON, and the status says enough.
             let json = if case .success(let json) = body { json } else { FHIRJSON.null }
             let error = FHIRError(status: status, response: json)
-            let seconds = received.headers.first(name: "Retry-After").flatMap { UInt16($0) }
+            let wait = status == 429 ? RetryAfter.wait(in: received.headers) : nil
             throw AttemptFailure(
                 error: error,
                 kind: error.code == .unavailable ? .transient : status == 500 ? .broken : .final,
                 mayBeApplied: request.mayBeApplied(despite: status),
-                retryAfter: .seconds(status == 429 ? seconds ?? 0 : 0))
+                retryAfter: wait ?? .zero)
         }
     }
 }
