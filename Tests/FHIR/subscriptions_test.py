@@ -89,6 +89,8 @@ def receivers(authorities):
     (authority, second), other = authorities, Receiver()
     made = {
         "good": Receiver(), "slow": Receiver(), "failing": Receiver(status=500),
+        "retired": Receiver(status=410), "busy": Receiver(status=429, headers={"Retry-After": "3600"}),
+        "closed": Receiver(status=503, headers={"Retry-After": "Fri, 01 Jan 2100 00:00:00 GMT"}),
         "redirect": Receiver(status=307, headers={"Location": other.url}),
         "verbose": Receiver(headers={f"X-{i}": "x" * 4000 for i in range(18)}),
         "trusted": Receiver(authority.issue("hook")),
@@ -138,6 +140,9 @@ def test_delivery_to_working_and_faulty_endpoints(cluster, receivers, authoritie
         wait_for_delivery(failing, names[-1])
         assert failing.accepted() == names, failing.accepted()
         assert "error" not in wait_for_status(server, "failing", "active")
+    with check("410 and Retry-After stop the notifications"):
+        for name, status, cause in (("retired", "off", "410"), ("busy", "error", "Retry-After"), ("closed", "error", "Retry-After")):
+            assert cause in wait_for_status(server, name, status)["error"] and len(receivers[name].requests) == 1
     with check("a redirect is not followed"):
         assert "redirect" in wait_for_status(server, "redirect", "error")["error"]
         assert not receivers["other"].requests
@@ -203,3 +208,6 @@ def test_partitions_deliver_each_patients_changes_in_order_through_a_failover(cl
 
     processes.wait_until("the last changes", lambda: all(families[-1] in received(name) for name in names), SECONDS)
     assert [received(name) for name in names] == [families] * len(names)
+    receiver.status = 410
+    assert all(write(server, name, "Bello") for name in names)
+    assert "410" in wait_for_status(server, "failover", "off")["error"]

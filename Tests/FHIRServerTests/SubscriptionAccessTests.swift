@@ -11,12 +11,12 @@ import Testing
         let ids = Mutex<[String]>([])
         let credentials = Mutex<[String]>([])
 
-        func send(_ request: HookRequest) -> Int {
+        func send(_ request: HookRequest) -> HookResponse {
             ids.withLock {
                 $0.append(String(request.endpoint.target.split(separator: "/").last ?? ""))
             }
             credentials.withLock { $0 += request.headers["Authorization"] }
-            return 200
+            return HookResponse(status: 200)
         }
     }
 

@@ -12,9 +12,11 @@ import Testing
 
 /// Records every request and opens no connection. Fault model: it responds with the status that was last set.
 private final class MockReceiver: HookClient {
-    private let state = Mutex((status: 200, requests: [HookRequest]()))
+    private let state = Mutex((response: HookResponse(status: 200), requests: [HookRequest]()))
 
-    func respond(with status: Int) { state.withLock { $0.status = status } }
+    func respond(with status: UInt, retryAfter: Duration? = nil) {
+        state.withLock { $0.response = HookResponse(status: status, retryAfter: retryAfter) }
+    }
 
     func take() -> [HookRequest] {
         state.withLock { state in
@@ -28,10 +30,10 @@ private final class MockReceiver: HookClient {
         take().map { $0.endpoint.target.split(separator: "/").last ?? "" }.joined(separator: " ")
     }
 
-    func send(_ request: HookRequest) async throws(HookError) -> Int {
+    func send(_ request: HookRequest) async throws(HookError) -> HookResponse {
         state.withLock {
             $0.requests.append(request)
-            return $0.status
+            return $0.response
         }
     }
 }
@@ -242,6 +244,54 @@ private func withHooks(_ test: @Sendable (FHIRClient) async throws -> Void) asyn
             try await leader.run(after: delay)
             #expect(leader.receiver.takeIDs() == "a b")
             #expect(try await fhir.subscriptionState() == "active")
+        }
+    }
+
+    @Test func nothingIsSentToAnEndpointBeforeItsRetryAfter() async throws {
+        try await withHooks { fhir in
+            try await fhir.subscribe()
+            try await fhir.storeMatches("a")
+            var leader = Leader(fhir)
+            leader.receiver.respond(with: 429, retryAfter: .seconds(8))
+            #expect(try await leader.run() == .seconds(8))
+            try await fhir.subscribe()
+            #expect(try await leader.run(after: .seconds(7)) == .seconds(1))
+            #expect(leader.receiver.takeIDs() == "a")
+
+            leader.receiver.respond(with: 503, retryAfter: .seconds(600))
+            try await leader.run(after: .seconds(1))
+            try await leader.run(after: .seconds(599))
+            #expect(leader.receiver.takeIDs() == "a")
+            #expect(try await fhir.subscriptionState().hasSuffix("resume after its Retry-After"))
+
+            leader.receiver.respond(with: 200)
+            try await fhir.subscribe(
+                subscription(channel: ["endpoint": "https://hooks.example/new"]))
+            try await leader.run()
+            #expect(leader.receiver.takeIDs() == "a")
+            #expect(try await fhir.subscriptionState() == "active")
+        }
+    }
+
+    @Test func aRetiredEndpointSwitchesItOff() async throws {
+        try await withHooks { fhir in
+            try await fhir.subscribe()
+            try await fhir.storeMatches("a", "b")
+            var leader = Leader(fhir)
+            leader.receiver.respond(with: 410)
+            try await leader.run()
+            try await leader.run(after: .seconds(600))
+            #expect(leader.receiver.takeIDs() == "a")
+            #expect(
+                try await fhir.subscriptionState().hasPrefix(
+                    "off: The endpoint responded with status 410"))
+            #expect(try await !fhir.hasCursor())
+
+            leader.receiver.respond(with: 200)
+            try await fhir.subscribe()
+            try await fhir.storeMatches("c")
+            try await leader.run()
+            #expect(leader.receiver.takeIDs() == "c")
         }
     }
 

@@ -50,6 +50,16 @@ struct FHIROptions: ParsableArguments {
             "PEM file of the CAs that sign the certificates of Subscription endpoints. (default: the system's)"
     )
     var fhirSubscriptionTrustedCaFile: String?
+    @Option(
+        help: "How many of a FHIR base's 100 active Subscriptions one caller may have.",
+        transform: { text in
+            let limit = SubscriptionSettings().countMax
+            guard let count = Int(text), 1...limit ~= count else {
+                throw ValidationError("expected a number from 1 to \(limit)")
+            }
+            return count
+        })
+    var fhirSubscriptionsPerCaller: Int = SubscriptionSettings().countPerCallerMax
     @Flag(
         help:
             "Reject FHIR references to resources that do not exist, and the deletion of a resource that is referred to."
@@ -115,6 +125,7 @@ struct FHIROptions: ParsableArguments {
         settings.zone = fhirTimeZone ?? .utc
         settings.subscriptions.hosts = fhirSubscriptionHosts ?? []
         settings.subscriptions.trustedCAFile = fhirSubscriptionTrustedCaFile
+        settings.subscriptions.countPerCallerMax = fhirSubscriptionsPerCaller
         settings.checksReferences = fhirReferentialIntegrity
         settings.isStrictByDefault = fhirHandling == .strict
         settings.smart = tokens.smartConfiguration

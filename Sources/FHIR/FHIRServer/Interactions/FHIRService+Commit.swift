@@ -80,6 +80,7 @@ extension FHIRService {
         }
         writes = try await authorized(writes)
         for resource in writes.resources { try resource.checkNoMask() }
+        writes.compares += try await checkSubscriptionQuotas(writes)
         return (sent, writes)
     }
 

@@ -7,17 +7,25 @@ import RecordModel
 import RecordStore
 
 extension KeptResource {
-    fileprivate var switchesSubscriptionOn: Bool {
+    var switchesSubscriptionOn: Bool {
         type == "Subscription" && ["requested", "active"].contains(tree["status"]?.string)
     }
 }
 
 extension FHIRService {
-    /// By id.
-    private func subscriptionCursors(in partition: Int) async throws(FHIRFailure) -> [String:
+    /// By id. A plain base counts as its own only partition.
+    func subscriptionCursors(in partition: Int) async throws(FHIRFailure) -> [String:
         Record]
     {
-        let records = try await call(ScanCall(prefixes: [SubscriptionCursor.prefix]), in: partition)
+        let scan = ScanCall(prefixes: [SubscriptionCursor.prefix])
+        let records: [Record]
+        do {
+            records =
+                try await settings.partitioned == nil
+                ? scan.run(on: self) : call(scan, in: partition)
+        } catch {
+            throw FHIRFailure(wrapping: error)
+        }
         return Dictionary(
             records.map {
                 (
@@ -67,12 +75,7 @@ extension FHIRService {
     {
         let subscriptions = resources.filter(\.switchesSubscriptionOn)
         guard !subscriptions.isEmpty else { return }
-        let known: Set<String>? =
-            try await settings.partitioned == nil
-            ? nil : Set(subscriptionCursors(in: PartitionLayout.first).keys)
         try await withView(base: request.base) { view in
-            var ids = try known ?? SubscriptionCursor.ids(in: view.reader)
-            let countMax = settings.subscriptions.countMax
             for resource in subscriptions {
                 do {
                     let hook = try RestHook(resource.tree, settings)
@@ -85,13 +88,6 @@ extension FHIRService {
                 } catch let failure as FHIRFailure {
                     throw resource.located(failure)
                 }
-                if ids.insert(resource.id).inserted, ids.count > countMax {
-                    throw resource.located(
-                        FHIRFailure(
-                            422, .businessRule,
-                            "At most \(countMax) Subscriptions may be on: delete one, or set its status to off"
-                        ))
-                }
             }
         }
     }
@@ -100,25 +96,31 @@ extension FHIRService {
 extension WriteSet {
     var switchesSubscriptionOn: Bool { resources.contains(where: \.switchesSubscriptionOn) }
 
+    /// The ids of the Subscriptions that lose their cursors. The status `error` changes nothing.
+    var subscriptionsSwitchedOff: [String] {
+        let deleted: [String] = deletions.compactMap { ResourceKey($0) }.filter {
+            $0.type == "Subscription"
+        }.map(\.id)
+        return deleted
+            + resources.filter {
+                $0.type == "Subscription" && !$0.switchesSubscriptionOn
+                    && $0.tree["status"]?.string != "error"
+            }.map(\.id)
+    }
+
     /// Creates and deletes cursors in the transaction that switches their Subscriptions on and off, so that no later
     /// change is missed. An update of a Subscription that is on keeps its cursor.
     func cursorOperations(base: String, starts: [Revision]) -> [Operation] {
-        var operations: [Operation] = []
-        for key in deletions.compactMap({ ResourceKey($0) }) where key.type == "Subscription" {
-            operations.append(.deleteRange(SubscriptionCursor.deletion(key.id)))
+        var operations: [Operation] = subscriptionsSwitchedOff.map {
+            .deleteRange(SubscriptionCursor.deletion($0))
         }
-        for resource in resources where resource.type == "Subscription" {
-            if resource.switchesSubscriptionOn {
-                let start = SubscriptionCursor.put(
-                    resource.id, base: base, position: nil, starts: starts)
-                operations.append(
-                    .txn(
-                        TxnRequest(
-                            compares: Precondition.absent.compares(start.key),
-                            success: [.put(start)])))
-            } else if resource.tree["status"]?.string != "error" {
-                operations.append(.deleteRange(SubscriptionCursor.deletion(resource.id)))
-            }
+        for resource in resources where resource.switchesSubscriptionOn {
+            let start = SubscriptionCursor.put(
+                resource.id, base: base, position: nil, starts: starts)
+            operations.append(
+                .txn(
+                    TxnRequest(
+                        compares: Precondition.absent.compares(start.key), success: [.put(start)])))
         }
         return operations
     }

@@ -32,8 +32,11 @@ package struct HTTPHookClient: HookClient {
         if let file = settings.trustedCAFile { try OutgoingClient.load(authorities: file) }
     }
 
-    package func send(_ request: HookRequest) async throws(HookError) -> Int {
-        guard !settings.hosts.isEmpty else { throw HookError("no host is allowed") }
+    package func send(_ request: HookRequest) async throws(HookError) -> HookResponse {
+        guard !settings.hosts.isEmpty else {
+            throw HookError(
+                "no host is allowed; the operator lists hosts with --fhir-subscription-hosts")
+        }
         var outgoing = HTTPClientRequest(url: request.endpoint.url)
         outgoing.method = request.method
         outgoing.headers = ["Host": request.endpoint.authority, "Connection": "close"]
@@ -43,7 +46,8 @@ package struct HTTPHookClient: HookClient {
             // Dropping the response closes the connection.
             let response = try await Self.client.execute(
                 outgoing, for: .subscription, authorities: settings.trustedCAFile, timeout: timeout)
-            return Int(response.status.code)
+            return HookResponse(
+                status: response.status.code, retryAfter: RetryAfter.wait(in: response.headers))
         } catch let error as HTTPClientError {
             switch error {
             case .deadlineExceeded: throw HookError("no response within \(timeout)")

@@ -8,6 +8,16 @@ package struct HookRequest: Sendable {
     package var body: [UInt8]
 }
 
+/// An endpoint's response. Its body may repeat a patient's data, which neither a Subscription nor the log may hold.
+package struct HookResponse: Sendable {
+    var status: UInt
+    var retryAfter: Duration?
+
+    package init(status: UInt, retryAfter: Duration? = nil) {
+        (self.status, self.retryAfter) = (status, retryAfter)
+    }
+}
+
 /// Why a notification got no response.
 package struct HookError: Error, Sendable {
     package var cause: String
@@ -15,8 +25,7 @@ package struct HookError: Error, Sendable {
     package init(_ cause: String) { self.cause = cause }
 }
 
-/// Sends notifications. It never follows a redirect or uses a proxy.
+/// Sends notifications. It never follows a redirect.
 package protocol HookClient: Sendable {
-    /// - Returns: the response's status code.
-    func send(_ request: HookRequest) async throws(HookError) -> Int
+    func send(_ request: HookRequest) async throws(HookError) -> HookResponse
 }

@@ -49,6 +49,11 @@ enum SubscriptionGrants {
         IndexTerm(name: Party.creator.name, value: Bytes(creator.owner.utf8))
     }
 
+    /// `FHIRAccess.owner` of the creator; nil for a version that was written while authentication was off.
+    static func creator(in terms: [IndexTerm]) -> Bytes? {
+        terms.first { $0.name == Party.creator.name }?.value
+    }
+
     /// The terms that a new version by the server itself must keep.
     static func terms(in record: Record) -> [IndexTerm] {
         Party.allCases.flatMap { $0.terms(in: record) }

@@ -4,8 +4,10 @@ package struct SubscriptionSettings: Sendable {
     package var hosts: [EndpointHost] = []
     /// PEM file of the CAs that sign the endpoints' certificates; nil for the system's.
     package var trustedCAFile: String?
-    /// Subscriptions that are switched on; a further one is 422. Concurrent writes do not see each other.
+    /// Subscriptions that are switched on; a further one is 422.
     package var countMax = 100
+    /// The same for one creator: an actor together with its patient.
+    package var countPerCallerMax = 20
     /// From connecting until the response's head; then the attempt has failed.
     package var requestTimeout = Duration.seconds(10)
     /// The wait after the first failure. It doubles with each further one, up to `retryDelayMax`.

@@ -3,6 +3,7 @@ import FHIRSearch
 import Glibc
 import JSON
 import Logging
+import OutgoingHTTP
 import Primitives
 import RecordModel
 import RecordStore
@@ -30,6 +31,13 @@ package struct SubscriptionWorker: Sendable {
         var until: ContinuousClock.Instant
         /// A client's update of this version of the Subscription ends the back-off.
         var version: Revision
+        /// The endpoint that asked for the wait with `Retry-After`. Only an update that replaces it ends such a wait.
+        var requester: JSONValue?
+
+        func applies(to subscription: Resource) -> Bool {
+            version == subscription.record.modRevision
+                || requester != nil && requester == subscription.tree["channel"]?["endpoint"]
+        }
     }
 
     private struct Reading {
@@ -92,7 +100,7 @@ package struct SubscriptionWorker: Sendable {
             try await setStatus("off", of: subscription)
             return .proceed
         }
-        if backoff?.version != subscription.record.modRevision { backoff = nil }
+        if backoff?.applies(to: subscription) == false { backoff = nil }
 
         var isBusy = false
         switch reading.scan {
@@ -126,8 +134,7 @@ package struct SubscriptionWorker: Sendable {
                 subscription: try view.resource(KeptResource.key("Subscription", id)),
                 revision: view.revision, historyFloor: try view.reader.historyFloor)
             guard let subscription = reading.subscription else { return reading }
-            if let backoff, backoff.version == subscription.record.modRevision, now < backoff.until
-            {
+            if let backoff, backoff.applies(to: subscription), now < backoff.until {
                 return reading
             }
             do {
@@ -186,13 +193,7 @@ package struct SubscriptionWorker: Sendable {
                 try await failed(refusal, subscription, isCertain: true, at: clock())
                 return false
             }
-            if let cause = await send(notification.request) {
-                if !Task.isCancelled {
-                    service.settings.metrics.notificationsFailed.add()
-                    try await failed(cause, subscription, isCertain: false, at: clock())
-                }
-                return false
-            }
+            guard try await send(notification.request, subscription, clock) else { return false }
             service.settings.metrics.notificationsDelivered.add()
             if let id = notification.unfinished {
                 delivered.append(id)
@@ -237,26 +238,49 @@ package struct SubscriptionWorker: Sendable {
         }
     }
 
-    /// - Returns: the cause, if the endpoint did not accept the notification.
-    private func send(_ request: HookRequest) async -> String? {
-        do {
-            let status = try await client.send(request)
-            if (200..<300).contains(status) { return nil }
-            return "The endpoint responded with status \(status)"
-                + ((300..<400).contains(status) ? "; redirects are not followed" : "")
+    /// - Returns: whether the endpoint accepted the notification.
+    private mutating func send(
+        _ request: HookRequest, _ subscription: Resource,
+        _ clock: @Sendable () -> ContinuousClock.Instant
+    ) async throws(FHIRFailure) -> Bool {
+        var response: HookResponse?
+        var cause: String
+        do throws(HookError) {
+            let received = try await client.send(request)
+            if (200..<300).contains(received.status) { return true }
+            response = received
+            cause = "The endpoint responded with status \(received.status)"
+            if (300..<400).contains(received.status) { cause += "; redirects are not followed" }
         } catch {
-            return "The request to the endpoint failed: \(error.cause)"
+            cause = "The request to the endpoint failed: \(error.cause)"
         }
+        guard !Task.isCancelled else { return false }
+        service.settings.metrics.notificationsFailed.add()
+        if let response, !OutgoingClient.Service.subscription.retries(status: response.status) {
+            cause +=
+                ", so the Subscription was switched off. To resume, write it with a working endpoint and the status requested"
+            try await setStatus("off", error: cause, of: subscription)
+            return false
+        }
+        // A subscriber must be able to see why nothing arrives. The text has no time, so it makes only one version.
+        let isLong = (response?.retryAfter ?? .zero) > settings.retryDelayMax
+        if isLong { cause += "; notifications resume after its Retry-After" }
+        try await failed(
+            cause, subscription, isCertain: isLong, at: clock(), retryAfter: response?.retryAfter)
+        return false
     }
 
-    /// - Parameter isCertain: the next attempt will fail too unless something is changed.
+    /// - Parameter isCertain: nothing will be delivered soon unless something is changed.
     private mutating func failed(
-        _ cause: String, _ subscription: Resource, isCertain: Bool, at now: ContinuousClock.Instant
+        _ cause: String, _ subscription: Resource, isCertain: Bool, at now: ContinuousClock.Instant,
+        retryAfter: Duration? = nil
     ) async throws(FHIRFailure) {
         let failures = (backoff?.failures ?? 0) + 1
         backoff = Backoff(
-            failures: failures, until: now + settings.delay(afterFailures: failures),
-            version: subscription.record.modRevision)
+            failures: failures,
+            until: now + max(settings.delay(afterFailures: failures), retryAfter ?? .zero),
+            version: subscription.record.modRevision,
+            requester: retryAfter == nil ? nil : subscription.tree["channel"]?["endpoint"])
         if isCertain || failures >= settings.attemptsBeforeError {
             try await setStatus("error", error: cause, of: subscription)
         }
